@@ -13,13 +13,9 @@ use quorate_core::{
     set::{MemberState, SETS, SetRecord, SetState},
 };
 use quorate_dag::BuiltIn;
-use quorate_engines::{
-    Engine,
-    queue::QueueName,
-    records::{NewRecord, Request},
-    sqlite::SqliteEngine,
-};
+use quorate_engines::{Engine, queue::QueueName, records::NewRecord, sqlite::SqliteEngine};
 use quorate_pods::worker;
+use quorate_request::Request;
 use quorate_scheduler as scheduler;
 use std::{
     sync::Arc,

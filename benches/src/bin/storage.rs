@@ -6,9 +6,10 @@ use quorate_core::config::Durability;
 use quorate_engines::{
     Conclusion, Engine,
     queue::QueueName,
-    records::{Finished, NewRecord, Outcome, Request},
+    records::{Finished, NewRecord},
     sqlite::SqliteEngine,
 };
+use quorate_request::{Outcome, Request};
 use std::{
     sync::Arc,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},

@@ -12,8 +12,9 @@ use quorate_core::{
     pod::{ModuleFile, PodSpec},
     set::{Code, DESIRED, MemberState, SETS, SetRecord, life},
 };
-use quorate_engines::{records::FunctionLimits, store::StoreError};
+use quorate_engines::store::StoreError;
 use quorate_pbft::{Configuration, GroupId, Limits};
+use quorate_request::FunctionLimits;
 use quorate_wasm::{ENGINE, MODULE_BYTES_MAX};
 use std::{
     path::PathBuf,

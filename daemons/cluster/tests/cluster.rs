@@ -18,11 +18,10 @@ use quorate_core::{
     set::{DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
 };
 use quorate_dag::BuiltIn;
-use quorate_engines::{
-    Engine, queue::QueueName, records::FunctionLimits, sqlite::SqliteEngine, store::Change,
-};
+use quorate_engines::{Engine, queue::QueueName, sqlite::SqliteEngine, store::Change};
 use quorate_gateway::client::Client;
 use quorate_pbft::{ReplicaId, membership::Reconfigure};
+use quorate_request::FunctionLimits;
 use std::{
     collections::BTreeMap,
     sync::{

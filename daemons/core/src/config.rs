@@ -15,7 +15,8 @@ pub use error::{ConfigError, ConfigErrorKind, ConfigErrors, ValueSource};
 pub use keys::{parse_time, quantity};
 pub use load::{EffectiveSetting, FILE, LoadedConfig, Sources};
 pub use pods::{Kubernetes, PodBackend, Spread};
-pub use quorate_engines::{Durability, records::FunctionLimits};
+pub use quorate_engines::Durability;
+pub use quorate_request::FunctionLimits;
 pub use tls::{InternalTls, Tls};
 
 use crate::function::Function;

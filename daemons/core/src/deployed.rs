@@ -20,9 +20,9 @@ use bytes::Bytes;
 use quorate_dag::{ExternalFunction, FunctionId, Functions, normal_name};
 use quorate_engines::{
     clock,
-    records::{Callee, FunctionLimits},
     store::{Revision, Store, StoreError, Watch},
 };
+use quorate_request::{Callee, FunctionLimits};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use std::{

@@ -37,8 +37,8 @@ pub use name::{ALL_FUNCTIONS, Function, NAME_MAX, is_free_name, is_of_state, ver
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_dag::{BuiltIn, FunctionId, Limits, NodeError, Value};
-use quorate_engines::records::FunctionLimits;
 use quorate_pbft::{Context, Service, State};
+use quorate_request::FunctionLimits;
 
 /// The encoding's version, the first byte of every operation.
 const VERSION: u8 = 1;

@@ -22,13 +22,13 @@ use crate::{
     tls::{CertificateFiles, TlsError},
 };
 use bytes::Bytes;
-use quorate_engines::records::FunctionLimits;
 use quorate_pbft::{
     Configuration, ReplicaId,
     crypto::{Identity, InvalidIdentity},
     membership::{Chain, Succession},
     runtime::AddressBook,
 };
+use quorate_request::FunctionLimits;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use tokio::{

@@ -1,10 +1,8 @@
 //! The progress of a running request: its scheduler stores it for a successor, and gateways show it.
 
 use prost::Message;
-use quorate_engines::{
-    records::NodeRun,
-    store::{Store, StoreError},
-};
+use quorate_engines::store::{Store, StoreError};
+use quorate_request::NodeRun;
 use uuid::Uuid;
 
 /// The prefix of the progress of running requests in the store, followed by the request's ID.

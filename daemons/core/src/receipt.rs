@@ -28,12 +28,12 @@ use bytes::Bytes;
 use quorate_dag::{
     Expression, ExpressionError, Functions, Limits, NodeId, Operand, Parameters, Plan, Value, ValueError,
 };
-use quorate_engines::records::{Callee, FunctionLimits, Request};
 use quorate_pbft::{
     group::Configuration,
     membership::{Chain, InvalidSuccession},
     receipt::{InvalidReceipt, Receipt},
 };
+use quorate_request::{Callee, FunctionLimits, Request};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;

@@ -19,11 +19,12 @@ pub mod store;
 
 use crate::{
     queue::{Handle, Queue, QueueError, QueueName, Queues},
-    records::{Created, Finished, Lookup, NewRecord, Outcome, Records, RecordsError},
+    records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
     store::Store,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
+use quorate_request::Outcome;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Weak};
 use uuid::Uuid;

@@ -47,7 +47,7 @@ use crate::{
     ComposedEngine, Conclusion, Durability, Engine, Listener, StepError,
     clock::SystemClock,
     queue::{Queue, QueueError, QueueName, Queues},
-    records::{Created, Finished, Lookup, NewRecord, Record, Records, RecordsError},
+    records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
     store::Store,
 };
 use async_trait::async_trait;
@@ -56,6 +56,7 @@ use bytes::Bytes;
 use error::Unavailable;
 use message_table::{put_message, remove_message, remove_queue};
 use queue::SqliteQueue;
+use quorate_request::Record;
 use record_table::{create_record, finish_record};
 use records::SqliteRecords;
 use std::{

@@ -21,11 +21,12 @@ use quorate_engines::{
     clock::{Clock, ManualClock},
     conformance::EngineUnderTest,
     records::{
-        Created, NewRecord, Outcome, Records, Request,
+        Created, NewRecord, Records,
         dynamo::{DynamoOptions, DynamoRecords},
     },
     sqlite::{Options, SqliteEngine},
 };
+use quorate_request::{Outcome, Request};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use uuid::Uuid;
 

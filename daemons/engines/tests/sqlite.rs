@@ -5,10 +5,11 @@ use quorate_engines::{
     Conclusion, Durability, Engine, StepError,
     clock::{Clock, ManualClock},
     queue::{Queue, QueueError, QueueName},
-    records::{Created, Finished, Lookup, NewRecord, Outcome, RecordsError, Request},
+    records::{Created, Finished, Lookup, NewRecord, RecordsError},
     sqlite::{self, OpenError, Options, SqliteEngine},
     store::{Change, Revision, StoreError},
 };
+use quorate_request::{Outcome, Request};
 use std::{
     io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},

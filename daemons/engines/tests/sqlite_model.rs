@@ -6,10 +6,11 @@ use quorate_engines::{
     Durability, Engine,
     clock::ManualClock,
     queue::{Handle, Queue, QueueName},
-    records::{Created, Finished, Lookup, NewRecord, Outcome, Request},
+    records::{Created, Finished, Lookup, NewRecord},
     sqlite::{Options, SqliteEngine},
     store::{Change, LeaseId, Revision, Store, StoreError},
 };
+use quorate_request::{Outcome, Request};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tempfile::TempDir;
 use uuid::Uuid;

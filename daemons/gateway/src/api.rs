@@ -12,7 +12,7 @@ pub use quorate_core::{
     receipt::{SignedResult, VerifiedReceipt},
     scaling::ScalingStatus,
 };
-pub use quorate_engines::records::{FunctionLimits, NodeRun};
+pub use quorate_request::{FunctionLimits, NodeRun};
 
 /// An expression to compute.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

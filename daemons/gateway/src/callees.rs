@@ -1,10 +1,8 @@
 //! The current versions of called functions, which the gateway remembers for a moment.
 
 use quorate_core::deployed::KnownFunctions;
-use quorate_engines::{
-    records::Callee,
-    store::{Store, StoreError},
-};
+use quorate_engines::store::{Store, StoreError};
+use quorate_request::Callee;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
@@ -80,7 +78,8 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use quorate_core::deployed::{self, ExportedFunction, NewEnvironment, NewVersion};
-    use quorate_engines::{Durability, Engine as _, records::FunctionLimits, sqlite::SqliteEngine};
+    use quorate_engines::{Durability, Engine as _, sqlite::SqliteEngine};
+    use quorate_request::FunctionLimits;
 
     #[tokio::test]
     async fn a_new_version_is_current_at_once_where_it_was_deployed_and_soon_elsewhere() {

@@ -19,7 +19,7 @@ use axum::{
 };
 use quorate_core::{deployed, expression};
 use quorate_dag::{Limits, Value, normal_name};
-use quorate_engines::records::{Callee, Request};
+use quorate_request::{Callee, Request};
 use serde::Deserialize;
 use std::sync::Arc;
 use tokio::time::Instant;

@@ -27,7 +27,7 @@ use quorate_core::{
     receipt::{ExpressionReceipt, ReceiptError},
 };
 use quorate_dag::Expression;
-use quorate_engines::records::{Record, Request};
+use quorate_request::{Record, Request};
 use serde::Deserialize;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::Instant;

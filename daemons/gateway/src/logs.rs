@@ -7,7 +7,7 @@ use super::{
 use crate::api::{LogPart, Problem};
 use axum::{Json, extract::State, http::HeaderMap};
 use quorate_core::{deployed, function_log};
-use quorate_engines::records::Failure;
+use quorate_request::Failure;
 use serde::Deserialize;
 use std::sync::Arc;
 use tokio::time::Instant;

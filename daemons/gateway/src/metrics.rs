@@ -4,7 +4,8 @@ use metrics::{
     Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 use quorate_core::function::Function;
-use quorate_engines::{queue::Depth, records::Record};
+use quorate_engines::queue::Depth;
+use quorate_request::Record;
 use std::time::Duration;
 
 /// Handles of metrics with fixed labels, which are looked up once.

@@ -7,12 +7,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use quorate_dag::ErrorKind;
-use quorate_engines::{
-    StepError,
-    queue::QueueError,
-    records::{Failure, RecordsError},
-    store::StoreError,
-};
+use quorate_engines::{StepError, queue::QueueError, records::RecordsError, store::StoreError};
+use quorate_request::Failure;
 
 use quorate_wasm::ModuleError;
 

@@ -19,7 +19,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use quorate_dag::{Value, normal_name};
-use quorate_engines::records;
 use std::{collections::BTreeMap, fmt::Write, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -55,12 +54,12 @@ pub(super) async fn run(
     let path = place.get("path").map(String::as_str);
     let variables = variables(&name, path, &caller, &head, body.len())?;
     let text = |bytes: &[u8]| Value::from_text(bytes).to_string();
-    let request = records::Request {
+    let request = quorate_request::Request {
         expression: format!("{name}(request, body)"),
         parameters: [("request".into(), text(variables.as_bytes())), ("body".into(), text(&body))].into(),
         digits: None,
         receipt: false,
-        functions: [(name, records::Callee { operands: 2, ..callee })].into(),
+        functions: [(name, quorate_request::Callee { operands: 2, ..callee })].into(),
         caller,
     };
     let id = request_id(&head.headers)?;

@@ -14,7 +14,8 @@ use axum::{
 };
 use quorate_core::config::parse_time;
 use quorate_dag::{Limits, Value};
-use quorate_engines::records::{Created, Lookup, NewRecord, Record, Request};
+use quorate_engines::records::{Created, Lookup, NewRecord};
+use quorate_request::{Record, Request};
 use ring::digest::{Context, SHA256};
 use serde::Deserialize;
 use std::time::Duration;

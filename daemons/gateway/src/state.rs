@@ -13,7 +13,7 @@ use quorate_core::{
     hex,
 };
 use quorate_dag::Value;
-use quorate_engines::records::{Callee, Request};
+use quorate_request::{Callee, Request};
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;

@@ -10,7 +10,7 @@ use quorate_core::{
 use quorate_dag::{
     Costs, ErrorKind, Evaluation, Expression, ExpressionError, Parameters, Value, expression_field,
 };
-use quorate_engines::records::{Callee, Request};
+use quorate_request::{Callee, Request};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Why a body is refused.

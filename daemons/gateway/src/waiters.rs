@@ -2,7 +2,8 @@
 //! the outcome, if the scheduler is in the same process.
 
 use quorate_core::shutdown::Shutdown;
-use quorate_engines::{Listener, queue::Queue, records::Outcome};
+use quorate_engines::{Listener, queue::Queue};
+use quorate_request::Outcome;
 use serde::Deserialize;
 use std::{
     collections::HashMap,

@@ -21,7 +21,7 @@ use quorate_dag::{BuiltIn, Expression, Limits, Parameters, Value};
 use quorate_engines::{
     Conclusion, Engine,
     queue::{Message, QueueName},
-    records::{Failure, Lookup, Outcome, Request},
+    records::Lookup,
     sqlite::SqliteEngine,
 };
 use quorate_gateway as gateway;
@@ -29,6 +29,7 @@ use quorate_gateway::{
     api::{Answer, Problem, QueueStatus, Status, Submission},
     client::{Client, ClientError},
 };
+use quorate_request::{Failure, Outcome, Request};
 use std::{
     net::SocketAddr,
     path::Path,

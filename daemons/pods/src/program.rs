@@ -10,8 +10,8 @@ use quorate_core::{
     proto,
 };
 use quorate_dag::{BuiltIn, Limits, Value};
-use quorate_engines::records::{FunctionLimits, code};
 use quorate_pbft::{Context, NotReadOnly, Service, State, crypto::SeedRng};
+use quorate_request::{FunctionLimits, code};
 use quorate_wasm::{CallError, Changes, ENGINE, Input, Module, Output, Surroundings, World};
 use sha2::{Digest as _, Sha256};
 use std::{

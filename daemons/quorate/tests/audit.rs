@@ -6,7 +6,6 @@ use quorate_core::{
     receipt::{ExpressionReceipt, OperationProof, ReplicaKeys},
 };
 use quorate_dag::{BuiltIn, Expression, Limits, Value};
-use quorate_engines::records::Request;
 use quorate_pbft::{
     ClientId, Incarnation, Sequence, Timestamp,
     crypto::{Domain, Kind},
@@ -15,6 +14,7 @@ use quorate_pbft::{
     message::{Ending, Leaf},
     receipt::Signers,
 };
+use quorate_request::Request;
 use std::{
     collections::BTreeMap,
     fs,

@@ -16,7 +16,7 @@ use quorate_dag::BuiltIn;
 use quorate_engines::{
     Engine,
     queue::QueueName,
-    records::{Lookup, NewRecord, Outcome, Request},
+    records::{Lookup, NewRecord},
     sqlite::SqliteEngine,
 };
 use quorate_pbft::{
@@ -24,6 +24,7 @@ use quorate_pbft::{
     crypto::{Identity, SeedRng},
 };
 use quorate_pods::{replica, worker};
+use quorate_request::{Outcome, Request};
 use quorate_scheduler as scheduler;
 use std::{
     collections::BTreeMap,

@@ -19,7 +19,7 @@ use quorate_core::{
     },
 };
 use quorate_dag::{Costs, Operand, Plan};
-use quorate_engines::records::{Failure, Request};
+use quorate_request::{Failure, Request};
 use serde_json::{Value as Json_, json};
 use std::sync::Arc;
 use tokio::sync::mpsc;

@@ -29,7 +29,7 @@ use quorate_core::{
     proto::{self, AHEAD_WIDTH, NodeOutcome, failure::Kind, outcome::Result as FromPod},
 };
 use quorate_dag::{Costs, NodeError, NodeId};
-use quorate_engines::records::{Failure, NodeRun, Outcome};
+use quorate_request::{Failure, NodeRun, Outcome};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,

@@ -1,6 +1,6 @@
 //! Failures of requests that are not caused by a part of the expression.
 
-use quorate_engines::records::Failure;
+use quorate_request::Failure;
 
 pub(super) fn failure(kind: &str, detail: String) -> Failure {
     Failure { kind: kind.into(), detail, span: None, log: None }

@@ -19,8 +19,9 @@ use quorate_dag::Costs;
 use quorate_engines::{
     Conclusion, Engine, StepError,
     queue::{Handle, Message, QueueError, QueueName},
-    records::{Failure, Finished, Lookup, Outcome, Record, RecordsError},
+    records::{Finished, Lookup, RecordsError},
 };
+use quorate_request::{Failure, Outcome, Record};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::Arc,

@@ -200,7 +200,8 @@ pub(super) async fn forget(store: &dyn Store, id: Uuid) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_engines::{Durability, records::NodeRun, sqlite::SqliteEngine};
+    use quorate_engines::{Durability, sqlite::SqliteEngine};
+    use quorate_request::NodeRun;
 
     #[tokio::test]
     async fn gateways_read_the_timeline_of_stored_progress() {

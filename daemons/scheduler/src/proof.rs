@@ -4,7 +4,7 @@ use super::{failure::failure, work::Work};
 use bytes::Bytes;
 use quorate_core::receipt::{ExpressionReceipt, OperationProof};
 use quorate_dag::NodeId;
-use quorate_engines::records::Failure;
+use quorate_request::Failure;
 use std::collections::HashMap;
 use uuid::Uuid;
 

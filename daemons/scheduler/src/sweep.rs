@@ -91,9 +91,10 @@ mod tests {
     use bytes::Bytes;
     use quorate_engines::{
         Durability,
-        records::{NewRecord, Request},
+        records::NewRecord,
         sqlite::{Options, SqliteEngine},
     };
+    use quorate_request::Request;
 
     #[tokio::test]
     async fn dead_letters_about_requests_are_received_again_and_others_stay() {

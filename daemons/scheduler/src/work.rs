@@ -11,7 +11,8 @@ use quorate_dag::{
     Costs, ErrorKind, Evaluation, Expression, ExpressionError, Limits, NodeError, NodeId, NodeState,
     Parameters, Plan, Value,
 };
-use quorate_engines::records::{Callee, Failure, NodeRun, RECEIPT_BYTES_MAX, Request};
+use quorate_engines::records::RECEIPT_BYTES_MAX;
+use quorate_request::{Callee, Failure, NodeRun, Request};
 use std::{borrow::Cow, collections::BTreeSet, sync::Arc, time::Instant};
 
 /// Plans with more operations have no timeline, because it would not fit into a record.

@@ -21,11 +21,12 @@ use quorate_engines::{
     Conclusion, Engine, StepError,
     clock::{Clock, SystemClock},
     queue::{Queue, QueueError, QueueName},
-    records::{Callee, Finished, FunctionLimits, Lookup, NewRecord, Outcome, Records, Request},
+    records::{Finished, Lookup, NewRecord, Records},
     sqlite::{Options, SqliteEngine},
     store::Store,
 };
 use quorate_pods::worker;
+use quorate_request::{Callee, FunctionLimits, Outcome, Request};
 use quorate_scheduler as scheduler;
 use std::{
     collections::BTreeMap,

@@ -11,7 +11,7 @@
 
 use super::Call;
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_engines::records::FunctionLimits;
+use quorate_request::FunctionLimits;
 
 const CALL: u8 = 4;
 const INSTALL: u8 = 5;

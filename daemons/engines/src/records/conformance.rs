@@ -1,9 +1,6 @@
 //! What every engine's records must do, and the two steps that join them to the queues.
 
-use super::{
-    Callee, Created, Failure, Finished, FunctionLimits, Lookup, NewRecord, NodeRun, Outcome, Record, Records,
-    Request,
-};
+use super::{Created, Finished, Lookup, NewRecord, Records};
 use crate::{
     Conclusion,
     conformance::{EngineUnderTest, refused, soon},
@@ -11,6 +8,7 @@ use crate::{
     records::RecordsError,
 };
 use bytes::Bytes;
+use quorate_request::{Callee, Failure, FunctionLimits, NodeRun, Outcome, Record, Request};
 use std::{sync::Arc, time::Duration};
 use uuid::Uuid;
 

@@ -30,7 +30,7 @@ mod table;
 
 pub use table::OpenError;
 
-use super::{Created, Finished, Lookup, NewRecord, Outcome, RECEIPT_BYTES_MAX, Records, RecordsError};
+use super::{Created, Finished, Lookup, NewRecord, RECEIPT_BYTES_MAX, Records, RecordsError};
 use crate::{
     aws::Service,
     clock::{Clock, NetworkClock},
@@ -44,6 +44,7 @@ use aws_sdk_dynamodb::{
 };
 use bytes::Bytes;
 use item::{Attempt, IdState, ReceiptName, StoredRecord, Unreadable, numeral, text};
+use quorate_request::Outcome;
 use std::{
     sync::{Arc, atomic::AtomicI64},
     time::Duration,

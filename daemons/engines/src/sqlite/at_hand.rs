@@ -3,7 +3,8 @@
 //!
 //! Whatever is missing here is read from the file, so nothing is lost when it is forgotten.
 
-use crate::{Listener, queue::QueueName, records::Record};
+use crate::{Listener, queue::QueueName};
+use quorate_request::Record;
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
@@ -63,7 +64,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::Request;
+    use quorate_request::Request;
 
     #[test]
     fn the_newest_records_are_kept_and_taken_once() {

@@ -1,8 +1,9 @@
 //! The tables of records and receipts.
 
 use super::{options::ms, transaction::Tx};
-use crate::records::{Created, Finished, Lookup, Record};
+use crate::records::{Created, Finished, Lookup};
 use bytes::Bytes;
+use quorate_request::Record;
 use rusqlite::{
     Connection, OptionalExtension, Row, params,
     types::{FromSqlError, ValueRef},

@@ -9,9 +9,10 @@ use super::{
         finish_record, saturating, uuid,
     },
 };
-use crate::records::{Created, Finished, Lookup, NewRecord, Outcome, Records, RecordsError, Request};
+use crate::records::{Created, Finished, Lookup, NewRecord, Records, RecordsError};
 use async_trait::async_trait;
 use bytes::Bytes;
+use quorate_request::{Outcome, Request};
 use rusqlite::OptionalExtension;
 use serde::Serialize;
 use std::{sync::Arc, time::Duration};

@@ -9,10 +9,11 @@ use quorate_engines::{
     clock::Clock,
     conformance::refused,
     records::{
-        Created, Finished, Lookup, NewRecord, Records, RecordsError, Request,
+        Created, Finished, Lookup, NewRecord, Records, RecordsError,
         dynamo::{DynamoOptions, DynamoRecords, OpenError},
     },
 };
+use quorate_request::Request;
 use std::{collections::BTreeSet, time::Duration};
 
 async fn open(fixture: &Fixture, options: DynamoOptions) -> Result<DynamoRecords, OpenError> {

@@ -5,10 +5,11 @@ use bytes::Bytes;
 use quorate_engines::{
     Engine,
     queue::{DeadLetter, Depth, Handle, Message, Queue, QueueError, QueueName},
-    records::{Created, Finished, Lookup, NewRecord, Outcome, Records, RecordsError},
+    records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
     sqlite::SqliteEngine,
     store::{Entry, LeaseId, Revision, Store, StoreError, Watch},
 };
+use quorate_request::Outcome;
 use std::{
     sync::{
         Arc,

@@ -7,11 +7,9 @@ use quorate_core::{
     network::Network,
     token::{Scope, Tokens},
 };
-use quorate_engines::{
-    Engine,
-    records::{Failure, Outcome},
-};
+use quorate_engines::Engine;
 use quorate_gateway::{self as gateway, AccessError, GatewayError};
+use quorate_request::{Failure, Outcome};
 use std::{path::Path, sync::Arc, time::Duration};
 
 /// Creates a file with a token for each scope and one with a limit of two requests per second. Returns the

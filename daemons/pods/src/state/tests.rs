@@ -2,8 +2,8 @@
 
 use super::*;
 use quorate_core::function::Call;
-use quorate_engines::records::FunctionLimits;
 use quorate_pbft::{ClientId, Sequence};
+use quorate_request::FunctionLimits;
 
 const KEEP_S: u32 = 60;
 

@@ -14,9 +14,10 @@ use quorate_dag::BuiltIn;
 use quorate_engines::{
     Engine,
     queue::QueueName,
-    records::{Lookup, NewRecord, Request},
+    records::{Lookup, NewRecord},
     sqlite::SqliteEngine,
 };
+use quorate_request::Request;
 use quorate_scheduler as scheduler;
 use std::{
     collections::BTreeMap,

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use quorate_engines::{
     Conclusion, Engine, StepError,
     queue::{DeadLetter, Depth, Handle, Message, Queue, QueueError, QueueName},
-    records::{Created, Finished, Lookup, NewRecord, Outcome, Records, RecordsError},
+    records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
     store::{Entry, LeaseId, Revision, Store, StoreError, Watch},
 };
+use quorate_request::Outcome;
 use serde_json::Value;
 use std::{sync::Arc, time::Duration};
 use uuid::Uuid;

@@ -1,7 +1,8 @@
 //! Records as items of the table, and the calculation of an item's size.
 
-use crate::records::{Lookup, NewRecord, Outcome, Record};
+use crate::records::{Lookup, NewRecord};
 use aws_sdk_dynamodb::types::AttributeValue;
+use quorate_request::{Outcome, Record};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{collections::HashMap, fmt, str::FromStr, time::Duration};
 use uuid::Uuid;
@@ -262,7 +263,7 @@ fn ttl(expires_ms: u64, after: Duration) -> AttributeValue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::Request;
+    use quorate_request::Request;
 
     fn record() -> NewRecord {
         let request = Request {
