@@ -13,7 +13,7 @@ use quorate_core::{
     set::{MemberState, SETS, SetRecord, SetState},
 };
 use quorate_dag::BuiltIn;
-use quorate_engines::{Engine, queue::QueueName, records::NewRecord, sqlite::SqliteEngine};
+use quorate_engines::{Engine, queue::QueueName, records::NewRecord, sqlite};
 use quorate_pods::worker;
 use quorate_request::Request;
 use quorate_scheduler as scheduler;
@@ -54,7 +54,7 @@ async fn main() {
 }
 
 struct Platform {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     _shutdown: watch::Sender<bool>,
     _peers: watch::Sender<Vec<Option<String>>>,
     _folder: tempfile::TempDir,
@@ -63,8 +63,7 @@ struct Platform {
 impl Platform {
     async fn start() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let engine: Arc<dyn Engine> =
-            SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process).expect("it opens");
+        let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).expect("it opens");
         let (shutdown, ending) = watch::channel(false);
         let (peers, told) = watch::channel(Vec::new());
         for &function in BuiltIn::ALL {
@@ -110,7 +109,7 @@ async fn measure(platform: &Platform, text: &str, clients: u64, time: Duration) 
             let reply_to = QueueName::outbound(&Uuid::now_v7().to_string());
             while Instant::now() < end {
                 let start = Instant::now();
-                request(&*engine, &text, &reply_to).await;
+                request(&engine, &text, &reply_to).await;
                 figures
                     .record(u64::try_from(start.elapsed().as_micros()).expect("a short time"))
                     .expect("fits");
@@ -125,7 +124,7 @@ async fn measure(platform: &Platform, text: &str, clients: u64, time: Duration) 
     all
 }
 
-async fn request(engine: &dyn Engine, text: &str, reply_to: &QueueName) {
+async fn request(engine: &Engine, text: &str, reply_to: &QueueName) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis();
     let now = u64::try_from(now).expect("before the year 500 million");
     let id = Uuid::now_v7();

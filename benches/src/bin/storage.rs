@@ -7,7 +7,7 @@ use quorate_engines::{
     Conclusion, Engine,
     queue::QueueName,
     records::{Finished, NewRecord},
-    sqlite::SqliteEngine,
+    sqlite,
 };
 use quorate_request::{Outcome, Request};
 use std::{
@@ -55,7 +55,7 @@ async fn main() {
 /// concludes it, and receives the notification from the outbound queue, as gateway and scheduler do.
 async fn measure(durability: Durability, what: &str, clients: u64, time: Duration) -> Histogram<u64> {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let engine = SqliteEngine::open(&folder.path().join("quorate.db"), durability).expect("it opens");
+    let engine = sqlite::open(&folder.path().join("quorate.db"), durability).expect("it opens");
     let conclude = what == "accept+conclude";
     let end = Instant::now() + time;
     let mut running = JoinSet::new();
@@ -65,7 +65,7 @@ async fn measure(durability: Durability, what: &str, clients: u64, time: Duratio
             let mut figures = Histogram::<u64>::new(3).expect("three digits");
             while Instant::now() < end {
                 let start = Instant::now();
-                request(&*engine, client, conclude).await;
+                request(&engine, client, conclude).await;
                 figures
                     .record(u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX))
                     .expect("it grows");
@@ -80,7 +80,7 @@ async fn measure(durability: Durability, what: &str, clients: u64, time: Duratio
     figures
 }
 
-async fn request(engine: &dyn Engine, client: u64, conclude: bool) {
+async fn request(engine: &Engine, client: u64, conclude: bool) {
     const LEASE: Duration = Duration::from_secs(2);
     const WAIT: Duration = Duration::from_secs(5);
     let inbound = engine.queue(&QueueName::inbound()).await.expect("inbound");

@@ -52,11 +52,11 @@ enum AdminError {
 }
 
 /// Runs until shutdown.
-pub fn run(config: Arc<Config>, engine: Arc<dyn Engine>, network: Network, shutdown: Shutdown) -> Running {
+pub fn run(config: Arc<Config>, engine: Arc<Engine>, network: Network, shutdown: Shutdown) -> Running {
     Box::pin(work(config, engine, network, shutdown))
 }
 
-async fn work(config: Arc<Config>, engine: Arc<dyn Engine>, network: Network, mut shutdown: Shutdown) {
+async fn work(config: Arc<Config>, engine: Arc<Engine>, network: Network, mut shutdown: Shutdown) {
     pod_metrics::describe();
     let (missed, mut misses) = mpsc::channel(64);
     let (report, mut testimony) = mpsc::channel(64);
@@ -82,7 +82,7 @@ async fn work(config: Arc<Config>, engine: Arc<dyn Engine>, network: Network, mu
 }
 
 struct Admin {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     sets: BTreeMap<String, SetRecord>,
     /// The revisions of these records, because the watch may still deliver changes that are older than this
@@ -224,7 +224,7 @@ impl Admin {
             let text = serde_json::to_vec(proof).expect("a proof is plain data");
             self.engine.store().put(&cases::proof_key(&fault), text.into(), None).await?;
         }
-        keep(&*self.engine, &fault).await?;
+        keep(&self.engine, &fault).await?;
         if let Some(cases) = &mut self.cases {
             cases.update(&fault);
         }
@@ -256,7 +256,7 @@ impl Admin {
             // There may have been more accusations meanwhile.
             let known = self.cases.as_ref().and_then(|cases| cases.get(&fault)).unwrap_or(&fault).clone();
             let fault = Fault { replaced_ms, ..known };
-            keep(&*self.engine, &fault).await?;
+            keep(&self.engine, &fault).await?;
             if let Some(cases) = &mut self.cases {
                 cases.update(&fault);
             }
@@ -363,7 +363,7 @@ impl Admin {
         self.send(fault.clone()).await?;
         if first {
             tracing::warn!(%set, pod = %fault.pod, kind = fault.kind, %seen, "fault");
-            keep(&*self.engine, &fault).await?;
+            keep(&self.engine, &fault).await?;
             self.open.push((Instant::now(), fault));
         }
         Ok(())

@@ -10,8 +10,7 @@ use quorate_core::{
 };
 use quorate_dag::BuiltIn;
 use quorate_engines::{
-    Engine,
-    sqlite::SqliteEngine,
+    sqlite,
     store::{Change, Revision},
 };
 use std::{
@@ -30,13 +29,13 @@ async fn an_admin_publishes_faults_after_its_store_was_unavailable() {
     let folder = tempfile::tempdir().unwrap();
     let away = Arc::new(AtomicBool::new(true));
     let (refused, _) = watch::channel(0);
-    let sqlite = SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
+    let sqlite = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
     let mut faults = sqlite.store().watch(FAULTS, Revision(1)).await.unwrap();
     let mut set = SetRecord::new("add-0", BuiltIn::Add.into(), Replication::None);
     (set.state, set.worker.state) = (SetState::Paused, MemberState::Down);
     sqlite.store().put("sets/add-0", serde_json::to_vec(&set).unwrap().into(), None).await.unwrap();
 
-    let engine = Arc::new(Flaky { engine: sqlite, away: away.clone(), refused });
+    let engine = Flaky { engine: sqlite, away: away.clone(), refused }.into_engine();
     let (end, shutdown) = watch::channel(false);
     // On a single thread, the admin's first access fails before the store is available again.
     let running = tokio::spawn(admin::run(Arc::new(Config::default()), engine, Network::plain(), shutdown));

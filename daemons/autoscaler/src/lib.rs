@@ -64,7 +64,7 @@ pub enum AutoscalerError {
 /// When the configuration is contradictory.
 pub fn run(
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     shutdown: Shutdown,
 ) -> Running<Result<(), AutoscalerError>> {
@@ -73,7 +73,7 @@ pub fn run(
 
 async fn work(
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     mut shutdown: Shutdown,
 ) -> Result<(), AutoscalerError> {
@@ -123,7 +123,7 @@ struct Seen {
 }
 
 struct Autoscaler {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     /// Connections by address.
     channels: HashMap<String, Channel>,

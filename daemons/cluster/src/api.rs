@@ -85,7 +85,7 @@ pub enum Request {
 pub(super) async fn serve(
     incoming: Incoming,
     ask: mpsc::Sender<Request>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     (backend, identities): (Arc<dyn Backend>, Identities),
     shutdown: Shutdown,
 ) {
@@ -110,7 +110,7 @@ pub(super) async fn serve(
 struct Api {
     ask: mpsc::Sender<Request>,
     /// The store maps `services/<name>` to a function. Endpoints are looked up for each request.
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     /// The backend creates a name after the store does, and removes it before the store does.
     backend: Arc<dyn Backend>,
     /// The key that encrypts environment variables is derived from the cluster service's own.

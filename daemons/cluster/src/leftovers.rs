@@ -30,7 +30,7 @@ const AWAY: u32 = 60;
 const REST: Duration = Duration::from_secs(1);
 
 /// Notifies the cluster service of changed functions. Never returns.
-pub(super) async fn watch_functions(engine: Arc<dyn Engine>, changed: Arc<Notify>) {
+pub(super) async fn watch_functions(engine: Arc<Engine>, changed: Arc<Notify>) {
     loop {
         if let Ok(mut changes) = deployed::watch(engine.store()).await {
             while let Some(Ok(_)) = changes.recv().await {
@@ -80,10 +80,11 @@ impl Cluster {
         }
         let in_use: BTreeSet<&str> = self.sets.values().map(|set| set.function.name()).collect();
         let is_left = |function: &str| deployed.is_removed(function) && !in_use.contains(function);
-        for queue in self.engine.queues().await?.iter().filter(|queue| queue.function().is_some_and(is_left))
+        for queue in
+            self.engine.queues.names().await?.iter().filter(|queue| queue.function().is_some_and(is_left))
         {
             // In a cloud, the daemon may lack the permission for this.
-            if let Err(error) = self.engine.remove_queue(queue).await {
+            if let Err(error) = self.engine.queues.remove(queue).await {
                 tracing::warn!(%error, "can't remove the queue of a removed function");
             }
         }
@@ -108,13 +109,13 @@ impl Cluster {
         let gateways: Vec<DaemonRecord> =
             gateways.iter().filter_map(|entry| serde_json::from_slice(&entry.value).ok()).collect();
         let mut away = BTreeSet::new();
-        for queue in self.engine.queues().await? {
+        for queue in self.engine.queues.names().await? {
             if !queue.is_outbound() || gateways.iter().any(|gateway| has_queue(gateway, &queue)) {
                 continue;
             }
             if self.away.contains(&queue) {
                 tracing::info!(%queue, "removing the queue of a gateway that is gone");
-                if let Err(error) = self.engine.remove_queue(&queue).await {
+                if let Err(error) = self.engine.queues.remove(&queue).await {
                     tracing::warn!(%error, "can't remove the queue of a gateway that is gone");
                 }
             } else {

@@ -87,7 +87,7 @@ pub struct Setup {
     /// reporting faults.
     pub fresh: bool,
     /// Queues and store.
-    pub engine: Arc<dyn Engine>,
+    pub engine: Arc<Engine>,
     /// The backend for pods.
     pub backend: Arc<dyn Backend>,
     /// The events of pods.
@@ -213,7 +213,7 @@ struct Cluster {
     config: Arc<Config>,
     state: PathBuf,
     identities: Identities,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     backend: Arc<dyn Backend>,
     /// The sets' records as this service last wrote or read them.
     sets: BTreeMap<String, SetRecord>,

@@ -18,7 +18,7 @@ use quorate_core::{
     set::{DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
 };
 use quorate_dag::BuiltIn;
-use quorate_engines::{Engine, queue::QueueName, sqlite::SqliteEngine, store::Change};
+use quorate_engines::{Engine, queue::QueueName, sqlite, store::Change};
 use quorate_gateway::client::Client;
 use quorate_pbft::{ReplicaId, membership::Reconfigure};
 use quorate_request::FunctionLimits;
@@ -95,7 +95,7 @@ impl Backend for ReadyPods {
 
 struct Service {
     client: Client,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     pods: Arc<ReadyPods>,
     /// Whether the engine is unavailable.
     away: Arc<AtomicBool>,
@@ -121,9 +121,8 @@ impl Service {
         config.functions.of_mut(BuiltIn::Add).replication = Replication::None;
         change(&mut config);
         let away = Arc::new(AtomicBool::new(false));
-        let engine = SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
-        let engine: Arc<dyn Engine> =
-            Arc::new(Flaky { engine, away: away.clone(), refused: watch::channel(0).0 });
+        let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
+        let engine = Flaky { engine, away: away.clone(), refused: watch::channel(0).0 }.into_engine();
         for (key, value) in before {
             engine.store().put(key, Bytes::copy_from_slice(value.as_bytes()), None).await.unwrap();
         }
@@ -331,7 +330,7 @@ async fn a_removed_function_leaves_only_its_public_keys() {
     assert_eq!(sets, "[]");
     assert_eq!([files(keys, "pub"), files(keys, "der"), files(modules, "wasm")], [5, 0, 0]);
     assert_eq!(engine.store().list("desired/").await.unwrap().0, []);
-    assert!(engine.queues().await.unwrap().iter().all(|queue| queue.function().is_none()));
+    assert!(engine.queues.names().await.unwrap().iter().all(|queue| queue.function().is_none()));
     service.stop().await;
 }
 
@@ -356,7 +355,7 @@ async fn queues_of_former_gateways_are_removed() {
         service.engine.queue(queue).await.unwrap();
     }
     let removed = async {
-        let queues = || async { service.engine.queues().await.unwrap() };
+        let queues = || async { service.engine.queues.names().await.unwrap() };
         while queues().await.iter().any(|queue| [&former, &other].contains(&queue)) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -1,7 +1,7 @@
 //! The configuration and its defaults. [`Sources::load`] combines `quorate.toml`, the environment and flags,
 //! and records the source of each value.
 
-mod engines;
+mod choice;
 mod error;
 mod keys;
 mod load;
@@ -10,12 +10,11 @@ mod pods;
 mod tests;
 mod tls;
 
-pub use engines::{Aws, Dynamo, Engines, Etcd, QueueEngine, RecordsEngine, Sqs, StoreEngine};
 pub use error::{ConfigError, ConfigErrorKind, ConfigErrors, ValueSource};
 pub use keys::{parse_time, quantity};
 pub use load::{EffectiveSetting, FILE, LoadedConfig, Sources};
 pub use pods::{Kubernetes, PodBackend, Spread};
-pub use quorate_engines::Durability;
+pub use quorate_engines::{Durability, registry::Engines};
 pub use quorate_request::FunctionLimits;
 pub use tls::{InternalTls, Tls};
 
@@ -403,9 +402,6 @@ impl Default for RequestLimits {
         }
     }
 }
-
-/// The default of `timeouts.lease` for SQS, where every renewal is a request over the network.
-pub(crate) const LEASE_ON_SQS: Duration = Duration::from_secs(10);
 
 /// The default of `timeouts.pod_start` for Kubernetes, where a pod needs a node, which may have to pull the
 /// image.

@@ -115,7 +115,7 @@ pub struct Testimony {
 ///
 /// # Errors
 /// When the store is not available.
-pub async fn keep(engine: &dyn Engine, fault: &Fault) -> Result<(), StoreError> {
+pub async fn keep(engine: &Engine, fault: &Fault) -> Result<(), StoreError> {
     let value = serde_json::to_vec(fault).expect("a fault is plain data");
     engine.store().put(&format!("{FAULTS}{}", fault.id), value.into(), None).await?;
     let (kept, _) = engine.store().list(FAULTS).await?;

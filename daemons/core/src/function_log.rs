@@ -228,7 +228,7 @@ mod tests {
     use quorate_engines::{
         Durability, Engine,
         clock::{Clock, ManualClock},
-        sqlite::{Options, SqliteEngine},
+        sqlite::{self, Options},
     };
     use std::sync::Arc;
 
@@ -248,9 +248,9 @@ mod tests {
     }
 
     /// An engine on which the function `f` is deployed.
-    async fn engine(folder: &tempfile::TempDir, clock: Arc<dyn Clock>) -> Arc<SqliteEngine> {
+    async fn engine(folder: &tempfile::TempDir, clock: Arc<dyn Clock>) -> Arc<Engine> {
         let options = Options { clock, ..Options::new(Durability::Process) };
-        let engine = SqliteEngine::open_with(&folder.path().join("db"), options).expect("it opens");
+        let engine = sqlite::open_with(&folder.path().join("db"), options).expect("it opens");
         engine.store().put("functions/f", Bytes::from_static(DEPLOYED), None).await.expect("a store");
         engine
     }

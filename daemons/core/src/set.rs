@@ -270,11 +270,7 @@ impl DaemonRecord {
     ///
     /// # Errors
     /// When the engine can't be reached. [`StoreError::Conflict`] if there is an instance with this name.
-    pub async fn announce(
-        &self,
-        engine: &Arc<dyn Engine>,
-        ttl: Duration,
-    ) -> Result<Announcement, StoreError> {
+    pub async fn announce(&self, engine: &Arc<Engine>, ttl: Duration) -> Result<Announcement, StoreError> {
         let key = format!("{DAEMONS}{}/{}", self.daemon, self.instance);
         let value = serde_json::to_vec(self).expect("texts and numbers have a JSON form");
         announce(engine, key, value.into(), ttl).await

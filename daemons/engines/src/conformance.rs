@@ -16,7 +16,7 @@ pub const PATIENCE: Duration = Duration::from_secs(20);
 /// An engine under test. It shares no data with other checks.
 pub struct EngineUnderTest {
     /// The engine.
-    pub engine: Arc<dyn Engine>,
+    pub engine: Arc<Engine>,
     /// The clock that its leases follow.
     pub time: Box<dyn Time>,
     /// A size in bytes that exceeds its limits for records, outcomes and receipts.

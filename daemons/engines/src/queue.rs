@@ -95,9 +95,10 @@ pub trait Queues: Send + Sync + 'static {
     ///
     /// # Errors
     /// When the engine can't be reached.
-    async fn queues(&self) -> Result<Vec<QueueName>, QueueError>;
+    async fn names(&self) -> Result<Vec<QueueName>, QueueError>;
 
-    /// Removes a queue, as [`Engine::remove_queue`](crate::Engine::remove_queue).
+    /// Removes a queue with its messages and dead letters, because its users no longer exist. Nonexistent queues are
+    /// ignored. Messages that are sent through an open handle afterwards reach nobody.
     ///
     /// # Errors
     /// When the engine can't be reached.

@@ -44,11 +44,10 @@ pub use options::{Options, POLL};
 
 use self::core::Core;
 use crate::{
-    ComposedEngine, Conclusion, Durability, Engine, Listener, StepError,
+    Conclusion, Durability, Engine, Listener, StepError, Transactions,
     clock::SystemClock,
     queue::{Queue, QueueError, QueueName, Queues},
-    records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
-    store::Store,
+    records::{Created, Finished, NewRecord, Records},
 };
 use async_trait::async_trait;
 use at_hand::{AtHand, REQUEST_BYTES_MAX};
@@ -70,15 +69,15 @@ use uuid::Uuid;
 /// What the file is called in a data folder.
 pub const FILE: &str = "quorate.db";
 
-/// The embedded engine.
+/// Opens the file, making it when there is none.
 ///
 /// ```
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// use quorate_engines::{Durability, Engine, queue::QueueName, sqlite::SqliteEngine};
+/// use quorate_engines::{Durability, queue::QueueName, sqlite};
 /// use std::time::Duration;
 ///
 /// # let folder = tempfile::tempdir()?;
-/// let engine = SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process)?;
+/// let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process)?;
 /// let inbound = engine.queue(&QueueName::inbound()).await?;
 /// inbound.send(vec!["look".into()]).await?;
 /// let got = inbound.receive(10, Duration::from_secs(2), Duration::from_secs(1)).await?;
@@ -87,54 +86,41 @@ pub const FILE: &str = "quorate.db";
 /// # }
 /// # tokio::runtime::Runtime::new().unwrap().block_on(example()).unwrap();
 /// ```
-pub struct SqliteEngine {
+///
+/// # Errors
+/// When the file can't be opened, or is not one of ours.
+pub fn open(path: &Path, durability: Durability) -> Result<Arc<Engine>, OpenError> {
+    let mut options = Options::new(durability);
+    // Without it, the processes that share the file may differ, and each of them still has an even clock.
+    match SystemClock::shared(&path.with_extension("clock")) {
+        Ok(clock) => options.clock = Arc::new(clock),
+        Err(error) => tracing::warn!(%error, path = %path.display(), "can't share a clock"),
+    }
+    open_with(path, options)
+}
+
+/// Opens the file with other options than the defaults.
+///
+/// # Errors
+/// As [`open`].
+pub fn open_with(path: &Path, options: Options) -> Result<Arc<Engine>, OpenError> {
+    let core = Core::start(path, options)?;
+    let records = Arc::new(SqliteRecords { core: Arc::clone(&core) });
+    let store = Arc::new(SqliteStore { core: Arc::clone(&core) });
+    let (queues, at_hand) = Default::default();
+    let database = Arc::new(Database { core, records: Arc::clone(&records), queues, at_hand });
+    Ok(Arc::new(Engine { queues: database.clone(), records, store, transactions: Some(database) }))
+}
+
+/// The queues of the file, and the transactions that also change a record.
+struct Database {
     core: Arc<Core>,
-    records: SqliteRecords,
-    store: SqliteStore,
+    records: Arc<SqliteRecords>,
     queues: Mutex<HashMap<QueueName, Arc<SqliteQueue>>>,
     at_hand: AtHand,
 }
 
-impl SqliteEngine {
-    /// Opens the file, making it when there is none.
-    ///
-    /// # Errors
-    /// When the file can't be opened, or is not one of ours.
-    pub fn open(path: &Path, durability: Durability) -> Result<Arc<Self>, OpenError> {
-        let mut options = Options::new(durability);
-        // Without it, the processes that share the file may differ, and each of them still has an even clock.
-        match SystemClock::shared(&path.with_extension("clock")) {
-            Ok(clock) => options.clock = Arc::new(clock),
-            Err(error) => tracing::warn!(%error, path = %path.display(), "can't share a clock"),
-        }
-        Self::open_with(path, options)
-    }
-
-    /// Opens the file with other options than the defaults.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    pub fn open_with(path: &Path, options: Options) -> Result<Arc<Self>, OpenError> {
-        let core = Core::start(path, options)?;
-        Ok(Arc::new(Self {
-            records: SqliteRecords { core: Arc::clone(&core) },
-            store: SqliteStore { core: Arc::clone(&core) },
-            queues: Mutex::default(),
-            at_hand: AtHand::default(),
-            core,
-        }))
-    }
-
-    /// The same in parts, for an engine that has some of them elsewhere.
-    #[must_use]
-    pub fn in_parts(self: &Arc<Self>) -> ComposedEngine {
-        ComposedEngine {
-            queues: Box::new(Arc::clone(self)),
-            records: Box::new(SqliteRecords { core: Arc::clone(&self.core) }),
-            store: Box::new(SqliteStore { core: Arc::clone(&self.core) }),
-        }
-    }
-
+impl Database {
     async fn queue_of(&self, name: &QueueName) -> Result<Arc<SqliteQueue>, QueueError> {
         if let Some(known) = self.queues.lock().unwrap_or_else(PoisonError::into_inner).get(name) {
             return Ok(Arc::clone(known));
@@ -146,27 +132,12 @@ impl SqliteEngine {
 }
 
 #[async_trait]
-impl Queues for Arc<SqliteEngine> {
+impl Queues for Database {
     async fn queue(&self, name: &QueueName) -> Result<Arc<dyn Queue>, QueueError> {
         Ok(self.queue_of(name).await?)
     }
 
-    async fn queues(&self) -> Result<Vec<QueueName>, QueueError> {
-        Engine::queues(&**self).await
-    }
-
-    async fn remove(&self, name: &QueueName) -> Result<(), QueueError> {
-        self.remove_queue(name).await
-    }
-}
-
-#[async_trait]
-impl Engine for SqliteEngine {
-    async fn queue(&self, name: &QueueName) -> Result<Arc<dyn Queue>, QueueError> {
-        Ok(self.queue_of(name).await?)
-    }
-
-    async fn queues(&self) -> Result<Vec<QueueName>, QueueError> {
+    async fn names(&self) -> Result<Vec<QueueName>, QueueError> {
         let names = self.core.read(|connection| {
             let mut names = connection.prepare_cached("SELECT name FROM queues ORDER BY name")?;
             names.query_map([], |row| Ok(QueueName::named(row.get_ref(0)?.as_str()?)))?.collect()
@@ -174,21 +145,16 @@ impl Engine for SqliteEngine {
         names.await.map_err(|failed| failed.of_queue(&QueueName::named("*")))
     }
 
-    async fn remove_queue(&self, name: &QueueName) -> Result<(), QueueError> {
+    async fn remove(&self, name: &QueueName) -> Result<(), QueueError> {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
         let removed = name.clone();
         let removed = self.core.write(0, move |tx| remove_queue(tx, removed.as_str())).await;
         removed.map_err(|failed| failed.of_queue(name))
     }
+}
 
-    fn records(&self) -> &dyn Records {
-        &self.records
-    }
-
-    fn store(&self) -> &dyn Store {
-        &self.store
-    }
-
+#[async_trait]
+impl Transactions for Database {
     async fn accept(
         &self,
         record: NewRecord,
@@ -196,7 +162,6 @@ impl Engine for SqliteEngine {
         message: Bytes,
     ) -> Result<Created, StepError> {
         let inbound = self.queue_of(inbound.name()).await?;
-        inbound.check(&message)?;
         let NewRecord { id, deadline_ms, expires_ms, .. } = record;
         let accepted_ms = self.records.now_ms();
         let (record, request) = self.records.prepare(record)?;
@@ -220,11 +185,8 @@ impl Engine for SqliteEngine {
         Ok(created?)
     }
 
-    async fn received(&self, id: Uuid) -> Result<Lookup, RecordsError> {
-        match self.at_hand.take(id) {
-            Some(record) => Ok(Lookup::Found(record)),
-            None => self.records.get(id).await,
-        }
+    fn take_accepted(&self, id: Uuid) -> Option<Record> {
+        self.at_hand.take(id)
     }
 
     fn listen(&self, outbound: &QueueName, listener: Weak<dyn Listener>) {
@@ -234,7 +196,6 @@ impl Engine for SqliteEngine {
     async fn conclude(&self, end: Conclusion<'_>) -> Result<Finished, StepError> {
         let inbound = self.queue_of(end.inbound.name()).await?;
         let outbound = self.queue_of(end.outbound.name()).await?;
-        outbound.check(&end.announcement)?;
         let ending = self.records.prepare_end(end.id, &end.outcome, end.receipt)?;
         let (announcement, handle) = (end.announcement, end.handle.clone());
         let listener = self.at_hand.listener(end.outbound.name());

@@ -16,7 +16,7 @@ use aws_sdk_dynamodb::{
 use faulty_dynamo::FaultyDynamo;
 use quorate_engines::Durability;
 use quorate_engines::{
-    ComposedEngine,
+    Engine,
     aws::{self, AwsOptions},
     clock::{Clock, ManualClock},
     conformance::EngineUnderTest,
@@ -24,7 +24,7 @@ use quorate_engines::{
         Created, NewRecord, Records,
         dynamo::{DynamoOptions, DynamoRecords},
     },
-    sqlite::{Options, SqliteEngine},
+    sqlite::{self, Options},
 };
 use quorate_request::{Outcome, Request};
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -127,9 +127,13 @@ async fn subject() -> EngineUnderTest {
     let fixture = Fixture::new().await;
     let folder = tempfile::tempdir().expect("a temporary folder");
     let options = Options { clock: fixture.clock.clone(), ..Options::new(Durability::Process) };
-    let rest = SqliteEngine::open_with(&folder.path().join("rest.db"), options).expect("it opens");
+    let rest = sqlite::open_with(&folder.path().join("rest.db"), options).expect("it opens");
     EngineUnderTest {
-        engine: Arc::new(ComposedEngine { records: Box::new(fixture.records().await), ..rest.in_parts() }),
+        engine: Arc::new(Engine {
+            records: Arc::new(fixture.records().await),
+            transactions: None,
+            ..Engine::clone(&rest)
+        }),
         time: Box::new(fixture.clock.clone()),
         too_large: RECEIPT_BYTES_MAX + 1,
         changes_kept: 10_000,

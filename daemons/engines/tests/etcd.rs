@@ -10,10 +10,10 @@ use crate::servers::etcd::Etcd;
 use leader_killing_store::LeaderKillingStore;
 use quorate_engines::Durability;
 use quorate_engines::{
-    ComposedEngine, Engine,
+    Engine,
     clock::SystemClock,
     conformance::EngineUnderTest,
-    sqlite::SqliteEngine,
+    sqlite,
     store::{
         Store,
         etcd::{EtcdOptions, EtcdStore},
@@ -31,9 +31,9 @@ async fn connect(etcd: &Etcd) -> EtcdStore {
 }
 
 /// An engine with this store, and with its queues and records in this folder.
-fn on_etcd(store: impl Store, folder: &tempfile::TempDir) -> Arc<dyn Engine> {
-    let rest = SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process).expect("it opens");
-    Arc::new(ComposedEngine { store: Box::new(store), ..rest.in_parts() })
+fn on_etcd(store: impl Store, folder: &tempfile::TempDir) -> Arc<Engine> {
+    let rest = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).expect("it opens");
+    Arc::new(Engine { store: Arc::new(store), ..Engine::clone(&rest) })
 }
 
 fn subject(store: impl Store, etcd: Arc<RwLock<Etcd>>) -> EngineUnderTest {

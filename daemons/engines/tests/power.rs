@@ -6,7 +6,7 @@ use quorate_engines::{
     Conclusion, Durability, Engine, StepError,
     queue::{Handle, Queue},
     records::{Created, Finished, RecordsError},
-    sqlite::{Options, SqliteEngine},
+    sqlite::{self, Options},
 };
 use std::{
     fs::File,
@@ -75,8 +75,8 @@ fn conclusion<'a>(
 async fn requests_are_received_before_their_sync_and_acknowledged_after_it() {
     let folder = tempfile::tempdir().expect("a folder");
     let options = Options { sync: slow, ..Options::new(Durability::Disk) };
-    let engine = SqliteEngine::open_with(&folder.path().join("db"), options).expect("it opens");
-    let (inbound, outbound) = (queue(&*engine, "inbound").await, queue(&*engine, "outbound").await);
+    let engine = sqlite::open_with(&folder.path().join("db"), options).expect("it opens");
+    let (inbound, outbound) = (queue(&engine, "inbound").await, queue(&engine, "outbound").await);
     let _finally = Finally;
     for is_repeatable in [false, true] {
         allow(0);
@@ -113,10 +113,10 @@ async fn nothing_is_written_after_the_disk_has_lost_a_write() {
     let folder = tempfile::tempdir().expect("a folder");
     let open = || {
         let options = Options { sync, ..Options::new(Durability::Disk) };
-        SqliteEngine::open_with(&folder.path().join("db"), options).expect("it opens")
+        sqlite::open_with(&folder.path().join("db"), options).expect("it opens")
     };
-    let accept = async |engine: &Arc<SqliteEngine>| {
-        let inbound = queue(&**engine, "inbound").await;
+    let accept = async |engine: &Arc<Engine>| {
+        let inbound = queue(engine, "inbound").await;
         soon(engine.accept(record(Uuid::now_v7()), &*inbound, "go".into())).await
     };
     let engine = open();

@@ -6,7 +6,7 @@ use quorate_engines::{
     clock::{Clock, ManualClock},
     queue::{Queue, QueueError, QueueName},
     records::{Created, Finished, Lookup, NewRecord, RecordsError},
-    sqlite::{self, OpenError, Options, SqliteEngine},
+    sqlite::{self, OpenError, Options},
     store::{Change, Revision, StoreError},
 };
 use quorate_request::{Outcome, Request};
@@ -43,8 +43,8 @@ impl Fixture {
         self.folder.path().join("quorate.db")
     }
 
-    fn open(&self) -> Arc<SqliteEngine> {
-        SqliteEngine::open_with(&self.path(), self.options.clone()).expect("it opens")
+    fn open(&self) -> Arc<Engine> {
+        sqlite::open_with(&self.path(), self.options.clone()).expect("it opens")
     }
 
     /// Reopens the engine with another time, as a new process.
@@ -54,7 +54,7 @@ impl Fixture {
     }
 }
 
-pub(crate) async fn queue(engine: &dyn Engine, name: &str) -> Arc<dyn Queue> {
+pub(crate) async fn queue(engine: &Engine, name: &str) -> Arc<dyn Queue> {
     engine.queue(&QueueName::named(name)).await.expect("the queue is there")
 }
 
@@ -87,8 +87,8 @@ fn writer_process() {
     let Some(path) = std::env::var_os("QUORATE_TEST_WRITER") else { return };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().worker_threads(2).build();
     runtime.expect("a runtime").block_on(async {
-        let engine = SqliteEngine::open(Path::new(&path), Durability::Process).expect("it opens");
-        let inbound = queue(&*engine, "inbound").await;
+        let engine = sqlite::open(Path::new(&path), Durability::Process).expect("it opens");
+        let inbound = queue(&engine, "inbound").await;
         let mut writers = tokio::task::JoinSet::new();
         for _ in 0..8 {
             let (engine, inbound) = (Arc::clone(&engine), Arc::clone(&inbound));
@@ -134,8 +134,8 @@ async fn every_acknowledged_write_survives_kill() {
         assert!(acknowledged.len() >= before + 200, "it was killed while it wrote");
     }
 
-    let engine = SqliteEngine::open(&path, Durability::Process).expect("it opens");
-    let inbound = queue(&*engine, "inbound").await;
+    let engine = sqlite::open(&path, Durability::Process).expect("it opens");
+    let inbound = queue(&engine, "inbound").await;
     let got = inbound.receive(1_000_000, LEASE, Duration::ZERO).await.expect("received");
     let messages: std::collections::BTreeSet<Uuid> =
         got.iter().map(|message| std::str::from_utf8(&message.body).unwrap().parse().unwrap()).collect();
@@ -156,7 +156,7 @@ async fn every_acknowledged_write_survives_kill() {
 async fn leases_survive_a_restart() {
     let fixture = Fixture::new();
     let engine = fixture.open();
-    let (q, store) = (queue(&*engine, "q").await, engine.store());
+    let (q, store) = (queue(&engine, "q").await, engine.store());
     q.send(vec!["a".into(), "b".into()]).await.unwrap();
     let got = q.receive(1, LEASE, Duration::ZERO).await.unwrap();
     let lease = store.grant(LEASE).await.unwrap();
@@ -165,7 +165,7 @@ async fn leases_survive_a_restart() {
 
     fixture.clock.advance(LEASE / 2);
     let engine = fixture.open();
-    let q = queue(&*engine, "q").await;
+    let q = queue(&engine, "q").await;
     let other = q.receive(10, LEASE * 10, Duration::ZERO).await.unwrap();
     assert_eq!(other.iter().map(|message| &message.body[..]).collect::<Vec<_>>(), [b"b"]);
     engine.store().renew(lease).await.unwrap();
@@ -196,7 +196,7 @@ async fn a_lease_can_expire_while_the_engine_is_not_running() {
 async fn a_clock_set_back_does_not_lengthen_leases() {
     let mut fixture = Fixture::new();
     let engine = fixture.open();
-    let q = queue(&*engine, "q").await;
+    let q = queue(&engine, "q").await;
     q.send(vec!["leased".into(), "waiting".into()]).await.unwrap();
     q.receive(1, LEASE, Duration::ZERO).await.unwrap();
     let lease = engine.store().grant(LEASE).await.unwrap();
@@ -205,7 +205,7 @@ async fn a_clock_set_back_does_not_lengthen_leases() {
 
     fixture.at(NOW_MS - 3_600_000);
     let engine = fixture.open();
-    let q = queue(&*engine, "q").await;
+    let q = queue(&engine, "q").await;
     let got = q.receive(10, LEASE, Duration::ZERO).await.unwrap();
     assert_eq!(got.iter().map(|message| &message.body[..]).collect::<Vec<_>>(), [b"waiting"]);
     let mut watch = engine.store().watch("leased", put.next()).await.unwrap();
@@ -247,14 +247,14 @@ async fn the_count_of_accepted_records_survives_a_restart() {
 async fn orders_before_the_engine_is_dropped_are_executed() {
     let fixture = Fixture::new();
     let engine = fixture.open();
-    let q = queue(&*engine, "q").await;
+    let q = queue(&engine, "q").await;
     let mut sending = Box::pin(q.send(vec!["a".into()]));
     // After the first poll, the writer has the order. The answer is dropped.
     let _ = futures::poll!(&mut sending);
     drop(sending);
     drop((q, engine));
     let engine = fixture.open();
-    let got = queue(&*engine, "q").await.receive(1, LEASE, Duration::ZERO).await.unwrap();
+    let got = queue(&engine, "q").await.receive(1, LEASE, Duration::ZERO).await.unwrap();
     assert_eq!(got.len(), 1);
 }
 
@@ -264,7 +264,7 @@ async fn orders_before_the_engine_is_dropped_are_executed() {
 async fn a_cancelled_receiver_keeps_no_messages() {
     let fixture = Fixture::new();
     let engine = fixture.open();
-    let q = queue(&*engine, "q").await;
+    let q = queue(&engine, "q").await;
     let mut cancelled = Box::pin(q.receive(10, LEASE, PATIENCE));
     assert!(futures::poll!(&mut cancelled).is_pending());
     q.send(vec!["a".into()]).await.unwrap();
@@ -278,7 +278,7 @@ async fn a_cancelled_receiver_keeps_no_messages() {
 async fn a_receiver_that_is_cancelled_at_any_time_keeps_no_messages() {
     let fixture = Fixture::new();
     let engine = fixture.open();
-    let q = queue(&*engine, "q").await;
+    let q = queue(&engine, "q").await;
     for _ in 0..100 {
         let receiver = Arc::clone(&q);
         let cancelled = tokio::spawn(async move { receiver.receive(1, LEASE, PATIENCE).await });
@@ -307,7 +307,7 @@ async fn messages_and_dead_letters_expire() {
     fixture.options.message_retention = Duration::from_secs(4 * 3600);
     fixture.options.dead_letter_retention = Duration::from_secs(14 * 3600);
     let engine = fixture.open();
-    let q = queue(&*engine, "q").await;
+    let q = queue(&engine, "q").await;
     q.send(vec!["dead".into()]).await.unwrap();
     q.receive(1, LEASE, Duration::ZERO).await.unwrap();
     fixture.clock.advance(LEASE);
@@ -342,7 +342,7 @@ async fn a_tombstone_expires() {
 }
 
 /// Simulates an hour in which as many requests expire as arrive.
-async fn hour(fixture: &Fixture, engine: &SqliteEngine, requests: usize) {
+async fn hour(fixture: &Fixture, engine: &Engine, requests: usize) {
     for _ in 0..requests {
         let id = Uuid::now_v7();
         let expires_ms = fixture.clock.now_ms() + 3 * 3_600_000;
@@ -397,7 +397,7 @@ async fn a_copy_can_be_created_during_writes() {
     sqlite::copy(&fixture.path(), &to).unwrap();
     let later = Uuid::now_v7();
     engine.records().create(record(later)).await.unwrap();
-    let copied = SqliteEngine::open_with(&to, fixture.options.clone()).unwrap();
+    let copied = sqlite::open_with(&to, fixture.options.clone()).unwrap();
     assert!(matches!(copied.records().get(id).await.unwrap(), Lookup::Found(_)));
     assert_eq!(copied.records().get(later).await.unwrap(), Lookup::Unknown);
     sqlite::copy(&fixture.path(), &to).expect_err("nothing is written over a database");
@@ -406,7 +406,7 @@ async fn a_copy_can_be_created_during_writes() {
 // Invalid files.
 
 fn refused(path: &Path) -> OpenError {
-    match SqliteEngine::open(path, Durability::Disk) {
+    match sqlite::open(path, Durability::Disk) {
         Ok(_) => panic!("{} was opened", path.display()),
         Err(error) => error,
     }
@@ -476,7 +476,7 @@ async fn with_a_full_disk_operations_fail_without_partial_changes() {
     let mut fixture = Fixture::new();
     fixture.options.file_pages_max = Some(64);
     let engine = fixture.open();
-    let (inbound, outbound) = (queue(&*engine, "inbound").await, queue(&*engine, "outbound").await);
+    let (inbound, outbound) = (queue(&engine, "inbound").await, queue(&engine, "outbound").await);
     let last = Uuid::now_v7();
     engine.accept(record(last), &*inbound, "last".into()).await.unwrap();
     let got = inbound.receive(1, LEASE, Duration::ZERO).await.unwrap();
@@ -519,7 +519,7 @@ async fn a_failed_order_does_not_affect_others_in_its_transaction() {
     let mut fixture = Fixture::new();
     fixture.options.file_pages_max = Some(64);
     let engine = fixture.open();
-    let q = queue(&*engine, "q").await;
+    let q = queue(&engine, "q").await;
     let (small, large) = (vec!["small".into()], vec![vec![7_u8; 600_000].into()]);
     for _ in 0..20 {
         // All three are polled together, so they are committed in one transaction or a few.
@@ -539,7 +539,7 @@ async fn a_database_that_another_process_locks_is_unavailable_until_it_is_releas
     let mut fixture = Fixture::new();
     fixture.options.busy_timeout = Duration::from_millis(10);
     let engine = fixture.open();
-    let q = queue(&*engine, "q").await;
+    let q = queue(&engine, "q").await;
     let holder = rusqlite::Connection::open(fixture.path()).unwrap();
     holder.execute_batch("BEGIN IMMEDIATE").unwrap();
     let id = Uuid::now_v7();
@@ -558,11 +558,11 @@ async fn a_database_that_another_process_locks_is_unavailable_until_it_is_releas
 async fn changes_of_another_process_are_noticed() {
     let fixture = Fixture::new();
     let (mine, other) = (fixture.open(), fixture.open());
-    let q = queue(&*mine, "q").await;
+    let q = queue(&mine, "q").await;
     let waiter = tokio::spawn(async move { q.receive(1, LEASE, PATIENCE).await });
     let mut watch = mine.store().watch("", Revision(0)).await.unwrap();
 
-    other.accept(record(Uuid::now_v7()), &*queue(&*other, "q").await, "look".into()).await.unwrap();
+    other.accept(record(Uuid::now_v7()), &*queue(&other, "q").await, "look".into()).await.unwrap();
     let put = other.store().put("k", "1".into(), None).await.unwrap();
     assert_eq!(soon(waiter).await.unwrap().unwrap()[0].body, "look");
     assert_eq!(soon(watch.recv()).await.unwrap().unwrap().revision(), put);
@@ -579,7 +579,7 @@ async fn two_processes_share_messages_and_revisions() {
     for engine in &engines {
         let engine = Arc::clone(engine);
         running.spawn(async move {
-            let q = queue(&*engine, "q").await;
+            let q = queue(&engine, "q").await;
             for _ in 0..EACH {
                 q.send(vec!["m".into()]).await.unwrap();
                 engine.store().put("k", "v".into(), None).await.unwrap();
@@ -592,7 +592,7 @@ async fn two_processes_share_messages_and_revisions() {
         });
     }
     let got: usize = soon(running.join_all()).await.into_iter().sum();
-    let left = queue(&*engines[0], "q").await.depth().await.unwrap();
+    let left = queue(&engines[0], "q").await.depth().await.unwrap();
     assert_eq!((got as u64 + left.waiting, left.in_flight), (2 * EACH as u64, got as u64));
     assert_eq!(engines[1].store().list("").await.unwrap().1, Revision(2 * EACH as u64));
 }

@@ -4,7 +4,7 @@ use quorate_engines::{
     Durability,
     clock::ManualClock,
     conformance::EngineUnderTest,
-    sqlite::{Options, SqliteEngine},
+    sqlite::{self, Options},
 };
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ async fn subject() -> EngineUnderTest {
         watch_capacity: 200,
         ..Options::new(Durability::Process)
     };
-    let engine = SqliteEngine::open_with(&folder.path().join("quorate.db"), options).expect("it opens");
+    let engine = sqlite::open_with(&folder.path().join("quorate.db"), options).expect("it opens");
     EngineUnderTest {
         engine,
         time: Box::new(clock),

@@ -7,7 +7,7 @@ use quorate_engines::{
     clock::ManualClock,
     queue::{Handle, Queue, QueueName},
     records::{Created, Finished, Lookup, NewRecord},
-    sqlite::{Options, SqliteEngine},
+    sqlite::{self, Options},
     store::{Change, LeaseId, Revision, Store, StoreError},
 };
 use quorate_request::{Outcome, Request};
@@ -24,7 +24,7 @@ struct EngineUnderTest {
     options: Options,
     clock: Arc<ManualClock>,
     now_ms: u64,
-    engine: Option<Arc<SqliteEngine>>,
+    engine: Option<Arc<Engine>>,
 }
 
 impl EngineUnderTest {
@@ -45,7 +45,7 @@ impl EngineUnderTest {
     fn restart(&mut self) {
         self.engine = None;
         let path = self.folder.path().join("quorate.db");
-        self.engine = Some(SqliteEngine::open_with(&path, self.options.clone()).expect("it opens"));
+        self.engine = Some(sqlite::open_with(&path, self.options.clone()).expect("it opens"));
     }
 
     async fn pass(&mut self, ms: u64) {
@@ -55,7 +55,7 @@ impl EngineUnderTest {
         self.engine().store().delete("nothing").await.expect("in order");
     }
 
-    fn engine(&self) -> &SqliteEngine {
+    fn engine(&self) -> &Engine {
         self.engine.as_deref().expect("open but while it restarts")
     }
 

@@ -11,7 +11,7 @@ use aws_sdk_sqs::config::{Credentials, SharedCredentialsProvider};
 use fake_sqs::FakeSqs;
 use quorate_engines::Durability;
 use quorate_engines::{
-    ComposedEngine,
+    Engine,
     aws::{self, AwsOptions},
     clock::SystemClock,
     conformance::EngineUnderTest,
@@ -19,7 +19,7 @@ use quorate_engines::{
         Queue, QueueName, Queues,
         sqs::{SqsOptions, SqsQueues},
     },
-    sqlite::SqliteEngine,
+    sqlite,
 };
 use std::{
     sync::{
@@ -87,9 +87,9 @@ async fn config(endpoint: &str) -> aws_config::SdkConfig {
 
 async fn subject_with(queues: SqsQueues, bench: Fixture) -> EngineUnderTest {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let rest = SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process).expect("it opens");
+    let rest = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).expect("it opens");
     EngineUnderTest {
-        engine: Arc::new(ComposedEngine { queues: Box::new(queues), ..rest.in_parts() }),
+        engine: Arc::new(Engine { queues: Arc::new(queues), transactions: None, ..Engine::clone(&rest) }),
         time: Box::new(SystemClock::default()),
         too_large: (64 << 20) + 1,
         changes_kept: 10_000,

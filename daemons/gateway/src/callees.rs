@@ -78,13 +78,13 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use quorate_core::deployed::{self, ExportedFunction, NewEnvironment, NewVersion};
-    use quorate_engines::{Durability, Engine as _, sqlite::SqliteEngine};
+    use quorate_engines::{Durability, sqlite};
     use quorate_request::FunctionLimits;
 
     #[tokio::test]
     async fn a_new_version_is_current_at_once_where_it_was_deployed_and_soon_elsewhere() {
         let folder = tempfile::tempdir().expect("a folder");
-        let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("opens");
+        let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("opens");
         let store = engine.store();
         let deploy = async |module: &'static [u8]| {
             let new = NewVersion {

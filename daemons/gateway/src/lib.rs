@@ -52,7 +52,7 @@ use quorate_core::{
     tls::TlsError,
 };
 use quorate_engines::{
-    Engine, Listener,
+    Engine,
     queue::{Queue, QueueError, QueueName},
 };
 
@@ -99,7 +99,7 @@ pub enum GatewayError {
 /// The state that all handlers share.
 struct Gateway {
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     inbound: Arc<dyn Queue>,
     /// The queue to which schedulers send this gateway's notifications.
@@ -124,7 +124,7 @@ struct Gateway {
 /// When the gateway can't start.
 pub fn run(
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     listener: TcpListener,
     shutdown: Shutdown,
@@ -144,7 +144,7 @@ pub fn run(
 /// When the gateway can't start.
 pub fn start(
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     listener: TcpListener,
     injector: Option<Injector>,
@@ -156,7 +156,7 @@ pub fn start(
 
 async fn prepare(
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     listener: TcpListener,
     injector: Option<Injector>,
@@ -170,8 +170,9 @@ async fn prepare(
     let outbound = QueueName::outbound(&instance);
     let hints = engine.queue(&outbound).await?;
     let waiters = Arc::new(Waiters::default());
-    let ends: Arc<dyn Listener> = Arc::clone(&waiters) as _;
-    engine.listen(&outbound, Arc::downgrade(&ends));
+    if let Some(transactions) = &engine.transactions {
+        transactions.listen(&outbound, Arc::downgrade(&waiters) as _);
+    }
     let scaling_history = Arc::new(ScalingHistory::default());
     tracing::info!(address = %listener.local_addr()?, %instance, "gateway listens");
     let gateway = Arc::new(Gateway {

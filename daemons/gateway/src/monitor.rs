@@ -25,17 +25,12 @@ use tokio::net::TcpListener;
 const PATIENCE: Duration = Duration::from_millis(800);
 
 /// Serves until shutdown.
-pub fn run(listener: TcpListener, engine: Arc<dyn Engine>, shutdown: Shutdown) -> Running {
+pub fn run(listener: TcpListener, engine: Arc<Engine>, shutdown: Shutdown) -> Running {
     start(listener, engine, shutdown.clone(), shutdown)
 }
 
 /// Serves until shutdown. As soon as the daemon is `leaving`, it is reported as not ready.
-pub fn start(
-    listener: TcpListener,
-    engine: Arc<dyn Engine>,
-    leaving: Shutdown,
-    shutdown: Shutdown,
-) -> Running {
+pub fn start(listener: TcpListener, engine: Arc<Engine>, leaving: Shutdown, shutdown: Shutdown) -> Running {
     let watched = Monitor { engine, leaving };
     let router = Router::new()
         .route("/healthz", get(healthz))
@@ -47,7 +42,7 @@ pub fn start(
 
 #[derive(Clone)]
 struct Monitor {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     leaving: Shutdown,
 }
 

@@ -30,6 +30,7 @@ use quorate_core::{
 use quorate_dag::BuiltIn;
 use quorate_engines::{
     queue::{Depth, Queue, QueueName},
+    registry::EMBEDDED,
     store::Entry,
 };
 use rustix::fs::statvfs;
@@ -172,7 +173,7 @@ pub(super) async fn view_of(network: &Network, replica: &Member) -> Option<Repli
 ))]
 pub(super) async fn queues(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<QueueStatus>>, Problem> {
     let mut all = Vec::new();
-    for name in gateway.engine.queues().await? {
+    for name in gateway.engine.queues.names().await? {
         let depth = gateway.engine.queue(&name).await?.depth().await?;
         all.push(QueueStatus {
             queue: name.to_string(),
@@ -258,7 +259,7 @@ impl Gateway {
     async fn existing_queue(&self, name: &str) -> Result<Arc<dyn Queue>, Problem> {
         let name = QueueName::named(name);
         // Opening a queue creates it, which a misspelt name must not do.
-        if !self.engine.queues().await?.contains(&name) {
+        if !self.engine.queues.names().await?.contains(&name) {
             return Err(UNKNOWN_QUEUE.with(format!("there is no queue `{:.80}`", name.as_str())));
         }
         Ok(self.engine.queue(&name).await?)
@@ -316,7 +317,7 @@ impl Gateway {
 
     /// Checks that the disk has room for the largest request, if requests are stored there.
     fn disk_has_room(&self) -> Result<(), Problem> {
-        let (needed, embedded) = (self.config.limits.body_bytes as u64, self.config.engines.need_file());
+        let (needed, embedded) = (self.config.limits.body_bytes as u64, self.config.engines.uses(EMBEDDED));
         // Some file systems don't tell their size.
         let disk = statvfs(&self.config.data).ok().filter(|disk| embedded && disk.f_blocks > 0);
         match disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
@@ -386,7 +387,7 @@ impl Gateway {
         if let Ok(accepted) = self.engine.records().accepted().await {
             self.metrics.accepted(accepted);
         }
-        let Ok(queues) = self.engine.queues().await else { return };
+        let Ok(queues) = self.engine.queues.names().await else { return };
         for function in self.functions().await.unwrap_or_default() {
             let layer = QueueName::layer(function.name());
             // Opening a queue would create it.

@@ -33,16 +33,16 @@ pub(super) struct ScalingHistory(Mutex<BTreeMap<String, VecDeque<ScalingStatus>>
 
 impl ScalingHistory {
     /// Follows the autoscaler until shutdown.
-    pub(super) async fn follow(self: Arc<Self>, engine: Arc<dyn Engine>, mut shutdown: Shutdown) {
+    pub(super) async fn follow(self: Arc<Self>, engine: Arc<Engine>, mut shutdown: Shutdown) {
         let mut retries = Retries::of("gateway");
         while !*shutdown.borrow() {
-            if let Err(error) = self.listen(&*engine, &mut retries).await {
+            if let Err(error) = self.listen(&engine, &mut retries).await {
                 retries.pause(&error, &mut shutdown).await;
             }
         }
     }
 
-    async fn listen(&self, engine: &dyn Engine, retries: &mut Retries) -> Result<(), StoreError> {
+    async fn listen(&self, engine: &Engine, retries: &mut Retries) -> Result<(), StoreError> {
         let (entries, revision) = engine.store().list(SCALING).await?;
         parsed(&entries).for_each(|status| self.add(status));
         let mut changes = engine.store().watch(SCALING, revision.next()).await?;

@@ -22,7 +22,7 @@ use quorate_engines::{
     Conclusion, Engine,
     queue::{Message, QueueName},
     records::Lookup,
-    sqlite::SqliteEngine,
+    sqlite,
 };
 use quorate_gateway as gateway;
 use quorate_gateway::{
@@ -53,7 +53,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// A gateway on a free port with its own engine.
 struct Fixture {
     address: SocketAddr,
-    engine: Arc<SqliteEngine>,
+    engine: Arc<Engine>,
     end: watch::Sender<bool>,
     gateway: JoinHandle<()>,
     scheduler: Option<JoinHandle<()>>,
@@ -129,13 +129,13 @@ impl Fixture {
     }
 }
 
-fn open(folder: &Path) -> Arc<SqliteEngine> {
-    SqliteEngine::open(&folder.join("quorate.db"), Durability::Process).expect("opens")
+fn open(folder: &Path) -> Arc<Engine> {
+    sqlite::open(&folder.join("quorate.db"), Durability::Process).expect("opens")
 }
 
 async fn start(
     config: &Config,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     address: &str,
 ) -> (SocketAddr, watch::Sender<bool>, JoinHandle<()>) {
     let listener = TcpListener::bind(address).await.expect("a port");
@@ -149,13 +149,13 @@ async fn start(
 }
 
 /// Receives requests from the inbound queue and concludes them.
-async fn schedule(engine: Arc<SqliteEngine>) {
+async fn schedule(engine: Arc<Engine>) {
     let inbound = engine.queue(&QueueName::inbound()).await.expect("a queue");
     loop {
         let messages =
             inbound.receive(10, Duration::from_secs(5), Duration::from_secs(5)).await.expect("receives");
         for message in messages {
-            conclude(&*engine, &message).await;
+            conclude(&engine, &message).await;
         }
     }
 }
@@ -166,7 +166,7 @@ struct Inbound {
     reply_to: String,
 }
 
-async fn conclude(engine: &dyn Engine, message: &Message) {
+async fn conclude(engine: &Engine, message: &Message) {
     let Inbound { id, reply_to } = serde_json::from_slice(&message.body).expect("as the gateway wrote it");
     let Lookup::Found(record) = engine.records().get(id).await.expect("reads") else {
         panic!("no record {id}")
@@ -500,7 +500,7 @@ async fn the_event_stream_reports_acceptance_and_outcome_and_ends() {
         let (text, ()) = tokio::join!(bench.raw(&request), async {
             let messages = bench.engine.queue(&QueueName::inbound()).await.expect("a queue");
             let messages = messages.receive(1, Duration::from_secs(5), PATIENCE).await.expect("receives");
-            conclude(&*bench.engine, &messages[0]).await;
+            conclude(&bench.engine, &messages[0]).await;
         });
         assert!(text.contains("content-type: text/event-stream"), "{text}");
         let events: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("event: ")).collect();
@@ -582,7 +582,7 @@ async fn the_gateway_refuses_requests_without_its_engine_and_recovers() {
     let mut bench = Fixture::idle(|_| {}).await;
     let away = Arc::new(AtomicBool::new(false));
     let (refused, mut refusals) = watch::channel(0);
-    let flaky = Arc::new(Flaky { engine: bench.engine.clone(), away: away.clone(), refused });
+    let flaky = Flaky { engine: bench.engine.clone(), away: away.clone(), refused }.into_engine();
     let (address, _end, _gateway) = start(&bench.config, flaky, "127.0.0.1:0").await;
     bench.address = address;
     let (code, text) = bench.send(Method::POST, "/v1/expressions", r#"{"expression": "1+2"}"#).await;
@@ -765,7 +765,7 @@ async fn health_readiness_metrics_and_the_document_are_served() {
     ] {
         assert!(metrics.contains(line), "{line} is not in\n{metrics}");
     }
-    let queues = bench.engine.queues().await.expect("lists");
+    let queues = bench.engine.queues.names().await.expect("lists");
     assert!(
         queues.iter().all(|queue| queue.function().is_none()),
         "reading metrics creates none: {queues:?}"

@@ -9,7 +9,6 @@ mod life;
 mod pods;
 
 use crate::{
-    engines::open,
     process::tell_service_manager,
     supervisor::{ControlSetup, FromControl, ToControl},
 };
@@ -22,7 +21,7 @@ use quorate_cluster::{
     backend::process::{PodCommand, PodReport, Program},
 };
 use quorate_core::{
-    config::{Config, PodBackend, StoreEngine},
+    config::{Config, PodBackend},
     fault::{self, FailureMode, Fault},
     hex, identity,
     network::Network,
@@ -35,6 +34,7 @@ use quorate_core::{
 };
 use quorate_engines::{
     Engine,
+    registry::EMBEDDED,
     store::{announce::Announcement, election::Leadership},
 };
 use quorate_gateway::{self as gateway, GatewayError, Injector, monitor};
@@ -149,7 +149,7 @@ pub async fn run_one(daemon: Daemon, config: Config, program: Program) -> Result
     let asked_to_end = shutdown::asked_to_end();
     let linger = if daemon == Daemon::Gateway { config.gateway.linger } else { Duration::ZERO };
     let state = state_folder(&config.data);
-    let engine = open(&config, &state).await?;
+    let engine = config.engines.open(&state, config.durability).await?;
     let (leave, leaving) = watch::channel(false);
     let (end, ending) = watch::channel(false);
     let mut running = Running::new(Arc::new(config), engine, leaving, ending)?;
@@ -187,7 +187,7 @@ pub async fn run_one(daemon: Daemon, config: Config, program: Program) -> Result
 /// The daemons that run in this process.
 struct Running {
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     /// The certificate authority and this process's certificate for connections inside the platform.
     control_tls: Option<ControlTls>,
     network: Network,
@@ -207,7 +207,7 @@ struct Running {
 impl Running {
     fn new(
         config: Arc<Config>,
-        engine: Arc<dyn Engine>,
+        engine: Arc<Engine>,
         leaving: Shutdown,
         ending: Shutdown,
     ) -> Result<Self, Failure> {
@@ -306,7 +306,7 @@ impl Running {
     /// Starts a separate cluster service. If the store is shared, it is only active while it is the leader.
     fn start_cluster_alone(&mut self, state: PathBuf, program: Program) {
         let (config, engine, ending) = (self.config.clone(), self.engine.clone(), self.ending.clone());
-        let is_shared = config.engines.store != StoreEngine::Sqlite;
+        let is_shared = config.engines.store != EMBEDDED;
         let (over, control_tls) = (engine.clone(), self.control_tls.clone());
         let work = move |ending| {
             let (over, control_tls) = (over.clone(), control_tls.clone());
@@ -372,11 +372,11 @@ async fn start(
     to_supervisor: &mpsc::UnboundedSender<FromControl>,
     pod_reports: mpsc::UnboundedReceiver<PodReport>,
 ) -> Result<(Running, watch::Sender<bool>), Failure> {
-    let engine = open(&setup.config, &setup.state).await?;
-    if setup.config.engines.store == StoreEngine::Sqlite {
-        life::forget_daemons(&*engine).await?;
+    let engine = setup.config.engines.open(&setup.state, setup.config.durability).await?;
+    if setup.config.engines.store == EMBEDDED {
+        life::forget_daemons(&engine).await?;
         if setup.restarts == 0 && setup.config.backend == PodBackend::Process {
-            life::forget_pods(&*engine, &setup.config, &setup.state).await?;
+            life::forget_pods(&engine, &setup.config, &setup.state).await?;
         }
     }
     if setup.restarts > 0 {
@@ -391,7 +391,7 @@ async fn start(
             lie: None,
             replaced_ms: None,
         };
-        fault::keep(&*engine, &fault).await?;
+        fault::keep(&engine, &fault).await?;
     }
     let (orders, mut order_receiver) = mpsc::unbounded_channel::<PodCommand>();
     let orders_to = to_supervisor.clone();
@@ -404,7 +404,7 @@ async fn start(
     });
     let (end, ending) = watch::channel(false);
     let mut running = Running::new(Arc::new(setup.config.clone()), engine, ending.clone(), ending)?;
-    if setup.config.engines.store == StoreEngine::Sqlite {
+    if setup.config.engines.store == EMBEDDED {
         running.lease = LEASE_ALONE;
     }
     if accepts_faults {
@@ -436,7 +436,7 @@ async fn start(
 }
 
 /// Tells the supervisor regularly that the gateway still serves, as long as this process and its engine answer.
-async fn say_alive(engine: Arc<dyn Engine>, to_supervisor: mpsc::UnboundedSender<FromControl>, url: String) {
+async fn say_alive(engine: Arc<Engine>, to_supervisor: mpsc::UnboundedSender<FromControl>, url: String) {
     loop {
         tokio::time::sleep(ALIVE_EVERY).await;
         // This waits for the thread that writes, and changes nothing. An error is an answer, too.
@@ -478,7 +478,7 @@ async fn serve(
 
 /// Runs the work whenever this instance is the leader.
 async fn lead<E, F>(
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     daemon: Daemon,
     lease: Duration,
     mut ending: Shutdown,

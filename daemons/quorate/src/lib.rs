@@ -6,7 +6,6 @@
 pub mod cli;
 pub mod control;
 pub mod data_lock;
-mod engines;
 mod log;
 mod process;
 pub mod supervisor;

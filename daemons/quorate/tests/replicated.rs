@@ -17,7 +17,7 @@ use quorate_engines::{
     Engine,
     queue::QueueName,
     records::{Lookup, NewRecord},
-    sqlite::SqliteEngine,
+    sqlite,
 };
 use quorate_pbft::{
     Configuration, GroupId,
@@ -202,7 +202,7 @@ impl Set {
 }
 
 struct Platform {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     _scheduler: Pod,
     set: Set,
     _folder: tempfile::TempDir,
@@ -215,8 +215,7 @@ impl Platform {
 
     async fn with(group: quorate_pbft::Limits) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let engine: Arc<dyn Engine> =
-            SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
+        let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
         let config = Config {
             data: "unused".into(),
             listen: "127.0.0.1:0".parse().unwrap(),

@@ -1,7 +1,7 @@
 //! Platforms that can't start, and backups into folders of every kind.
 
 use crate::cli::{Ended, command, ended};
-use quorate_engines::{Durability, sqlite::SqliteEngine};
+use quorate_engines::{Durability, sqlite};
 use rcgen::{CertificateParams, KeyPair};
 use std::{fs, path::Path};
 
@@ -51,7 +51,7 @@ fn a_backup_can_be_made_in_every_empty_folder() {
     for place in [&data.join("platform"), &data.join("identities"), &empty, &disk.join("lost+found")] {
         fs::create_dir_all(place).expect("made");
     }
-    drop(SqliteEngine::open(&data.join("platform/quorate.db"), Durability::Process).expect("made"));
+    drop(sqlite::open(&data.join("platform/quorate.db"), Durability::Process).expect("made"));
     let content = |place: &Path| {
         let mut names: Vec<_> =
             fs::read_dir(place).expect("there").map(|entry| entry.expect("read").file_name()).collect();

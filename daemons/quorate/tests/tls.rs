@@ -9,7 +9,7 @@ use quorate_core::{
     pod::{Attachment, PodSpec, attach},
     tls::{Authority, CertificateFiles, Credentials, Name, Role},
 };
-use quorate_engines::{Engine, sqlite::SqliteEngine};
+use quorate_engines::sqlite;
 use quorate_pbft::{Configuration, GroupId};
 use quorate_pods::{replica, worker};
 use quorate_scheduler as scheduler;
@@ -135,8 +135,8 @@ impl Platform {
         all.push(at("attach", address, ATTACH, Role::Worker.name(), control));
 
         let config = Arc::new(Config { data: self.folder.path().into(), ..Config::default() });
-        let engine = SqliteEngine::open(&self.path("quorate.db"), Durability::Process).unwrap();
-        let engine: Arc<dyn Engine> = engine;
+        let engine = sqlite::open(&self.path("quorate.db"), Durability::Process).unwrap();
+        let engine = engine;
         let (port, address) = bind().await;
         let (network, ending) = (self.network(Role::Control), ended());
         tokio::spawn(scheduler::run(config.clone(), engine.clone(), network.clone(), port, ending));

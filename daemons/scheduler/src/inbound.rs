@@ -68,7 +68,7 @@ pub(crate) struct OutboundMessage {
 /// Receives and concludes requests.
 pub(super) struct Inbound {
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     leases: Leases,
     runs: Arc<Semaphore>,
     text: Arc<Semaphore>,
@@ -82,7 +82,7 @@ pub(super) struct Inbound {
 impl Inbound {
     pub(super) async fn open(
         config: Arc<Config>,
-        engine: Arc<dyn Engine>,
+        engine: Arc<Engine>,
         costs: watch::Receiver<Costs>,
         meters: Arc<Meters>,
         events: mpsc::Sender<Event>,
@@ -104,7 +104,7 @@ impl Inbound {
         &self.leases
     }
 
-    pub(super) fn engine(&self) -> &Arc<dyn Engine> {
+    pub(super) fn engine(&self) -> &Arc<Engine> {
         &self.engine
     }
 

@@ -40,7 +40,7 @@ const REPORT: Duration = Duration::from_secs(1);
 
 /// A scheduler's access to the platform's layer queues.
 pub(super) struct Layers {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     /// The leases of each layer queue in use.
     leases: Mutex<HashMap<Function, Arc<Leases>>>,
     lease: Duration,
@@ -53,7 +53,7 @@ pub(super) struct Layers {
 
 impl Layers {
     pub(super) fn new(
-        engine: Arc<dyn Engine>,
+        engine: Arc<Engine>,
         lease: Duration,
         (me, network): (String, Network),
         meters: Arc<Meters>,

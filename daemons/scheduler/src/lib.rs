@@ -71,7 +71,7 @@ const STORE_LOGS: Duration = Duration::from_secs(1);
 /// When the engine can't be reached at the start or the listener fails.
 pub fn run(
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     listener: TcpListener,
     shutdown: Shutdown,
@@ -81,7 +81,7 @@ pub fn run(
 
 async fn work(
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     listener: TcpListener,
     mut shutdown: Shutdown,

@@ -41,7 +41,7 @@ type Waiting = (String, LogEntry, OwnedSemaphorePermit);
 impl Logs {
     /// Starts to store logs in `engine` for about the time `keep`. The returned future ends when this is dropped and
     /// everything is stored.
-    pub(super) fn start(engine: Arc<dyn Engine>, keep: Duration) -> (Self, impl Future<Output = ()> + Send) {
+    pub(super) fn start(engine: Arc<Engine>, keep: Duration) -> (Self, impl Future<Output = ()> + Send) {
         // Its bytes are limited by `room`.
         let (to, waiting) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(WAITING_BYTES as usize));
@@ -68,7 +68,7 @@ impl Logs {
 }
 
 async fn store(
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     keep: Duration,
     mut waiting: mpsc::UnboundedReceiver<Waiting>,
     left_out: Arc<AtomicU64>,
@@ -102,12 +102,12 @@ async fn store(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_engines::{Durability, sqlite::SqliteEngine};
+    use quorate_engines::{Durability, sqlite};
 
     #[tokio::test]
     async fn what_waits_for_the_store_is_bounded() {
         let folder = tempfile::tempdir().expect("a folder");
-        let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+        let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
         let (logs, stored) = Logs::start(engine, Duration::from_secs(3600));
         let text = vec![b'a'; (16 << 10) - ENTRY_BYTES];
         for _ in 0..100 {

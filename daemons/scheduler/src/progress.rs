@@ -147,7 +147,7 @@ impl ProgressWriter {
 
     /// Starts to store the run's progress, after any former write has finished, unless it is too large.
     /// Returns its size in bytes.
-    pub(super) fn write(&mut self, engine: &Arc<dyn Engine>, id: Uuid, progress: &StoredProgress) -> usize {
+    pub(super) fn write(&mut self, engine: &Arc<Engine>, id: Uuid, progress: &StoredProgress) -> usize {
         self.times += 1;
         let bytes = progress.encode_to_vec();
         let written = bytes.len();
@@ -200,14 +200,13 @@ pub(super) async fn forget(store: &dyn Store, id: Uuid) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_engines::{Durability, sqlite::SqliteEngine};
+    use quorate_engines::{Durability, sqlite};
     use quorate_request::NodeRun;
 
     #[tokio::test]
     async fn gateways_read_the_timeline_of_stored_progress() {
         let folder = tempfile::tempdir().expect("a folder");
-        let engine: Arc<dyn Engine> =
-            SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("opens");
+        let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("opens");
         let run = NodeRun { node: 3, set: "add-0".into(), start_ms: 1.5, end_ms: 2.0 };
         let progress = StoredProgress { run: vec![7], timeline: vec![(&run).into()], ..Default::default() };
         let (id, mut writer) = (Uuid::now_v7(), ProgressWriter::default());

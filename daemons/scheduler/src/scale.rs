@@ -21,7 +21,7 @@ const TRIES: u32 = 25;
 /// Requests a worker for each function that arrives through `wanted`, until that channel closes. The event
 /// loop repeats a function if it still has no worker after a while.
 pub(super) async fn run(
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     network: Network,
     mut wanted: mpsc::UnboundedReceiver<Function>,
     events: mpsc::Sender<Event>,
@@ -32,7 +32,7 @@ pub(super) async fn run(
             functions.insert(function);
         }
         for _ in 0..TRIES {
-            match tokio::time::timeout(CALL, ask(&*engine, &network, &mut functions, &events)).await {
+            match tokio::time::timeout(CALL, ask(&engine, &network, &mut functions, &events)).await {
                 Ok(Ok(())) => break,
                 Ok(Err(error)) => tracing::debug!(%error, "can't ask the cluster service for workers yet"),
                 Err(_) => tracing::warn!("the cluster service did not answer within {CALL:?}"),
@@ -57,7 +57,7 @@ enum AskError {
 
 /// Requests a worker for each of these functions, and removes those whose request succeeded.
 async fn ask(
-    engine: &dyn Engine,
+    engine: &Engine,
     network: &Network,
     functions: &mut BTreeSet<Function>,
     events: &mpsc::Sender<Event>,

@@ -16,9 +16,9 @@ const REST: Duration = Duration::from_millis(200);
 struct Ended;
 
 /// Lists the sets and then watches their changes. Lists them again if changes were missed. Never returns.
-pub(super) async fn watch(engine: Arc<dyn Engine>, events: mpsc::Sender<Event>) {
+pub(super) async fn watch(engine: Arc<Engine>, events: mpsc::Sender<Event>) {
     loop {
-        match follow(&*engine, &events).await {
+        match follow(&engine, &events).await {
             Err(Ended) => return,
             Ok(StoreError::Compacted(_)) => {}
             Ok(error) => {
@@ -29,7 +29,7 @@ pub(super) async fn watch(engine: Arc<dyn Engine>, events: mpsc::Sender<Event>) 
     }
 }
 
-async fn follow(engine: &dyn Engine, events: &mpsc::Sender<Event>) -> Result<StoreError, Ended> {
+async fn follow(engine: &Engine, events: &mpsc::Sender<Event>) -> Result<StoreError, Ended> {
     let (entries, revision) = match engine.store().list(SETS).await {
         Ok(listed) => listed,
         Err(error) => return Ok(error),

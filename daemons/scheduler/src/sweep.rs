@@ -22,7 +22,7 @@ const LETTERS: usize = 100;
 const AGAIN: Duration = Duration::from_secs(30);
 
 /// Sweeps regularly. Never returns.
-pub(super) async fn run(engine: Arc<dyn Engine>, timeouts: Timeouts, events: mpsc::Sender<Event>) {
+pub(super) async fn run(engine: Arc<Engine>, timeouts: Timeouts, events: mpsc::Sender<Event>) {
     let mut sent: HashMap<Uuid, Instant> = HashMap::new();
     let mut revived = Instant::now();
     let mut ticks = tokio::time::interval(EVERY);
@@ -34,11 +34,11 @@ pub(super) async fn run(engine: Arc<dyn Engine>, timeouts: Timeouts, events: mps
         sent.retain(|_, at| now < *at + AGAIN);
         if now >= revived + AGAIN {
             revived = now;
-            if let Err(error) = revive(&*engine).await {
+            if let Err(error) = revive(&engine).await {
                 tracing::warn!(%error, "can't return dead letters to the inbound queue");
             }
         }
-        match overdue(&*engine, &timeouts).await {
+        match overdue(&engine, &timeouts).await {
             Ok(mut ids) => {
                 ids.retain(|id| !sent.contains_key(id));
                 sent.extend(ids.iter().map(|id| (*id, now)));
@@ -57,7 +57,7 @@ pub(super) async fn run(engine: Arc<dyn Engine>, timeouts: Timeouts, events: mps
 /// Returns dead letters about requests to the inbound queue. A message becomes one if several schedulers in a row have
 /// ended while they worked on its request. Whoever receives it again continues the request, or deletes the message if the
 /// request has ended meanwhile. Other dead letters stay for operators.
-async fn revive(engine: &dyn Engine) -> Result<(), QueueError> {
+async fn revive(engine: &Engine) -> Result<(), QueueError> {
     let inbound = engine.queue(&QueueName::inbound()).await?;
     if inbound.depth().await?.dead == 0 {
         return Ok(());
@@ -79,7 +79,7 @@ async fn remove_expired(records: &dyn Records) -> Result<(), RecordsError> {
 /// Finds overdue requests: those that have waited longer than an expired lease would explain. While the
 /// inbound queue has waiting messages, theirs are probably among them, so only requests after their deadline
 /// are sent again.
-async fn overdue(engine: &dyn Engine, timeouts: &Timeouts) -> Result<Vec<Uuid>, quorate_engines::StepError> {
+async fn overdue(engine: &Engine, timeouts: &Timeouts) -> Result<Vec<Uuid>, quorate_engines::StepError> {
     let waiting = engine.queue(&QueueName::inbound()).await?.depth().await?.waiting;
     let age = if waiting == 0 { (timeouts.lease * 5).max(Duration::from_secs(10)) } else { timeouts.request };
     Ok(engine.records().overdue(age, OVERDUE).await?)
@@ -92,7 +92,7 @@ mod tests {
     use quorate_engines::{
         Durability,
         records::NewRecord,
-        sqlite::{Options, SqliteEngine},
+        sqlite::{self, Options},
     };
     use quorate_request::Request;
 
@@ -100,7 +100,7 @@ mod tests {
     async fn dead_letters_about_requests_are_received_again_and_others_stay() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let options = Options { max_receives: 1, ..Options::new(Durability::Process) };
-        let engine = SqliteEngine::open_with(&folder.path().join("quorate.db"), options).expect("opens");
+        let engine = sqlite::open_with(&folder.path().join("quorate.db"), options).expect("opens");
         let inbound = engine.queue(&QueueName::inbound()).await.expect("a queue");
         let message = InboundMessage { id: Uuid::now_v7(), reply_to: None };
         let message: Bytes = serde_json::to_vec(&message).expect("plain data").into();
@@ -110,7 +110,7 @@ mod tests {
             for _ in 0..2 {
                 inbound.receive(10, Duration::ZERO, Duration::ZERO).await.expect("received");
             }
-            revive(&*engine).await.expect("revived");
+            revive(&engine).await.expect("revived");
             assert_eq!(inbound.depth().await.expect("a queue").waiting, waiting);
         }
     }
@@ -118,8 +118,7 @@ mod tests {
     #[tokio::test]
     async fn a_sweep_removes_all_expired_records() {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let engine =
-            SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process).expect("opens");
+        let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).expect("opens");
         let request = Request {
             expression: "1".into(),
             parameters: [].into(),

@@ -18,12 +18,11 @@ use quorate_core::{
 };
 use quorate_dag::BuiltIn;
 use quorate_engines::{
-    Conclusion, Engine, StepError,
+    Conclusion, Engine, StepError, Transactions,
     clock::{Clock, SystemClock},
-    queue::{Queue, QueueError, QueueName},
-    records::{Finished, Lookup, NewRecord, Records},
-    sqlite::{Options, SqliteEngine},
-    store::Store,
+    queue::{Queue, QueueName},
+    records::{Created, Finished, Lookup, NewRecord},
+    sqlite::{self, Options},
 };
 use quorate_pods::worker;
 use quorate_request::{Callee, FunctionLimits, Outcome, Request};
@@ -88,7 +87,7 @@ impl Drop for Killable {
 
 struct Platform {
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     _folder: tempfile::TempDir,
 }
 
@@ -112,7 +111,7 @@ impl Platform {
     fn with_clock(config: Config, clock: impl Clock) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let options = Options { clock: Arc::new(clock), ..Options::new(Durability::Process) };
-        let engine = SqliteEngine::open_with(&folder.path().join("quorate.db"), options).unwrap();
+        let engine = sqlite::open_with(&folder.path().join("quorate.db"), options).unwrap();
         Self { config: Arc::new(config), engine, _folder: folder }
     }
 
@@ -274,30 +273,19 @@ where
 
 /// An engine that notes for each conclusion whether it counts as repeatable.
 struct Noting {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     repeatable: Mutex<Vec<bool>>,
 }
 
 #[tonic::async_trait]
-impl Engine for Noting {
-    async fn queue(&self, name: &QueueName) -> Result<Arc<dyn Queue>, QueueError> {
-        self.engine.queue(name).await
-    }
-
-    async fn queues(&self) -> Result<Vec<QueueName>, QueueError> {
-        self.engine.queues().await
-    }
-
-    async fn remove_queue(&self, name: &QueueName) -> Result<(), QueueError> {
-        self.engine.remove_queue(name).await
-    }
-
-    fn records(&self) -> &dyn Records {
-        self.engine.records()
-    }
-
-    fn store(&self) -> &dyn Store {
-        self.engine.store()
+impl Transactions for Noting {
+    async fn accept(
+        &self,
+        record: NewRecord,
+        inbound: &dyn Queue,
+        message: bytes::Bytes,
+    ) -> Result<Created, StepError> {
+        self.engine.accept(record, inbound, message).await
     }
 
     async fn conclude(&self, end: Conclusion<'_>) -> Result<Finished, StepError> {
@@ -310,7 +298,8 @@ impl Engine for Noting {
 async fn an_outcome_counts_as_repeatable_if_all_its_results_are() {
     let platform = Platform::new(config(256));
     let noting = Arc::new(Noting { engine: Arc::clone(&platform.engine), repeatable: Mutex::default() });
-    let platform = Platform { engine: Arc::clone(&noting) as Arc<dyn Engine>, ..platform };
+    let engine = Engine { transactions: Some(noting.clone()), ..Engine::clone(&platform.engine) };
+    let platform = Platform { engine: Arc::new(engine), ..platform };
     let _workers = (platform.worker(BuiltIn::Add, 1).await, platform.worker(BuiltIn::Div, 1).await);
     // This worker does not say so.
     let _mul = platform.slow_worker(BuiltIn::Mul).await;

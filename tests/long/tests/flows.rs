@@ -563,7 +563,7 @@ async fn a_burst_waits_on_the_layer_queue_for_additional_pods() {
         config.timeouts.operation = NEVER;
     };
     let platform = warm(platform, &["1+2"]).await;
-    let queues = platform.engine.queues().await.expect("the engine is there");
+    let queues = platform.engine.queues.names().await.expect("the engine is there");
     assert!(
         queues.contains(&QueueName::named("layer-add")),
         "(a) a function in use has its queue: {queues:?}"

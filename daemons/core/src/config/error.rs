@@ -84,7 +84,7 @@ pub enum ConfigErrorKind {
         /// The key.
         key: String,
         /// The expected value, with an example.
-        expected: &'static str,
+        expected: String,
         /// What was found.
         found: &'static str,
         /// The value that was probably meant.
@@ -98,7 +98,7 @@ pub enum ConfigErrorKind {
         /// The wrong value.
         value: String,
         /// The expected value, with an example.
-        expected: &'static str,
+        expected: String,
         /// The value that was probably meant.
         suggestion: Option<String>,
     },

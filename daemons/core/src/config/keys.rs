@@ -1,9 +1,14 @@
 //! The keys of the configuration, with their meanings and valid values.
 
-use super::{Config, ConfigErrorKind, FunctionConfig, FunctionLimits, Replication, engines::Choice};
+use super::{
+    Config, ConfigErrorKind, FunctionConfig, FunctionLimits, Replication,
+    choice::{Choice, listed},
+};
 use crate::function::{ALL_FUNCTIONS, is_free_name};
 use quorate_dag::BuiltIn;
+use quorate_engines::registry::{self, Part, TextRule};
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     ops::RangeInclusive,
     path::PathBuf,
@@ -60,28 +65,17 @@ keys! {
         "timeouts.probes_missed" => Count(timeouts.probes_missed, 1..=100), "successive missed probes after which a pod counts as faulty";
         "timeouts.fault_pause" => Time(timeouts.fault_pause, seconds(0, HOUR)), "time for a faulty worker to recover before its worker set is replaced";
         "timeouts.pod_start" => Time(timeouts.pod_start, from_ms(100, HOUR)), "time for a pod to start";
-        "engines.queues" => Choice(engines.queues), "engine for queues: sqlite (in the data folder) or sqs";
-        "engines.records" => Choice(engines.records), "engine for records: sqlite (in the data folder) or dynamo";
-        "engines.store" => Choice(engines.store), "engine for metadata: sqlite (in the data folder) or etcd";
-        "aws.region" => Word(engines.aws.region), "region of SQS and DynamoDB; empty: from the AWS environment";
-        "aws.endpoint" => Url(engines.aws.endpoint), "endpoint of SQS and DynamoDB; empty: the region's";
-        "sqs.prefix" => Name(engines.sqs.prefix, NameRule::Queue), "prefix for the names of queues";
-        "dynamo.table" => Name(engines.dynamo.table, NameRule::Table), "table for records";
-        "etcd.endpoints" => Urls(engines.etcd.endpoints), "client URLs of the members, separated by commas";
-        "etcd.prefix" => Name(engines.etcd.prefix, NameRule::Key), "prefix for keys";
-        "etcd.ca" => File(engines.etcd.ca), "PEM file with the CA certificate of the members; empty: the system's CAs";
-        "etcd.cert" => File(engines.etcd.cert), "PEM file with the client certificate; empty: none";
-        "etcd.key" => File(engines.etcd.key), "PEM file with the certificate's key";
-        "etcd.user" => Word(engines.etcd.user), "user name, if etcd requires authentication";
-        "etcd.password_file" => File(engines.etcd.password_file), "file with the user's password";
-        "kubernetes.namespace" => Label(kubernetes.namespace), "namespace of the pods; empty: that of this process, or of the kubeconfig";
-        "kubernetes.image" => Word(kubernetes.image), "image of the pods, with this program as its entry point";
-        "kubernetes.prefix" => Name(kubernetes.prefix, NameRule::Object), "prefix for the names of Kubernetes objects";
+        "engines.queues" => Engine(engines.queues, Part::Queues), "engine for queues: sqlite (in the data folder) or sqs";
+        "engines.records" => Engine(engines.records, Part::Records), "engine for records: sqlite (in the data folder) or dynamo";
+        "engines.store" => Engine(engines.store, Part::Store), "engine for metadata: sqlite (in the data folder) or etcd";
+        "kubernetes.namespace" => Optional(kubernetes.namespace, LABEL), "namespace of the pods; empty: that of this process, or of the kubeconfig";
+        "kubernetes.image" => Optional(kubernetes.image, TextRule::WORD), "image of the pods, with this program as its entry point";
+        "kubernetes.prefix" => Text(kubernetes.prefix, OBJECT), "prefix for the names of Kubernetes objects";
         "kubernetes.spread" => Choice(kubernetes.spread), "separate nodes for the replicas of a set: hard (required) or soft (preferred)";
-        "kubernetes.cpu" => Name(kubernetes.cpu, NameRule::Quantity), "CPU request of each pod";
-        "kubernetes.memory" => Name(kubernetes.memory, NameRule::Quantity), "memory request of each pod";
-        "kubernetes.disk" => Name(kubernetes.disk, NameRule::Quantity), "size limit of a replica's journal, and size of its volume if it keeps state";
-        "kubernetes.storage_class" => Word(kubernetes.storage_class), "storage class of the volumes for state; empty: the default of the cluster";
+        "kubernetes.cpu" => Text(kubernetes.cpu, QUANTITY), "CPU request of each pod";
+        "kubernetes.memory" => Text(kubernetes.memory, QUANTITY), "memory request of each pod";
+        "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "size limit of a replica's journal, and size of its volume if it keeps state";
+        "kubernetes.storage_class" => Optional(kubernetes.storage_class, TextRule::WORD), "storage class of the volumes for state; empty: the default of the cluster";
     }
 
     /// The keys of `[limits]` for calls of all deployed functions. The section of a deployed function has them, too.
@@ -126,19 +120,10 @@ fn has<T>(keys: &[Key<T>], key: &str) -> bool {
 }
 
 /// The sections, without those of single functions.
-pub(super) const SECTIONS: [&str; 11] = [
-    "gateway",
-    "tls",
-    "limits",
-    "timeouts",
-    "functions",
-    "engines",
-    "aws",
-    "sqs",
-    "dynamo",
-    "etcd",
-    "kubernetes",
-];
+pub(super) fn top_sections() -> BTreeSet<&'static str> {
+    let keys = KEYS.iter().map(|(key, ..)| *key).chain(registry::settings().map(|setting| setting.key));
+    keys.filter_map(|key| Some(key.split_once('.')?.0)).chain(["functions"]).collect()
+}
 
 /// These keys of a deployed function are always 0: the sets of a version start when it is called.
 const ZERO_KEYS: [&str; 2] = ["sets_min", "fallback"];
@@ -166,8 +151,11 @@ pub(super) fn names<'a>(
         [of_function(function), of(&format!("functions.{function}."), CALL_KEYS)].concat()
     };
     let (top, mut rest): (Vec<_>, Vec<_>) = of("", KEYS).into_iter().partition(|(key, _)| !key.contains('.'));
-    let limits = rest.iter().rposition(|(key, _)| key.starts_with("limits.")).expect("there are some") + 1;
-    rest.splice(limits..limits, of("limits.", CALL_KEYS));
+    let of_engines = registry::settings().map(|setting| (setting.key.to_owned(), setting.about)).collect();
+    for (section, more) in [("limits.", of("limits.", CALL_KEYS)), ("engines.", of_engines)] {
+        let end = rest.iter().rposition(|(key, _)| key.starts_with(section)).expect("there are some") + 1;
+        rest.splice(end..end, more);
+    }
     top.into_iter()
         .chain(sections().flat_map(of_function))
         .chain(deployed.into_iter().flat_map(of_deployed))
@@ -278,11 +266,9 @@ pub(super) enum ValueRef<'a> {
     Port(&'a mut Option<SocketAddr>),
     Host(&'a mut IpAddr),
     Choice(&'a mut dyn Choice),
-    Name(&'a mut String, NameRule),
-    Word(&'a mut Option<String>),
-    Label(&'a mut Option<String>),
-    Url(&'a mut Option<String>),
-    Urls(&'a mut Vec<String>),
+    Engine(&'a mut String, Part),
+    Text(&'a mut String, TextRule),
+    Optional(&'a mut Option<String>, TextRule),
     Origins(&'a mut Vec<String>),
     File(&'a mut Option<PathBuf>),
     Replication(&'a mut Replication),
@@ -291,44 +277,25 @@ pub(super) enum ValueRef<'a> {
     Time(&'a mut Duration, RangeInclusive<Duration>),
 }
 
-/// The rules for names.
-#[derive(Clone, Copy)]
-pub(super) enum NameRule {
-    /// A prefix for SQS queues. SQS allows 80 characters in a name; the prefix may use 40 of them.
-    Queue,
-    /// The name of a DynamoDB table: 3 to 255 characters.
-    Table,
-    /// Printable characters without spaces, up to 255 bytes.
-    Key,
-    /// A prefix for Kubernetes objects. Kubernetes allows 63 characters in a name; the prefix may use 30 of
-    /// them.
-    Object,
-    /// A Kubernetes quantity.
-    Quantity,
-}
+/// A prefix for Kubernetes objects, whose names may have 63 characters.
+const OBJECT: TextRule = TextRule {
+    expected: "up to 30 lower-case letters, digits and `-`, such as \"quorate-\"",
+    takes: |name| is_label(name.trim_end_matches('-'), 30) && name.len() <= 30,
+};
 
-impl NameRule {
-    fn takes(self, name: &str) -> bool {
-        let (length, dots) = match self {
-            Self::Queue => (0..=40, false),
-            Self::Table => (3..=255, true),
-            Self::Key => return name.len() <= 255 && name.bytes().all(|byte| byte.is_ascii_graphic()),
-            Self::Object => return is_label(name.trim_end_matches('-'), 30) && name.len() <= 30,
-            Self::Quantity => return quantity(name).is_some(),
-        };
-        let letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        length.contains(&name.len()) && name.bytes().all(|byte| letter(byte) || dots && byte == b'.')
-    }
+const LABEL: TextRule = TextRule {
+    expected: "up to 63 lower-case letters, digits and `-`, or empty",
+    takes: |name| name.is_empty() || is_label(name, 63),
+};
 
-    fn expected(self) -> &'static str {
-        match self {
-            Self::Queue => "up to 40 letters, digits, `-` and `_`, such as \"quorate-\"",
-            Self::Table => "3 to 255 letters, digits, `-`, `_` and `.`, such as \"quorate-records\"",
-            Self::Key => "up to 255 printable characters without spaces, such as \"quorate/\"",
-            Self::Object => "up to 30 lower-case letters, digits and `-`, such as \"quorate-\"",
-            Self::Quantity => "a quantity such as \"100m\", \"0.5\", \"128Mi\" or \"1Gi\"",
-        }
-    }
+const QUANTITY: TextRule = TextRule {
+    expected: "a quantity such as \"100m\", \"0.5\", \"128Mi\" or \"1Gi\"",
+    takes: |text| quantity(text).is_some(),
+};
+
+/// The names of the engines for a part.
+pub(super) fn engines(part: Part) -> Vec<&'static str> {
+    registry::providers(part).map(|engine| engine.name).collect()
 }
 
 /// Replaces a leading `~` by the home folder. Shells do so only at the start of a word, not after `=`.
@@ -382,15 +349,6 @@ pub fn quantity(text: &str) -> Option<f64> {
     number.parse::<f64>().ok().filter(|_| is_one).map(|number| number * factor)
 }
 
-/// Whether a text is the URL of an HTTP server: `http://host` or `https://host` with an optional port.
-fn is_url(text: &str) -> bool {
-    let rest = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
-    let host = rest.map(|rest| rest.strip_suffix('/').unwrap_or(rest));
-    host.is_some_and(|host| {
-        !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_graphic() && !b"/?#@,".contains(&byte))
-    })
-}
-
 /// An origin as browsers send it: they leave out the port that the scheme implies.
 fn origin(text: &str) -> Option<String> {
     let (scheme, host) = text.trim_end_matches('/').split_once("://")?;
@@ -437,6 +395,13 @@ pub(super) fn slot<'a>(config: &'a mut Config, key: &str) -> Option<ValueRef<'a>
             slot => slot,
         };
     }
+    if let Some(setting) = registry::settings().find(|setting| setting.key == key) {
+        let values = &mut config.engines.settings;
+        return Some(match setting.text {
+            Some((_, rule)) => ValueRef::Text(values.texts.get_mut(key)?, rule),
+            None => ValueRef::File(values.files.get_mut(key)?),
+        });
+    }
     match key.strip_prefix("limits.") {
         Some(key) if has(CALL_KEYS, key) => value(CALL_KEYS, key, &mut config.limits.call),
         _ => value(KEYS, key, config),
@@ -454,12 +419,12 @@ impl<'a> ValueRef<'a> {
             Some(value) => ConfigErrorKind::Malformed {
                 key: key.to_owned(),
                 value: value.to_owned(),
-                expected,
+                expected: expected.clone(),
                 suggestion,
             },
             None => ConfigErrorKind::WrongType {
                 key: key.to_owned(),
-                expected,
+                expected: expected.clone(),
                 found: given.kind_name(),
                 suggestion,
             },
@@ -489,29 +454,19 @@ impl<'a> ValueRef<'a> {
                     return Err(wrong(super::nearest(text, to.words().iter().copied())));
                 }
             }
-            Self::Name(to, naming) => {
-                *to = given.text().filter(|text| naming.takes(text)).ok_or_else(unlike)?.to_owned();
-            }
-            Self::Word(to) => {
-                let text = given.text().filter(|text| NameRule::Key.takes(text)).ok_or_else(unlike)?;
-                *to = Some(text.to_owned()).filter(|text| !text.is_empty());
-            }
-            Self::Label(to) => {
-                let text =
-                    given.text().filter(|text| text.is_empty() || is_label(text, 63)).ok_or_else(unlike)?;
-                *to = Some(text.to_owned()).filter(|text| !text.is_empty());
-            }
-            Self::Url(to) => {
-                let text = given.text().filter(|text| text.is_empty() || is_url(text)).ok_or_else(unlike)?;
-                *to = Some(text.to_owned()).filter(|text| !text.is_empty());
-            }
-            Self::Urls(to) => {
+            Self::Engine(to, part) => {
                 let text = given.text().ok_or_else(unlike)?;
-                let urls: Vec<_> = text.split(',').map(str::trim).map(str::to_owned).collect();
-                if !urls.iter().all(|url| is_url(url)) {
-                    return Err(unlike());
+                if !engines(part).contains(&text) {
+                    return Err(wrong(super::nearest(text, engines(part))));
                 }
-                *to = urls;
+                *to = text.to_owned();
+            }
+            Self::Text(to, rule) => {
+                *to = given.text().filter(|text| (rule.takes)(text)).ok_or_else(unlike)?.to_owned();
+            }
+            Self::Optional(to, rule) => {
+                let text = given.text().filter(|text| (rule.takes)(text)).ok_or_else(unlike)?;
+                *to = Some(text.to_owned()).filter(|text| !text.is_empty());
             }
             Self::Origins(to) => {
                 let text = given.text().ok_or_else(unlike)?.to_lowercase();
@@ -560,18 +515,15 @@ impl<'a> ValueRef<'a> {
     }
 
     /// The expected value, with an example.
-    fn expected(&self) -> &'static str {
-        match self {
+    fn expected(&self) -> String {
+        let text = match self {
             Self::Path(_) => "a folder such as \"/var/lib/quorate\"",
             Self::Address(_) => "an address with a port, such as \"127.0.0.1:7400\"",
             Self::Port(_) => "an address with a port, such as \"0.0.0.0:7404\", or empty",
             Self::Host(_) => "an address without a port, such as \"10.0.0.7\"",
-            Self::Choice(to) => to.expected(),
-            Self::Name(_, naming) => naming.expected(),
-            Self::Word(_) => "up to 255 printable characters without spaces, or empty",
-            Self::Label(_) => "up to 63 lower-case letters, digits and `-`, or empty",
-            Self::Url(_) => "a URL such as \"http://127.0.0.1:4566\", or empty",
-            Self::Urls(_) => "URLs such as \"http://a:2379,http://b:2379\"",
+            Self::Choice(to) => return to.expected(),
+            Self::Engine(_, part) => return listed(&engines(*part)),
+            Self::Text(_, rule) | Self::Optional(_, rule) => rule.expected,
             Self::Origins(_) => {
                 "whole origins without `*`, such as \"https://example.com,http://localhost:3000\", or empty"
             }
@@ -579,7 +531,8 @@ impl<'a> ValueRef<'a> {
             Self::Replication(_) => "\"none\" or { f = 1 }",
             Self::Count(..) | Self::Size(..) => "a whole number",
             Self::Time(..) => "a time such as \"250ms\", \"10s\", \"5m\", \"2h\" or \"1d\"",
-        }
+        };
+        text.to_owned()
     }
 
     /// The value in the syntax of the file.
@@ -592,11 +545,11 @@ impl<'a> ValueRef<'a> {
             }
             Self::Host(host) => format!("\"{host}\""),
             Self::Choice(choice) => format!("\"{}\"", choice.word()),
-            Self::Name(name, _) => format!("\"{name}\""),
-            Self::Word(text) | Self::Url(text) | Self::Label(text) => {
+            Self::Engine(name, _) | Self::Text(name, _) => format!("\"{name}\""),
+            Self::Optional(text, _) => {
                 format!("\"{}\"", text.as_deref().unwrap_or_default())
             }
-            Self::Urls(urls) | Self::Origins(urls) => format!("\"{}\"", urls.join(",")),
+            Self::Origins(urls) => format!("\"{}\"", urls.join(",")),
             Self::File(path) => {
                 format!("\"{}\"", path.as_deref().unwrap_or(std::path::Path::new("")).display())
             }
@@ -618,7 +571,7 @@ fn out_of_range(key: &str, value: impl ToString, low: impl ToString, high: impl 
     }
 }
 
-fn replication(key: &str, given: &RawValue, expected: &'static str) -> Result<Replication, ConfigErrorKind> {
+fn replication(key: &str, given: &RawValue, expected: String) -> Result<Replication, ConfigErrorKind> {
     let f = match given {
         RawValue::Text(text) | RawValue::Word(text) if text == "none" => return Ok(Replication::None),
         // `{ f = 1 }` in the environment, where the braces are optional.

@@ -2,8 +2,8 @@
 //! environment, flags.
 
 use super::{
-    Config, ConfigError, ConfigErrorKind, ConfigErrors, FunctionConfig, PodBackend, QueueEngine,
-    RecordsEngine, Replication, StoreEngine, ValueSource,
+    Config, ConfigError, ConfigErrorKind, ConfigErrors, Engines, FunctionConfig, PodBackend, Replication,
+    ValueSource,
     keys::{self, RawValue, ValueRef},
 };
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
     text::{bare, utf8},
 };
 use quorate_dag::{BuiltIn, normal_name};
+use quorate_engines::registry;
 use quorate_scaler::policy::Name;
 use std::{
     collections::BTreeMap,
@@ -210,7 +211,7 @@ impl Loader {
             let is_function = key.strip_prefix("functions.").is_some_and(|name| {
                 keys::sections().any(|known| known == name) || keys::deployed_function(&key) == Some(name)
             });
-            let section = is_function || keys::SECTIONS.contains(&key.as_str());
+            let section = is_function || keys::top_sections().contains(key.as_str());
             let (key_span, value_span) = (name.span(), value.span());
             match value.into_inner() {
                 DeValue::Table(table) if section => {
@@ -277,7 +278,7 @@ impl Loader {
         self.check_digits();
         self.check_engines();
         self.check_pods();
-        self.check_certificates();
+        self.check_pairs();
     }
 
     /// Only one policy uses the threshold. A threshold for all functions is valid if one of them uses it. The
@@ -303,22 +304,24 @@ impl Loader {
         }
     }
 
-    /// Certificates need a key and a CA.
-    fn check_certificates(&mut self) {
-        let Config { tls, gateway, .. } = &self.loaded.config;
+    /// Some settings need another one: certificates, for example, a key and a CA.
+    fn check_pairs(&mut self) {
         let pairs = [
-            ("tls.cert", &tls.cert, "tls.key", &tls.key),
-            ("tls.key", &tls.key, "tls.cert", &tls.cert),
-            ("tls.cert", &tls.cert, "tls.ca", &tls.ca),
-            ("tls.ca_key", &tls.ca_key, "tls.ca", &tls.ca),
-            ("gateway.tls_cert", &gateway.tls_cert, "gateway.tls_key", &gateway.tls_key),
-            ("gateway.tls_key", &gateway.tls_key, "gateway.tls_cert", &gateway.tls_cert),
+            ("tls.cert", "tls.key"),
+            ("tls.key", "tls.cert"),
+            ("tls.cert", "tls.ca"),
+            ("tls.ca_key", "tls.ca"),
+            ("gateway.tls_cert", "gateway.tls_key"),
+            ("gateway.tls_key", "gateway.tls_cert"),
         ];
-        let alone =
-            pairs.map(|(key, given, needed, other)| (given.is_some() && other.is_none(), key, needed));
-        for (_, key, needed) in alone.into_iter().filter(|(is_alone, ..)| *is_alone) {
-            let fault = ConfigErrorKind::Alone { key: key.to_owned(), needed };
-            self.errors.push(ConfigError { place: self.loaded.place(key), fault });
+        let of_engines = registry::settings().filter_map(|setting| Some((setting.key, setting.needs?)));
+        for (key, needed) in of_engines.chain(pairs) {
+            let mut is_set =
+                |key| keys::slot(&mut self.loaded.config, key).is_some_and(|value| value.show() != "\"\"");
+            if is_set(key) && !is_set(needed) {
+                let fault = ConfigErrorKind::Alone { key: key.to_owned(), needed };
+                self.errors.push(ConfigError { place: self.loaded.place(key), fault });
+            }
         }
     }
 
@@ -348,34 +351,20 @@ impl Loader {
 
     /// Checks that the program was built with the engines, and applies the default lease of the queues.
     fn check_engines(&mut self) {
-        let engines = self.loaded.config.engines.clone();
-        let needs = [
-            ("engines.queues", engines.queues == QueueEngine::Sqs, "sqs", cfg!(feature = "sqs")),
-            ("engines.records", engines.records == RecordsEngine::Dynamo, "dynamo", cfg!(feature = "dynamo")),
-            ("engines.store", engines.store == StoreEngine::Etcd, "etcd", cfg!(feature = "etcd")),
-        ];
-        for (key, is_chosen, feature, is_built) in needs {
-            if is_chosen && !is_built {
-                let fault = ConfigErrorKind::NotBuilt { key: key.to_owned(), feature };
+        let Engines { queues, records, store, .. } = &self.loaded.config.engines;
+        let named = |name: &str| registry::ENGINES.iter().find(|engine| engine.name == name);
+        for (key, name) in
+            [("engines.queues", queues), ("engines.records", records), ("engines.store", store)]
+        {
+            if let Some(engine) = named(name).filter(|engine| engine.open.is_none()) {
+                let fault = ConfigErrorKind::NotBuilt { key: key.to_owned(), feature: engine.name };
                 self.errors.push(ConfigError { place: self.loaded.place(key), fault });
             }
         }
-        for (key, needed, given) in [
-            ("etcd.cert", "etcd.key", (&engines.etcd.cert, &engines.etcd.key)),
-            ("etcd.key", "etcd.cert", (&engines.etcd.key, &engines.etcd.cert)),
-            (
-                "etcd.password_file",
-                "etcd.user",
-                (&engines.etcd.password_file, &engines.etcd.user.map(Into::into)),
-            ),
-        ] {
-            if let (Some(_), None) = given {
-                let fault = ConfigErrorKind::Alone { key: key.to_owned(), needed };
-                self.errors.push(ConfigError { place: self.loaded.place(key), fault });
-            }
-        }
-        if engines.queues == QueueEngine::Sqs && self.loaded.place("timeouts.lease") == ValueSource::Default {
-            self.loaded.config.timeouts.lease = super::LEASE_ON_SQS;
+        if let Some(lease) = named(queues).and_then(|engine| engine.lease)
+            && self.loaded.place("timeouts.lease") == ValueSource::Default
+        {
+            self.loaded.config.timeouts.lease = lease;
         }
     }
 
@@ -477,7 +466,7 @@ fn given(value: DeValue<'_>) -> RawValue {
 fn unknown_key(key: &str) -> ConfigErrorKind {
     let names: Vec<String> = keys::names(keys::deployed_function(key))
         .map(|(name, _)| name)
-        .chain(keys::SECTIONS.map(str::to_owned))
+        .chain(keys::top_sections().into_iter().map(str::to_owned))
         .chain(keys::sections().map(|name| format!("functions.{name}")))
         .collect();
     // Suggests the same key in another section, or a key with a similar spelling.
@@ -492,7 +481,7 @@ fn unknown_key(key: &str) -> ConfigErrorKind {
 fn is_meant_as_setting<'a>(name: &str, mut names: impl Iterator<Item = &'a str>) -> bool {
     let word = |name: &str| name.strip_prefix("QUORATE_").unwrap_or(name).to_lowercase();
     let (own, section) = (word(name), |section: &&str| word(name).starts_with(&format!("{section}_")));
-    keys::SECTIONS.iter().any(section)
+    keys::top_sections().iter().any(section)
         || names.any(|known| strsim::normalized_damerau_levenshtein(&own, &word(known)) >= ALIKE)
 }
 

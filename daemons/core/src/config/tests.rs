@@ -362,7 +362,7 @@ fn relative_paths_in_a_file_start_at_its_folder() {
     let config = sources.load().expect("loads").config;
     assert_eq!(config.data, folder.path().join("data"));
     assert_eq!(config.gateway.tokens, Some(folder.path().join("../tokens.json")));
-    assert_eq!(config.engines.etcd.ca, Some("/etc/ca.pem".into()));
+    assert_eq!(config.engines.settings.files["etcd.ca"], Some("/etc/ca.pem".into()));
     // Flags and the environment start at the working directory.
     let flags = vec![("--data".into(), "data".into(), "data".into())];
     let config = Sources { flags, ..sources.clone() }.load().expect("loads").config;
@@ -512,16 +512,16 @@ fn times_are_shown_in_their_largest_unit() {
     }
 }
 
+fn is_built(name: &str) -> bool {
+    quorate_engines::registry::ENGINES.iter().any(|engine| engine.name == name && engine.open.is_some())
+}
+
 #[test]
 fn an_engine_that_the_program_lacks_is_refused_with_its_cargo_feature() {
-    for (section, key, word, is_built) in [
-        ("engines", "queues", "sqs", cfg!(feature = "sqs")),
-        ("engines", "records", "dynamo", cfg!(feature = "dynamo")),
-        ("engines", "store", "etcd", cfg!(feature = "etcd")),
-    ] {
-        let loaded = load(&format!("[{section}]\n{key} = \"{word}\"\n"));
-        if is_built {
-            assert!(!loaded.expect("loads").config.engines.are_embedded());
+    for (key, word) in [("queues", "sqs"), ("records", "dynamo"), ("store", "etcd")] {
+        let loaded = load(&format!("[engines]\n{key} = \"{word}\"\n"));
+        if is_built(word) {
+            assert!(loaded.expect("loads").config.engines.uses(word));
         } else {
             let error = loaded.expect_err("refused");
             assert!(error.contains(&format!("with the cargo feature `{word}`")), "{error}");
@@ -637,7 +637,7 @@ fn a_socket_on_all_interfaces_is_reached_at_the_advertised_address() {
 fn the_default_lease_is_longer_with_sqs() {
     let lease = |text: &str| load(text).map(|loaded| loaded.config.timeouts.lease);
     let on_sqs = "[engines]\nqueues = \"sqs\"\n";
-    if cfg!(feature = "sqs") {
+    if is_built("sqs") {
         assert_eq!(lease(on_sqs), Ok(Duration::from_secs(10)));
         assert_eq!(lease(&format!("{on_sqs}[timeouts]\nlease = \"3s\"\n")), Ok(Duration::from_secs(3)));
     }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::environment::{EnvironmentKey, VariableChanges};
-use quorate_engines::{Durability, Engine, sqlite::SqliteEngine};
+use quorate_engines::{Durability, sqlite};
 
 async fn module(store: &dyn Store, version: &Version) -> Result<Option<Vec<u8>>, StoreError> {
     content(store, &version.sha256, version.bytes).await
@@ -34,7 +34,7 @@ async fn deploy(store: &dyn Store, name: &str, new: &NewVersion<'_>) -> Result<V
 #[tokio::test]
 async fn versions_are_kept_until_they_are_removed() {
     let folder = tempfile::tempdir().expect("a folder");
-    let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
     let store = engine.store();
     let modules: Vec<Bytes> = (1..=3u8).map(|fill| vec![fill; PART + 1].into()).collect();
     for (module, number) in modules.iter().zip(1..) {
@@ -69,7 +69,7 @@ async fn versions_are_kept_until_they_are_removed() {
 #[tokio::test]
 async fn a_function_is_found_by_all_spellings_of_its_name() {
     let folder = tempfile::tempdir().expect("a folder");
-    let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
     let (store, composed, decomposed) = (engine.store(), "größe", "gro\u{308}ße");
     let module = Bytes::from_static(b"module");
     for name in [decomposed, composed] {
@@ -85,7 +85,7 @@ async fn a_function_is_found_by_all_spellings_of_its_name() {
 #[tokio::test]
 async fn a_known_function_is_as_current_as_the_store() {
     let folder = tempfile::tempdir().expect("a folder");
-    let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
     let (store, known) = (engine.store(), KnownFunctions::default());
     let current = async || known.find(store, "f").await.expect("a store").map(|deployed| deployed.current);
     assert_eq!(current().await, None);
@@ -100,7 +100,7 @@ async fn a_known_function_is_as_current_as_the_store() {
 #[tokio::test]
 async fn deploying_an_unchanged_module_writes_nothing() {
     let folder = tempfile::tempdir().expect("a folder");
-    let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
     let (store, module) = (engine.store(), Bytes::from(vec![7; PART + 1]));
     deploy(store, "f", &new(&module)).await.expect("deployed");
     let (_, revision) = store.list(FUNCTIONS).await.expect("a store");
@@ -111,7 +111,7 @@ async fn deploying_an_unchanged_module_writes_nothing() {
 #[tokio::test]
 async fn concurrent_deployments_create_two_versions() {
     let folder = tempfile::tempdir().expect("a folder");
-    let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
     let [one, two] = [1u8, 2].map(|fill| Bytes::from(vec![fill; 100]));
     let (one, two) = (new(&one), new(&two));
     let both = tokio::join!(deploy(engine.store(), "f", &one), deploy(engine.store(), "f", &two));
@@ -123,7 +123,7 @@ async fn concurrent_deployments_create_two_versions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_module_stays_if_it_is_deployed_again_during_its_removal() {
     let folder = tempfile::tempdir().expect("a folder");
-    let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
     let (store, content) = (engine.store(), Bytes::from(vec![7; PART + 1]));
     deploy(store, "f", &new(&content)).await.expect("deployed");
     for (old, other) in ["f", "g"].into_iter().cycle().zip(["g", "f"].into_iter().cycle()).take(30) {
@@ -138,7 +138,7 @@ async fn a_module_stays_if_it_is_deployed_again_during_its_removal() {
 #[tokio::test]
 async fn variables_belong_to_a_version_and_are_removed_with_it() {
     let folder = tempfile::tempdir().expect("a folder");
-    let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
     let (store, module) = (engine.store(), Bytes::from_static(b"module"));
     let key = EnvironmentKey::new(b"key");
     let with = |value: &str, former: Option<&Version>| {
@@ -170,7 +170,7 @@ async fn variables_belong_to_a_version_and_are_removed_with_it() {
 #[tokio::test]
 async fn another_version_of_a_module_with_state_is_current_when_its_replicas_have_agreed() {
     let folder = tempfile::tempdir().expect("a folder");
-    let engine = SqliteEngine::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
     let store = engine.store();
     let modules = ["first", "second", "third"].map(Bytes::from);
     let deploy = async |module| {

@@ -361,7 +361,7 @@ pub async fn a_queue_is_created_only_once(subject: &EngineUnderTest) {
 
 pub async fn queues_are_listed_by_name(subject: &EngineUnderTest) {
     let _ = (subject.queue("r").await, subject.queue("q").await, subject.queue("r").await);
-    let names = subject.engine.queues().await.expect("listed");
+    let names = subject.engine.queues.names().await.expect("listed");
     assert_eq!(names.iter().map(super::QueueName::as_str).collect::<Vec<_>>(), ["q", "r"]);
 }
 
@@ -369,10 +369,10 @@ pub async fn a_removed_queue_leaves_nothing(subject: &EngineUnderTest) {
     let (old, kept) = (subject.queue("old").await, subject.queue("kept").await);
     send(&*old, &["lost"]).await;
     let name = super::QueueName::named("old");
-    subject.engine.remove_queue(&name).await.expect("removed");
+    subject.engine.queues.remove(&name).await.expect("removed");
     assert_empty(&*old).await;
-    subject.engine.remove_queue(&name).await.expect("there is nothing to remove");
-    assert_eq!(subject.engine.queues().await.expect("listed"), [super::QueueName::named("kept")]);
+    subject.engine.queues.remove(&name).await.expect("there is nothing to remove");
+    assert_eq!(subject.engine.queues.names().await.expect("listed"), [super::QueueName::named("kept")]);
     // Whoever still has the old queue does not disturb a new one.
     let new = subject.queue("new").await;
     let _ = old.send(vec!["lost".into()]).await;

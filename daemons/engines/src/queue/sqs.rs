@@ -122,7 +122,7 @@ impl Queues for SqsQueues {
         Ok(Arc::clone(queue) as Arc<dyn Queue>)
     }
 
-    async fn queues(&self) -> Result<Vec<QueueName>, QueueError> {
+    async fn names(&self) -> Result<Vec<QueueName>, QueueError> {
         self.sqs.list().await.map_err(|cause| unavailable(&QueueName::named("*"), cause))
     }
 

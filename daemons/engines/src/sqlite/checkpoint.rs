@@ -39,14 +39,14 @@ pub(super) fn register(connection: &mut Connection, readers: &Arc<Mailbox<Read>>
 
 #[cfg(test)]
 mod tests {
-    use crate::{Durability, Engine, sqlite::SqliteEngine};
+    use crate::{Durability, sqlite};
     use bytes::Bytes;
 
     #[tokio::test]
     async fn the_log_stays_short_however_much_is_written() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("db");
-        let engine = SqliteEngine::open(&file, Durability::Process).expect("it opens");
+        let engine = sqlite::open(&file, Durability::Process).expect("it opens");
         let value = Bytes::from(vec![7; 1 << 20]);
         for _ in 0..200 {
             engine.store().put("key", value.clone(), None).await.expect("written");

@@ -29,7 +29,7 @@ impl Announcement {
 /// # Errors
 /// When the engine can't be reached. [`StoreError::Conflict`] if the key exists.
 pub async fn announce(
-    engine: &Arc<dyn Engine>,
+    engine: &Arc<Engine>,
     key: String,
     value: Bytes,
     ttl: Duration,

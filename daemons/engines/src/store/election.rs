@@ -34,7 +34,7 @@ impl Leadership {
     /// # Errors
     /// When the engine can't be reached.
     pub async fn campaign(
-        engine: &Arc<dyn Engine>,
+        engine: &Arc<Engine>,
         election: &str,
         instance: &str,
         ttl: Duration,
@@ -72,7 +72,7 @@ impl Leadership {
 ///
 /// # Errors
 /// When the engine can't be reached.
-pub async fn leader(engine: &Arc<dyn Engine>, election: &str) -> Result<Option<String>, StoreError> {
+pub async fn leader(engine: &Arc<Engine>, election: &str) -> Result<Option<String>, StoreError> {
     let entry = engine.store().get(&key(election)).await?;
     Ok(entry.map(|entry| String::from_utf8_lossy(&entry.value).into_owned()))
 }

@@ -28,7 +28,7 @@ impl LeasedKey {
     /// # Errors
     /// [`StoreError::Conflict`] if it exists.
     pub(super) async fn take(
-        engine: &Arc<dyn Engine>,
+        engine: &Arc<Engine>,
         key: &str,
         value: Bytes,
         ttl: Duration,
@@ -67,7 +67,7 @@ impl LeasedKey {
 
     /// Waits until the key does not exist and creates it. Dropping the future cancels this.
     pub(super) async fn take_when_free(
-        engine: &Arc<dyn Engine>,
+        engine: &Arc<Engine>,
         key: &str,
         value: Bytes,
         ttl: Duration,
@@ -115,7 +115,7 @@ async fn freed(key: &str, watch: &mut Watch) {
 }
 
 struct LeaseRenewal {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     key: String,
     revision: Revision,
     lease: LeaseId,

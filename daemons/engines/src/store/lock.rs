@@ -21,7 +21,7 @@ impl Lock {
     /// # Errors
     /// When the engine can't be reached. [`LockError::Held`] if another holder kept it during all of `wait`.
     pub async fn acquire(
-        engine: &Arc<dyn Engine>,
+        engine: &Arc<Engine>,
         name: &str,
         holder: &str,
         ttl: Duration,

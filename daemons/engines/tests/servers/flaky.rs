@@ -4,9 +4,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_engines::{
     Engine,
-    queue::{DeadLetter, Depth, Handle, Message, Queue, QueueError, QueueName},
+    queue::{DeadLetter, Depth, Handle, Message, Queue, QueueError, QueueName, Queues},
     records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
-    sqlite::SqliteEngine,
     store::{Entry, LeaseId, Revision, Store, StoreError, Watch},
 };
 use quorate_request::Outcome;
@@ -22,7 +21,7 @@ use uuid::Uuid;
 
 /// While the engine is unavailable, every operation fails and changes nothing.
 pub(crate) struct Flaky {
-    pub(crate) engine: Arc<SqliteEngine>,
+    pub(crate) engine: Arc<Engine>,
     pub(crate) away: Arc<AtomicBool>,
     /// The number of refused reads of records.
     pub(crate) refused: watch::Sender<u32>,
@@ -39,6 +38,11 @@ fn source() -> Box<dyn std::error::Error + Send + Sync> {
 }
 
 impl Flaky {
+    pub(crate) fn into_engine(self) -> Arc<Engine> {
+        let this = Arc::new(self);
+        Arc::new(Engine { queues: this.clone(), records: this.clone(), store: this, transactions: None })
+    }
+
     fn records_are_there(&self) -> Result<&dyn Records, RecordsError> {
         let away = self.away.load(Ordering::SeqCst);
         if away { Err(RecordsError::Unavailable { source: source() }) } else { Ok(self.engine.records()) }
@@ -65,29 +69,21 @@ impl FlakyQueue {
 }
 
 #[async_trait]
-impl Engine for Flaky {
+impl Queues for Flaky {
     async fn queue(&self, name: &QueueName) -> Result<Arc<dyn Queue>, QueueError> {
         self.queue_is_there(name)?;
         let queue = self.engine.queue(name).await?;
         Ok(Arc::new(FlakyQueue { queue, away: self.away.clone() }))
     }
 
-    async fn queues(&self) -> Result<Vec<QueueName>, QueueError> {
+    async fn names(&self) -> Result<Vec<QueueName>, QueueError> {
         self.queue_is_there(&QueueName::inbound())?;
-        self.engine.queues().await
+        self.engine.queues.names().await
     }
 
-    async fn remove_queue(&self, name: &QueueName) -> Result<(), QueueError> {
+    async fn remove(&self, name: &QueueName) -> Result<(), QueueError> {
         self.queue_is_there(name)?;
-        self.engine.remove_queue(name).await
-    }
-
-    fn records(&self) -> &dyn Records {
-        self
-    }
-
-    fn store(&self) -> &dyn Store {
-        self
+        self.engine.queues.remove(name).await
     }
 }
 

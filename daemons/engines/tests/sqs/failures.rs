@@ -64,7 +64,7 @@ async fn a_service_that_keeps_failing_is_soon_unavailable() {
     assert!(said(&error).contains("ReceiveMessage"), "{error}");
     let error = refused(soon(queue.depth()).await);
     assert!(said(&error).contains("GetQueueAttributes"), "{error}");
-    let error = refused(soon(bench.queues().await.queues()).await);
+    let error = refused(soon(bench.queues().await.names()).await);
     assert!(said(&error).contains("ListQueues"), "{error}");
 }
 

@@ -42,7 +42,7 @@ async fn several_clients_can_create_a_queue_concurrently() {
     makers[0].send(vec!["a".into()]).await.expect("sent");
     let got = makers[7].receive(1, Duration::from_secs(1), Duration::ZERO).await.expect("received");
     assert_eq!(got[0].body, "a");
-    assert_eq!(bench.queues().await.queues().await.expect("listed"), [QueueName::named("q")]);
+    assert_eq!(bench.queues().await.names().await.expect("listed"), [QueueName::named("q")]);
 }
 
 #[tokio::test]
@@ -139,7 +139,7 @@ async fn all_pages_of_a_list_are_read() {
         said["MaxResults"] = 2.into();
         (operation == "ListQueues").then_some(Interference::PassOn(said))
     });
-    let names = queues.queues().await.expect("listed");
+    let names = queues.names().await.expect("listed");
     assert_eq!(names, ["a", "b", "c"].map(QueueName::named));
     assert_eq!(bench.sqs.asked("ListQueues").len(), 3, "with their dead-letter queues they are six");
 }

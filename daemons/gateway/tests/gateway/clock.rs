@@ -4,7 +4,7 @@ use super::{Durability, PATIENCE, schedule, start};
 use quorate_core::config::Config;
 use quorate_engines::{
     clock::{Clock, SystemClock},
-    sqlite::{Options, SqliteEngine},
+    sqlite::{self, Options},
 };
 use quorate_gateway::{api::Submission, client::Client};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ async fn setting_the_system_clock_lets_no_request_expire() {
         let folder = tempfile::tempdir().expect("a folder");
         let clock = Arc::new(Left(SystemClock::default(), ahead_ms));
         let options = Options { clock, ..Options::new(Durability::Process) };
-        let engine = SqliteEngine::open_with(&folder.path().join("quorate.db"), options).expect("opens");
+        let engine = sqlite::open_with(&folder.path().join("quorate.db"), options).expect("opens");
         let (address, _end, _gateway) = start(&Config::default(), engine.clone(), "127.0.0.1:0").await;
         let scheduler = tokio::spawn(schedule(engine));
         let mut client = Client::new(&format!("http://{address}")).expect("a URL");

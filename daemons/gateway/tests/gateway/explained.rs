@@ -16,7 +16,6 @@ async fn the_graph_of_a_request_is_that_of_its_plan() {
 
 #[tokio::test]
 async fn scaling_decisions_are_remembered() {
-    use quorate_engines::Engine as _;
     let bench = Fixture::idle(|_| {}).await;
     let mut client = bench.client();
     for desired in [1, 2] {

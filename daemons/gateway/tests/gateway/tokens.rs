@@ -7,7 +7,6 @@ use quorate_core::{
     network::Network,
     token::{Scope, Tokens},
 };
-use quorate_engines::Engine;
 use quorate_gateway::{self as gateway, AccessError, GatewayError};
 use quorate_request::{Failure, Outcome};
 use std::{path::Path, sync::Arc, time::Duration};

@@ -17,10 +17,7 @@ use quorate_core::{
     set::{Member, MemberState, SETS, SetRecord},
     tls::{ControlTls, Name},
 };
-use quorate_engines::{
-    Durability, Engine,
-    sqlite::{self, SqliteEngine},
-};
+use quorate_engines::{Durability, sqlite};
 use serde_json::json;
 use std::{
     fs, io,
@@ -119,7 +116,7 @@ fn copy_data(data: &Path, to: &Path) -> Result<(), Failure> {
 async fn copy_states(config: &Config, to: &Path) -> Result<(), Failure> {
     let state = state_folder(to);
     let sets = {
-        let engine = SqliteEngine::open(&state.join(sqlite::FILE), Durability::Disk)?;
+        let engine = sqlite::open(&state.join(sqlite::FILE), Durability::Disk)?;
         let (sets, _) =
             engine.store().list(SETS).await.map_err(|error| Failure::States(error.to_string()))?;
         let sets = sets.iter().filter_map(|set| serde_json::from_slice::<SetRecord>(&set.value).ok());

@@ -25,22 +25,22 @@ pub(crate) const PLACE: &str = "place";
 /// Removes the announcements, leaderships and locks of the former run. Otherwise daemons would wait until
 /// their leases expire. The former gateway's notifications are removed, too: nobody waits for them any more, and the
 /// new gateway may have another name.
-pub(super) async fn forget_daemons(engine: &dyn Engine) -> Result<(), Failure> {
+pub(super) async fn forget_daemons(engine: &Engine) -> Result<(), Failure> {
     for prefix in [DAEMONS, LEADERS, LOCKS] {
         let (entries, _) = engine.store().list(prefix).await?;
         for entry in entries {
             engine.store().delete(&entry.key).await?;
         }
     }
-    for queue in engine.queues().await?.iter().filter(|queue| queue.is_outbound()) {
-        engine.remove_queue(queue).await?;
+    for queue in engine.queues.names().await?.iter().filter(|queue| queue.is_outbound()) {
+        engine.queues.remove(queue).await?;
     }
     Ok(())
 }
 
 /// Removes the pods' former addresses, and replaces all worker sets if the folder is a copy. Must run before
 /// the first pod starts.
-pub(super) async fn forget_pods(engine: &dyn Engine, config: &Config, state: &Path) -> Result<(), Failure> {
+pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) -> Result<(), Failure> {
     if config.tls.ca.is_none() {
         Authority::forget(&config.tls_folder())?;
     }

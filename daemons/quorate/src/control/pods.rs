@@ -70,14 +70,14 @@ impl PodManager {
         _: Option<&ControlTls>,
         _: Vec<String>,
     ) -> Result<Self, Failure> {
-        Err(crate::engines::not_built("kubernetes"))
+        Err("this program was built without the cargo feature `kubernetes`".into())
     }
 
     /// The settings of the cluster service.
     pub(super) fn setup(
         self,
         config: Arc<Config>,
-        engine: Arc<dyn Engine>,
+        engine: Arc<Engine>,
         network: Network,
         state: PathBuf,
         listener: TcpListener,
@@ -92,7 +92,7 @@ impl PodManager {
 /// future removes both.
 pub(super) async fn run_alone(
     config: Arc<Config>,
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     control_tls: Option<ControlTls>,
     state: PathBuf,
     program: Program,
@@ -156,7 +156,7 @@ mod tests {
     use crate::control::lead;
     use quorate_core::{config::Durability, set::DAEMONS};
     use quorate_engines::{
-        sqlite::SqliteEngine,
+        sqlite,
         store::{Change, Revision},
     };
     use std::time::Duration;
@@ -167,7 +167,7 @@ mod tests {
     /// Starts one of two candidates and returns it with its shutdown signal.
     fn candidate(
         config: &Config,
-        engine: &Arc<dyn Engine>,
+        engine: &Arc<Engine>,
     ) -> (tokio::task::JoinHandle<Result<(), Failure>>, watch::Sender<bool>) {
         let (end, ending) = watch::channel(false);
         let (config, engine) = (Arc::new(config.clone()), Arc::clone(engine));
@@ -187,8 +187,8 @@ mod tests {
             advertise: "127.0.0.2".parse().unwrap(),
             ..Config::default()
         };
-        let engine = SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
-        let engine: Arc<dyn Engine> = engine;
+        let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
+        let engine = engine;
         let mut announced = engine.store().watch(&format!("{DAEMONS}cluster/"), Revision(1)).await.unwrap();
         let mut next = async || {
             let change = tokio::time::timeout(PATIENCE, announced.recv()).await.expect("in time");

@@ -15,7 +15,7 @@ use quorate_engines::{
     Engine,
     queue::QueueName,
     records::{Lookup, NewRecord},
-    sqlite::SqliteEngine,
+    sqlite,
 };
 use quorate_request::Request;
 use quorate_scheduler as scheduler;
@@ -28,7 +28,7 @@ use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use uuid::Uuid;
 
 pub(crate) struct Platform {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     /// The address of the cluster service, and a client for it.
     cluster: String,
     network: Network,
@@ -51,8 +51,8 @@ impl Platform {
         };
         let config = Config { data: folder.path().into(), functions, timeouts, ..Config::default() };
         let config = Arc::new(config);
-        let engine = SqliteEngine::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
-        let engine: Arc<dyn Engine> = engine;
+        let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
+        let engine = engine;
         let (end, shutdown) = watch::channel(false);
         let control_tls = ControlTls::of(&config).unwrap().expect("connections are protected by default");
         let network = Network::of_daemon(Some(&control_tls));

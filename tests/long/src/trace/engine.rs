@@ -4,8 +4,8 @@ use super::{Tracer, What};
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_engines::{
-    Conclusion, Engine, StepError,
-    queue::{DeadLetter, Depth, Handle, Message, Queue, QueueError, QueueName},
+    Conclusion, Engine, StepError, Transactions,
+    queue::{DeadLetter, Depth, Handle, Message, Queue, QueueError, QueueName, Queues},
     records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
     store::{Entry, LeaseId, Revision, Store, StoreError, Watch},
 };
@@ -16,15 +16,16 @@ use uuid::Uuid;
 
 /// An engine that reports the operations of one daemon.
 pub struct Traced {
-    engine: Arc<dyn Engine>,
+    engine: Arc<Engine>,
     tracer: Arc<Tracer>,
 }
 
 impl Traced {
     /// Wraps an engine for a daemon.
     #[must_use]
-    pub fn new(engine: Arc<dyn Engine>, tracer: Tracer) -> Self {
-        Self { engine, tracer: Arc::new(tracer) }
+    pub fn wrap(engine: Arc<Engine>, tracer: Tracer) -> Engine {
+        let this = Arc::new(Self { engine, tracer: Arc::new(tracer) });
+        Engine { queues: this.clone(), records: this.clone(), store: this.clone(), transactions: Some(this) }
     }
 
     fn concludes(&self, id: Uuid, outcome: &Outcome) {
@@ -40,29 +41,23 @@ fn read(bytes: &[u8]) -> Value {
 }
 
 #[async_trait]
-impl Engine for Traced {
+impl Queues for Traced {
     async fn queue(&self, name: &QueueName) -> Result<Arc<dyn Queue>, QueueError> {
         let queue = self.engine.queue(name).await?;
         Ok(Arc::new(TracedQueue { queue, tracer: Arc::clone(&self.tracer) }))
     }
 
-    async fn queues(&self) -> Result<Vec<QueueName>, QueueError> {
-        self.engine.queues().await
+    async fn names(&self) -> Result<Vec<QueueName>, QueueError> {
+        self.engine.queues.names().await
     }
 
-    async fn remove_queue(&self, name: &QueueName) -> Result<(), QueueError> {
-        self.engine.remove_queue(name).await
+    async fn remove(&self, name: &QueueName) -> Result<(), QueueError> {
+        self.engine.queues.remove(name).await
     }
+}
 
-    fn records(&self) -> &dyn Records {
-        self
-    }
-
-    fn store(&self) -> &dyn Store {
-        self
-    }
-
-    // The engine executes each of these steps atomically.
+#[async_trait]
+impl Transactions for Traced {
     async fn accept(
         &self,
         record: NewRecord,

@@ -11,7 +11,7 @@ use quorate_core::{
     set::{DaemonRecord, SETS, SetRecord},
 };
 use quorate_dag::BuiltIn;
-use quorate_engines::{Engine, sqlite::SqliteEngine, store::announce::Announcement};
+use quorate_engines::{Engine, sqlite, store::announce::Announcement};
 use quorate_gateway as gateway;
 use quorate_scheduler as scheduler;
 use quorate_tests::{Data, Http, PATIENCE};
@@ -32,7 +32,7 @@ pub struct TracedPlatform {
     /// What happens in it.
     pub trace: Trace,
     /// Its engine without tracing.
-    pub engine: Arc<dyn Engine>,
+    pub engine: Arc<Engine>,
     config: Arc<Config>,
     url: String,
     http: Http,
@@ -57,8 +57,7 @@ impl TracedPlatform {
         let mut config =
             Config { data: data.path().into(), listen, durability: Durability::Process, ..Config::default() };
         change(&mut config);
-        let engine =
-            SqliteEngine::open(&data.path().join("quorate.db"), config.durability).expect("a new file");
+        let engine = sqlite::open(&data.path().join("quorate.db"), config.durability).expect("a new file");
         let mut told = vec!["--trace".to_owned(), trace.path().to_str().expect("is UTF-8").to_owned()];
         told.extend(arguments.iter().map(|&argument| argument.to_owned()));
         let program = Program { binary: program.into(), arguments: told };
@@ -88,8 +87,8 @@ impl TracedPlatform {
         &self.daemons[daemon].address
     }
 
-    fn traced(&self, daemon: &'static str) -> Arc<dyn Engine> {
-        Arc::new(Traced::new(Arc::clone(&self.engine), Tracer::new(daemon, self.trace.path())))
+    fn traced(&self, daemon: &'static str) -> Arc<Engine> {
+        Arc::new(Traced::wrap(Arc::clone(&self.engine), Tracer::new(daemon, self.trace.path())))
     }
 
     async fn listen(&self) -> (TcpListener, String) {

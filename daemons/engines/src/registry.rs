@@ -1,0 +1,88 @@
+//! The engines that a configuration can choose.
+//!
+//! Each has a module here with its [`Registration`]. The keys of the configuration, their errors and their table in the
+//! documentation follow from it. It is compiled even without the engine's cargo feature, so that every build reads every
+//! configuration.
+
+mod aws;
+mod etcd;
+mod registration;
+mod sqlite;
+
+pub use registration::{Part, Parts, Registration, Setting, Settings, Setup, TextRule};
+
+use crate::{Durability, Engine};
+use registration::Failure;
+use serde::{Deserialize, Serialize};
+use std::{path::Path, sync::Arc};
+
+/// All engines.
+pub const ENGINES: &[Registration] = &[sqlite::SQLITE, aws::SQS, aws::DYNAMO, etcd::ETCD];
+
+/// The name of the engine that keeps its data in the data folder.
+pub const EMBEDDED: &str = sqlite::SQLITE.name;
+
+/// The engines that can provide a part.
+pub fn providers(part: Part) -> impl Iterator<Item = &'static Registration> {
+    ENGINES.iter().filter(move |engine| engine.parts.contains(&part))
+}
+
+/// The settings of all engines.
+pub fn settings() -> impl Iterator<Item = &'static Setting> {
+    ENGINES.iter().flat_map(|engine| engine.settings)
+}
+
+/// The name of the engine for each part, and how to connect to them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Engines {
+    /// The engine for queues.
+    pub queues: String,
+    /// The engine for records.
+    pub records: String,
+    /// The engine for metadata.
+    pub store: String,
+    /// The values of their settings.
+    pub settings: Settings,
+}
+
+impl Default for Engines {
+    fn default() -> Self {
+        let [queues, records, store] = [EMBEDDED; 3].map(String::from);
+        Self { queues, records, store, settings: Settings::defaults(settings()) }
+    }
+}
+
+impl Engines {
+    /// Whether an engine provides one of the parts.
+    #[must_use]
+    pub fn uses(&self, name: &str) -> bool {
+        self.queues == name || self.records == name || self.store == name
+    }
+
+    /// Opens each engine once. The embedded one has its file in `folder`.
+    ///
+    /// # Errors
+    /// When the file can't be opened, or an engine can't be reached or rejects the connection.
+    pub async fn open(&self, folder: &Path, durability: Durability) -> Result<Arc<Engine>, Failure> {
+        let mut all = Parts::default();
+        for engine in ENGINES.iter().filter(|engine| self.uses(engine.name)) {
+            let Some(open) = engine.open else { continue };
+            let parts = open(Setup { settings: &self.settings, folder, durability }).await?;
+            let [queues, records, store] =
+                [&self.queues, &self.records, &self.store].map(|name| name == engine.name);
+            all = Parts {
+                queues: all.queues.or(parts.queues.filter(|_| queues)),
+                records: all.records.or(parts.records.filter(|_| records)),
+                store: all.store.or(parts.store.filter(|_| store)),
+                transactions: all.transactions.or(parts.transactions.filter(|_| queues && records)),
+            };
+        }
+        let lacks = |name: &str, part: &str| format!("this program has no engine `{name}` for {part}");
+        Ok(Arc::new(Engine {
+            queues: all.queues.ok_or_else(|| lacks(&self.queues, "queues"))?,
+            records: all.records.ok_or_else(|| lacks(&self.records, "records"))?,
+            store: all.store.ok_or_else(|| lacks(&self.store, "metadata"))?,
+            transactions: all.transactions,
+        }))
+    }
+}

@@ -1,0 +1,74 @@
+//! Queues in Amazon SQS, and records in Amazon DynamoDB. Both use the section `aws`.
+
+#[cfg(any(feature = "sqs", feature = "dynamo"))]
+use super::registration::{Failure, Parts, Settings};
+use super::registration::{Part, Registration, Setting, TextRule, is_url};
+use std::time::Duration;
+
+pub(super) const SQS: Registration = Registration {
+    name: "sqs",
+    parts: &[Part::Queues],
+    settings: &[
+        Setting::text(
+            "aws.region",
+            "",
+            TextRule::WORD,
+            "region of SQS and DynamoDB; by default from the AWS environment",
+        ),
+        Setting::text("aws.endpoint", "", URL, "another endpoint for both, such as that of a test server"),
+        Setting::text("sqs.prefix", "quorate-", PREFIX, "prefix of queue names"),
+    ],
+    // Every renewal is a request over the network.
+    lease: Some(Duration::from_secs(10)),
+    open: cfg_select! { feature = "sqs" => Some(|setup| Box::pin(sqs(setup.settings))), _ => None },
+};
+
+pub(super) const DYNAMO: Registration = Registration {
+    name: "dynamo",
+    parts: &[Part::Records],
+    settings: &[Setting::text("dynamo.table", "quorate-records", TABLE, "name of the DynamoDB table")],
+    lease: None,
+    open: cfg_select! { feature = "dynamo" => Some(|setup| Box::pin(dynamo(setup.settings))), _ => None },
+};
+
+const URL: TextRule = TextRule {
+    expected: "a URL such as \"http://127.0.0.1:4566\", or empty",
+    takes: |text| text.is_empty() || is_url(text),
+};
+
+/// SQS allows 80 characters in a name.
+const PREFIX: TextRule = TextRule {
+    expected: "up to 40 letters, digits, `-` and `_`, such as \"quorate-\"",
+    takes: |text| text.len() <= 40 && is_name(text, b"-_"),
+};
+
+const TABLE: TextRule = TextRule {
+    expected: "3 to 255 letters, digits, `-`, `_` and `.`, such as \"quorate-records\"",
+    takes: |text| (3..=255).contains(&text.len()) && is_name(text, b"-_."),
+};
+
+fn is_name(text: &str, signs: &[u8]) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte))
+}
+
+#[cfg(any(feature = "sqs", feature = "dynamo"))]
+async fn aws(settings: &Settings) -> aws_config::SdkConfig {
+    let (region, endpoint) = (settings.text("aws.region"), settings.text("aws.endpoint"));
+    crate::aws::load(&crate::aws::AwsOptions { region, endpoint }).await
+}
+
+#[cfg(feature = "sqs")]
+async fn sqs(settings: &Settings) -> Result<Parts, Failure> {
+    use crate::queue::sqs::{SqsOptions, SqsQueues};
+    let options = SqsOptions { prefix: settings.texts["sqs.prefix"].clone(), ..SqsOptions::default() };
+    let queues = SqsQueues::new(&aws(settings).await, options);
+    Ok(Parts { queues: Some(std::sync::Arc::new(queues)), ..Parts::default() })
+}
+
+#[cfg(feature = "dynamo")]
+async fn dynamo(settings: &Settings) -> Result<Parts, Failure> {
+    use crate::records::dynamo::{DynamoOptions, DynamoRecords};
+    let options = DynamoOptions { table: settings.texts["dynamo.table"].clone(), ..DynamoOptions::default() };
+    let records = DynamoRecords::open(&aws(settings).await, options).await?;
+    Ok(Parts { records: Some(std::sync::Arc::new(records)), ..Parts::default() })
+}
