@@ -192,10 +192,11 @@ impl Pending {
     fn write_pieces(&mut self, stream: &OwnedWriteHalf) -> io::Result<bool> {
         while let Some(piece) = self.pieces.front_mut() {
             let Some(count) = try_write(stream, piece)? else { return Ok(false) };
-            piece.advance(count);
             self.bytes -= count;
-            self.begun = !piece.is_empty();
-            if !self.begun {
+            self.begun = count < piece.len();
+            if self.begun {
+                piece.advance(count);
+            } else {
                 self.take_piece();
             }
         }
@@ -304,6 +305,10 @@ async fn keep_reading(
     }
     loop {
         let into = if outgoing.session.is_some() { &mut wire } else { &mut read };
+        if into.is_empty() {
+            // Short messages then use the same few bytes again and again, which the processor has in its cache.
+            let _ = into.try_reclaim(READ_BYTES);
+        }
         // Less than a quarter of the buffer is not worth another system call.
         if into.capacity() - into.len() < READ_BYTES / 4 {
             into.reserve(READ_BYTES);
