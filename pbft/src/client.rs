@@ -506,9 +506,16 @@ impl Client {
         let operation = self.operation(first).expect("an unsent operation has no answer");
         let (options, reading, reconfigure) = (operation.options, operation.reading, operation.reconfigure);
         let named = !reading && operation.bytes.len() > self.settings.inline_bytes_max;
+        let is_due = !reading && self.shown.is_due(self.now);
+        if is_due {
+            self.repliers.forget();
+        }
+        let shows = is_due || !reading && self.shown.has_to_show();
+        // The primary keeps one answer of each replica for a client.
+        let may_gather = self.open == 1 && !(reading || shows || named);
         // The operator may need the answer to an order before the new member starts. After the boundary, the
         // others may be too few to give one.
-        let replier = self.repliers.choose(self.primary(), first, !reconfigure);
+        let replier = self.repliers.choose(self.primary(), first, !reconfigure, may_gather);
         let scope = self.keychain.scope();
         let request = Request {
             client: self.me,
@@ -528,11 +535,6 @@ impl Client {
         let open = request.operations.len();
         self.due.insert((due, first));
         let (attempts, busy, put_off, signature) = (1, Voters::default(), false, None);
-        let is_due = !reading && self.shown.is_due(self.now);
-        if is_due {
-            self.repliers.forget();
-        }
-        let shows = is_due || !reading && self.shown.has_to_show();
         let silent = request.spared(&self.group).filter(|_| !shows);
         let sent = self.now;
         let bundle =

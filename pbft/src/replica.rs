@@ -63,6 +63,7 @@ mod execution;
 mod fingerprint;
 #[cfg(feature = "sim")]
 mod footprint;
+mod gathering;
 mod health;
 mod learning;
 mod leaving;
@@ -98,6 +99,9 @@ use clock::Clocks;
 use copy::Copies;
 use durable::Outbox;
 use execution::Execution;
+#[cfg(feature = "sim")]
+pub(crate) use gathering::GATHERED_REQUESTS_MIN;
+use gathering::Gathering;
 use health::Health;
 use leaving::Leaving;
 use log::Log;
@@ -163,6 +167,8 @@ pub struct Replica<S> {
     marks: Marks,
     /// Clients whose large operations did not arrive in time.
     late: LateClients,
+    /// Answers of several replicas that wait to be sent to their client together.
+    gathering: Gathering,
     /// On the primary: the last sequence number that was assigned to a batch.
     last_proposed: Sequence,
 
@@ -241,6 +247,7 @@ impl<S: Service> Replica<S> {
             vouching: Vouching::default(),
             marks: Marks::default(),
             late: LateClients::default(),
+            gathering: Gathering::default(),
             execution: Execution::new(&configuration, service),
             checkpoints: Checkpoints::new(&configuration),
             copies: Copies::default(),
@@ -357,6 +364,7 @@ impl<S: Service> Replica<S> {
             _ if self.succeeding.is_retired() => self.tell_configuration(sender),
             Message::Succession(_) if message.is_padded() => self.put_aside(Ignored::Unproven),
             Message::Succession(succession) => self.on_succession(sender, &succession),
+            Message::Reply(ref reply) => self.on_answer_for_client(&message, reply),
             _ => match message.verify(&self.keychain) {
                 Ok(message) => return self.handle_verified(now, message),
                 Err(_) => {

@@ -307,7 +307,10 @@ impl<S: Service + Clone> Cluster<S> {
             seed: self.setup.seed ^ u64::from(id.0) << 32 ^ incarnation.0,
             ..self.setup.client_settings.clone()
         };
-        Client::new(configuration, id, incarnation, keys, settings)
+        let mut client = Client::new(configuration, id, incarnation, keys, settings);
+        client
+            .gather_answers(self.setup.configuration.clients.len() >= crate::replica::GATHERED_REQUESTS_MIN);
+        client
     }
 
     /// All replicas.

@@ -82,7 +82,7 @@ pub(crate) fn seeds(default: Range<u64>) -> Range<u64> {
 /// A group whose clients always have operations in flight.
 pub(crate) struct Busy {
     pub(crate) cluster: Cluster<Ledger>,
-    clients: u32,
+    pub(crate) clients: u32,
     /// For each client.
     in_flight: usize,
     names: u64,

@@ -20,6 +20,8 @@ use crate::group::{Group, ReplicaId, Timestamp, Voters};
 pub(super) const LOST_MAX: Duration = Duration::from_secs(1);
 /// Differences of less lost time are usual on a busy machine.
 const GRADE: Duration = Duration::from_millis(125);
+/// For how many seconds of work a client does without gathered answers after they have failed it.
+const DISTRUST_SECONDS: u32 = 60;
 
 /// The replicas that answer.
 #[derive(Debug)]
@@ -32,17 +34,33 @@ pub(super) struct Repliers {
     heard: Voters,
     /// The last one whose answer came after the outcome.
     last: Option<ReplicaId>,
+    /// Whether the primary may gather the answers (`replica/gathering`), and for how many more seconds it may not.
+    gathers: bool,
+    distrust: u32,
 }
 
 impl Repliers {
     pub(super) fn new(group: &Group) -> Self {
         let (usual, heard, last) = Default::default();
-        Self { lost: vec![Duration::ZERO; group.n() as usize], usual, heard, last }
+        Self {
+            lost: vec![Duration::ZERO; group.n() as usize],
+            usual,
+            heard,
+            last,
+            gathers: false,
+            distrust: 0,
+        }
     }
 
     /// The field [`Request::replier`](crate::message::Request::replier) of a new request. Equally fast replicas take
     /// turns at sending results, which spreads the load. The primary answers in any case.
-    pub(super) fn choose(&self, primary: ReplicaId, first: Timestamp, may_spare: bool) -> ReplicaId {
+    pub(super) fn choose(
+        &self,
+        primary: ReplicaId,
+        first: Timestamp,
+        may_spare: bool,
+        may_gather: bool,
+    ) -> ReplicaId {
         let n = u32::try_from(self.lost.len()).expect("at most 127");
         let grade = |replica: &ReplicaId| self.lost[replica.index()].as_nanos() / GRADE.as_nanos();
         let slowness = |replica: &ReplicaId| (!self.heard.has(*replica), grade(replica));
@@ -55,7 +73,10 @@ impl Repliers {
         let turn = u32::try_from(first.0 % u64::from(n)).expect("below n");
         let in_turn = (turn..turn + n).map(|place| ReplicaId(place % n));
         let full = in_turn.filter(|replica| Some(*replica) != silent).min_by_key(slowness);
-        ReplicaId(full.expect("only one is silent").0 + silent.map_or(0, |silent| n * (silent.0 + 1)))
+        let gathered = if may_gather && self.gathers && self.distrust == 0 { n * (n + 1) } else { 0 };
+        ReplicaId(
+            gathered + full.expect("only one is silent").0 + silent.map_or(0, |silent| n * (silent.0 + 1)),
+        )
     }
 
     /// These replicas gave the agreed answer.
@@ -78,10 +99,18 @@ impl Repliers {
     /// A second has passed.
     pub(super) fn forget(&mut self) {
         self.lost.iter_mut().for_each(|lost| *lost -= *lost / 8);
+        self.distrust = self.distrust.saturating_sub(1);
     }
 }
 
 impl Client {
+    /// Sets whether a busy primary may gather the answers to a single operation and send them together. This saves
+    /// system calls if the client does not share its connections, and costs the delay of one more message. The driver has
+    /// to deliver messages of one replica that another one has passed on. Default: false.
+    pub fn gather_answers(&mut self, gathers: bool) {
+        self.repliers.gathers = gathers;
+    }
+
     /// Notes how long the client has waited for the answer that decides an operation, and for the operation.
     pub(super) fn compare(&mut self, from: ReplicaId, timestamp: Timestamp) {
         let in_flight = u32::try_from(self.open).unwrap_or(u32::MAX).max(1);
@@ -108,6 +137,9 @@ impl Client {
         let Some(bundle) = self.bundles.get(&first) else { return };
         if bundle.attempts > 1 || bundle.request.read_only {
             return;
+        }
+        if bundle.request.may_gather(&self.group) {
+            self.repliers.distrust = DISTRUST_SECONDS;
         }
         if !bundle.shows {
             self.shown.took(false, self.now.since(bundle.sent), in_flight);

@@ -34,7 +34,8 @@ pub struct Request {
     /// The only operation is a [`Reconfigure`](crate::membership::Reconfigure), not one of the service.
     pub reconfigure: bool,
     /// The replica r that sends full results; the others send digests of large ones (TOCS 5.1). With r + n·(s+1), the
-    /// backup s does not answer, unless it has received the request from the client.
+    /// backup s does not answer, unless it has received the request from the client. With another n·(n+1), the primary
+    /// may gather the answers.
     pub replier: ReplicaId,
 }
 
@@ -59,7 +60,12 @@ impl Request {
 
     /// The backup that need not answer, if there is one.
     pub(crate) fn spared(&self, group: &Group) -> Option<ReplicaId> {
-        (self.replier.0 / group.n()).checked_sub(1).map(ReplicaId)
+        (self.replier.0 / group.n() % (group.n() + 1)).checked_sub(1).map(ReplicaId)
+    }
+
+    /// Whether the primary may gather the answers.
+    pub(crate) fn may_gather(&self, group: &Group) -> bool {
+        self.replier.0 / group.n() > group.n()
     }
 }
 

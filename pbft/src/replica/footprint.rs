@@ -57,6 +57,7 @@ impl<S: Service> Replica<S> {
         held.extend(self.succeeding.footprint(configuration));
         held.extend(self.vouching.footprint(n, configuration.clients.len() as u64));
         held.push(self.marks.footprint(configuration.clients.len() as u64));
+        held.push(self.gathering.footprint(configuration.clients.len() as u64));
         held.push(self.late.footprint(configuration.clients.len() as u64));
         // One for each replica and kind of evidence: eight kinds without a proof, seven with one.
         held.push(Held::new("accusations", self.accused.len(), n * 15));

@@ -179,6 +179,7 @@ table! {
     admission:      stays,            Admission::keep_seals,      stays,                lost;
     vouching:       stays,            forgotten,                  stays,                lost;
     late:           stays,            forgotten,                  stays,                lost;
+    gathering:      stays,            forgotten,                  stays,                lost;
     last_proposed:  forgotten,        forgotten,                  stays,                kept;
     execution:      stays,            Execution::replace_clients, stays,                kept;
     checkpoints:    stays,            Checkpoints::forget_votes,  Checkpoints::restart, kept;

@@ -371,10 +371,14 @@ impl<S: Service> Replica<S> {
 
     /// Sends the results of a batch, with one reply for consecutive requests of a client.
     fn reply(&mut self, batch: &Batch, fresh: &[NewlyExecuted]) {
+        let gathers = self.is_worth_gathering(batch);
         for group in fresh.chunk_by(|a, b| (a.client, a.incarnation) == (b.client, b.incarnation)) {
             let (client, incarnation) = (group[0].client, group[0].incarnation);
             if self.execution.table().incarnation(client) != incarnation {
                 continue; // a later request of the same batch ended this incarnation
+            }
+            if gathers && self.hand_in(batch, group) {
+                continue;
             }
             let mut answers = Vec::with_capacity(group.len());
             let mut bytes = 0;

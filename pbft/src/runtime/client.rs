@@ -298,6 +298,12 @@ impl Client {
         self.id
     }
 
+    /// Sets whether a busy primary may [gather the answers](crate::Client::gather_answers). By default it may if this is
+    /// the only client of its link. Turn it off if the replicas are far from one another.
+    pub fn gather_answers(&self, gathers: bool) {
+        let _ = self.link.orders.send(LinkCommand::Gather { id: self.id, gathers }); // the next operation reports it
+    }
+
     /// Submits an operation, which the group orders and executes exactly once, and returns the result on
     /// which 2f+1 replicas agree. Waits while the client's window is full. The default deadline covers all of
     /// this.
@@ -409,6 +415,7 @@ fn finish(outcome: Outcome) -> Result<(Reply, Option<Receipt>), ClientFailed> {
 /// The messages from handles to the link's thread.
 #[derive(Debug)]
 pub(super) enum LinkCommand {
+    Gather { id: ClientId, gathers: bool },
     Add { id: ClientId, identity: Box<Identity>, incarnation: Incarnation, settings: ClientSettings },
     Invoke { id: ClientId, asks: Invocation, waiting: Caller },
 }

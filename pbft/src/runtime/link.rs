@@ -153,6 +153,9 @@ impl Shared {
 
     fn add(&self, id: ClientId, identity: Identity, incarnation: Incarnation, mut settings: ClientSettings) {
         let inner = &mut *self.inner.borrow_mut();
+        // The answers to several clients share the writes of a connection anyway.
+        let other = inner.clients.iter_mut().flatten().next();
+        let is_alone = other.map(|other| other.client.gather_answers(false)).is_none();
         let Some(slot @ None) = inner.clients.get_mut(id.index()) else { return };
         let (scope, keys) = (self.configuration.scope(), self.configuration.public_keys());
         let mut keychain = Keychain::new(scope, keys, Principal::Client(id), identity);
@@ -172,6 +175,7 @@ impl Shared {
                 outgoing.close(); // after reconnecting, the replica sends the missing successions
             }
         }
+        client.gather_answers(is_alone);
         let (queue, waiting) = Default::default();
         *slot = Some(Box::new(LinkClient { client, queue, waiting, due: None, touched: false }));
     }
@@ -235,6 +239,11 @@ async fn drive(shared: &Shared, mut orders: mpsc::UnboundedReceiver<LinkCommand>
             match order {
                 LinkCommand::Add { id, identity, incarnation, settings } => {
                     shared.add(id, *identity, incarnation, settings);
+                }
+                LinkCommand::Gather { id, gathers } => {
+                    if let Some(Some(member)) = shared.inner.borrow_mut().clients.get_mut(id.index()) {
+                        member.client.gather_answers(gathers);
+                    }
                 }
                 LinkCommand::Invoke { id, asks, waiting } => {
                     shared.inner.borrow_mut().invoke(id, asks, waiting);

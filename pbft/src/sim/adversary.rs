@@ -385,6 +385,8 @@ pub fn prove(keychain: &Keychain, to: Principal, mut body: Message) -> Unverifie
     if let Message::Checkpoint(Checkpoint { sequence, state, vote, .. }) = &mut body {
         *vote = keychain.sign(Domain::new(Kind::Checkpoint, 0), &state_statement(*sequence, state));
     }
+    // The primary only passes an answer on.
+    let to = if let Message::Reply(reply) = &body { Principal::Client(reply.client) } else { to };
     body.proven_by(keychain, to)
 }
 
