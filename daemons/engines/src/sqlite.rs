@@ -47,16 +47,16 @@ use crate::{
     Conclusion, Durability, Engine, Listener, StepError, Transactions,
     clock::SystemClock,
     queue::{Queue, QueueError, QueueName, Queues},
-    records::{Created, Finished, NewRecord, Records},
+    records::{Created, Finished, NewRecord},
 };
 use async_trait::async_trait;
-use at_hand::{AtHand, REQUEST_BYTES_MAX};
+use at_hand::REQUEST_BYTES_MAX;
 use bytes::Bytes;
 use error::Unavailable;
 use message_table::{put_message, remove_message, remove_queue};
 use queue::SqliteQueue;
 use quorate_request::Record;
-use record_table::{create_record, finish_record};
+use record_table::{create_record, finish_record, unsigned};
 use records::SqliteRecords;
 use std::{
     collections::HashMap,
@@ -107,8 +107,7 @@ pub fn open_with(path: &Path, options: Options) -> Result<Arc<Engine>, OpenError
     let core = Core::start(path, options)?;
     let records = Arc::new(SqliteRecords { core: Arc::clone(&core) });
     let store = Arc::new(SqliteStore { core: Arc::clone(&core) });
-    let (queues, at_hand) = Default::default();
-    let database = Arc::new(Database { core, records: Arc::clone(&records), queues, at_hand });
+    let database = Arc::new(Database { core, records: Arc::clone(&records), queues: Mutex::default() });
     Ok(Arc::new(Engine { queues: database.clone(), records, store, transactions: Some(database) }))
 }
 
@@ -117,7 +116,6 @@ struct Database {
     core: Arc<Core>,
     records: Arc<SqliteRecords>,
     queues: Mutex<HashMap<QueueName, Arc<SqliteQueue>>>,
-    at_hand: AtHand,
 }
 
 impl Database {
@@ -163,34 +161,29 @@ impl Transactions for Database {
     ) -> Result<Created, StepError> {
         let inbound = self.queue_of(inbound.name()).await?;
         let NewRecord { id, deadline_ms, expires_ms, .. } = record;
-        let accepted_ms = self.records.now_ms();
         let (record, request) = self.records.prepare(record)?;
-        let is_kept = record.bytes() <= REQUEST_BYTES_MAX;
-        if is_kept {
-            // A scheduler can receive the message before this function returns.
-            self.at_hand.keep(Record { id, request, accepted_ms, deadline_ms, expires_ms, outcome: None });
-        }
+        let mut kept = (record.bytes() <= REQUEST_BYTES_MAX).then_some(request);
         let queue = inbound.id;
         let step = self.core.write(record.bytes() + message.len(), move |tx| {
             let created = create_record(tx, &record)?;
             if created == Created::New {
                 put_message(tx, queue, &message)?;
+                let accepted_ms = unsigned(tx.now_ms);
+                let whole =
+                    |request| Record { id, request, accepted_ms, deadline_ms, expires_ms, outcome: None };
+                tx.effects.records.extend(kept.take().map(whole));
             }
             Ok(created)
         });
-        let created = step.await.map_err(Unavailable::of_records);
-        if is_kept && !matches!(created, Ok(Created::New)) {
-            self.at_hand.take(id);
-        }
-        Ok(created?)
+        Ok(step.await.map_err(Unavailable::of_records)?)
     }
 
     fn take_accepted(&self, id: Uuid) -> Option<Record> {
-        self.at_hand.take(id)
+        self.core.at_hand.take(id)
     }
 
     fn listen(&self, outbound: &QueueName, listener: Weak<dyn Listener>) {
-        self.at_hand.listen(outbound, listener);
+        self.core.at_hand.listen(outbound, listener);
     }
 
     async fn conclude(&self, end: Conclusion<'_>) -> Result<Finished, StepError> {
@@ -198,7 +191,7 @@ impl Transactions for Database {
         let outbound = self.queue_of(end.outbound.name()).await?;
         let ending = self.records.prepare_end(end.id, &end.outcome, end.receipt)?;
         let (announcement, handle) = (end.announcement, end.handle.clone());
-        let listener = self.at_hand.listener(end.outbound.name());
+        let listener = self.core.at_hand.listener(end.outbound.name());
         let (inbound, outbound) = (inbound.id, listener.is_none().then_some(outbound.id));
         let step = self.core.write_as(!end.is_repeatable, ending.bytes() + announcement.len(), move |tx| {
             let finished = finish_record(tx, &ending)?;

@@ -596,3 +596,42 @@ async fn two_processes_share_messages_and_revisions() {
     assert_eq!((got as u64 + left.waiting, left.in_flight), (2 * EACH as u64, got as u64));
     assert_eq!(engines[1].store().list("").await.unwrap().1, Revision(2 * EACH as u64));
 }
+
+#[tokio::test]
+async fn a_scheduler_receives_the_accepted_request_and_not_another_one_with_its_id() {
+    let fixture = Fixture::new();
+    let engine = fixture.open();
+    let inbound = queue(&engine, "inbound").await;
+    let first = record(Uuid::now_v7());
+    let mut second = first.clone();
+    second.request.expression = "666".into();
+    engine.accept(first.clone(), &*inbound, "go".into()).await.expect("accepted");
+    let mut repeating = std::pin::pin!(engine.accept(second, &*inbound, "go".into()));
+    let _ = futures::poll!(&mut repeating);
+    let Ok(Lookup::Found(received)) = engine.received(first.id).await else { panic!("it was accepted") };
+    assert_eq!(received.request, first.request);
+}
+
+#[tokio::test]
+async fn messages_for_a_waiting_receiver_keep_their_order_and_return_after_their_lease() {
+    let fixture = Fixture::new();
+    let engine = fixture.open();
+    let inbound = queue(&engine, "inbound").await;
+    let receive = async |max| {
+        let got = soon(inbound.receive(max, LEASE, Duration::from_secs(600))).await.expect("received");
+        got.iter().map(|message| (message.body[0], message.receives)).collect::<Vec<_>>()
+    };
+    let sent = async |bodies: &[&'static str]| {
+        // After this write, the writer knows that the receiver waits on an empty queue.
+        engine.store().put("key", "value".into(), None).await.expect("written");
+        inbound.send(bodies.iter().map(|body| (*body).into()).collect()).await.expect("sent");
+    };
+    assert_eq!(tokio::join!(receive(2), sent(&["a"])).0, [(b'a', 1)]);
+    let later = async {
+        sent(&[]).await;
+        fixture.clock.advance(LEASE);
+    };
+    assert_eq!(tokio::join!(receive(2), later).0, [(b'a', 2)]);
+    assert_eq!(tokio::join!(receive(2), sent(&["b", "c", "d"])).0, [(b'b', 1), (b'c', 1)]);
+    assert_eq!(tokio::join!(receive(1), sent(&["e"])).0, [(b'd', 1)]);
+}

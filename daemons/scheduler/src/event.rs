@@ -52,7 +52,8 @@ pub(super) enum Event {
 #[derive(Debug)]
 pub(super) struct PlannedRun {
     pub(super) ticket: Ticket,
-    pub(super) work: Work,
+    /// Boxed, because a run moves through several futures and maps.
+    pub(super) work: Box<Work>,
     /// Whether all results so far would be the same again.
     pub(super) is_repeatable: bool,
     pub(super) accepted: Instant,

@@ -39,6 +39,8 @@ const TEXT_KIB_MAX: u32 = 4 << 10;
 const LONG_KIB: usize = (expression::LONG_BYTES >> 10) + 1;
 /// The largest batch that SQS supports.
 const BATCH: usize = 10;
+/// From a database, each batch costs a transaction, so it should have all requests of a moment.
+const DATABASE_BATCH: usize = 128;
 /// The functions of younger requests are not looked up, because the gateway has just done so.
 const FRESH: Duration = Duration::from_millis(100);
 /// The duration of a long poll, and the pause after the queue could not be reached.
@@ -110,20 +112,18 @@ impl Inbound {
 
     /// Receives requests until the event loop has ended.
     pub(super) async fn receive(self: Arc<Self>) {
+        let batch = if self.engine.transactions.is_some() { DATABASE_BATCH } else { BATCH };
         loop {
-            let Ok(first) = Arc::clone(&self.runs).acquire_owned().await else { return };
-            let mut room = vec![first];
-            while room.len() < BATCH
-                && let Ok(more) = Arc::clone(&self.runs).try_acquire_owned()
-            {
-                room.push(more);
-            }
-            match self.leases.queue().receive(room.len(), self.leases.lease(), POLL).await {
+            // Nobody else takes permits, so this waits for one at most.
+            let free = u32::try_from(self.runs.available_permits().clamp(1, batch)).expect("a small number");
+            let Ok(mut room) = Arc::clone(&self.runs).acquire_many_owned(free).await else { return };
+            match self.leases.queue().receive(room.num_permits(), self.leases.lease(), POLL).await {
                 Ok(messages) if messages.is_empty() => {}
                 Ok(messages) => {
                     // The next batch is received while this one is planned.
                     let this = Arc::clone(&self);
-                    tokio::spawn(async move { this.admit(messages.into_iter().zip(room).collect()).await });
+                    let batch = messages.into_iter().zip(std::iter::from_fn(|| room.split(1))).collect();
+                    tokio::spawn(async move { this.admit(batch).await });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "can't receive from the inbound queue; retrying");
@@ -269,16 +269,16 @@ impl Inbound {
         &self,
         record: &Record,
         progress: Option<progress::StoredProgress>,
-    ) -> Result<Work, Failure> {
+    ) -> Result<Box<Work>, Failure> {
         let limits = expression::limits(&self.config.limits);
-        let request = record.request.clone();
         let costs = self.costs.borrow().clone();
-        let work = if request.expression.len() > expression::LONG_BYTES {
+        let work = if record.request.expression.len() > expression::LONG_BYTES {
+            let request = record.request.clone();
             expression::aside(move || Work::resume(&request, &limits, &costs, progress))
                 .await
                 .map_err(|error| failure("internal", format!("can't plan the expression: {error}")))??
         } else {
-            Work::resume(&request, &limits, &costs, progress)?
+            Work::resume(&record.request, &limits, &costs, progress)?
         };
         if work.wants_receipt() {
             let plain = work
@@ -292,7 +292,7 @@ impl Inbound {
                 ));
             }
         }
-        Ok(work)
+        Ok(Box::new(work))
     }
 
     async fn conclude_failed(&self, ticket: &Ticket, record: &Record, failure: Failure, elapsed: Duration) {

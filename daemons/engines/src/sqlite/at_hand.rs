@@ -31,7 +31,7 @@ struct Accepted {
 }
 
 impl AtHand {
-    /// Keeps a record that is being accepted.
+    /// Keeps a record that has been committed.
     pub(super) fn keep(&self, record: Record) {
         let mut accepted = lock(&self.accepted);
         if accepted.later.len() >= RECORDS {

@@ -1,12 +1,12 @@
 //! The engine's threads and the channels to them.
 
 use super::{
+    at_hand::AtHand,
     error::{OpenError, Unavailable},
     mailbox::Mailbox,
-    message_table::ReceivedMessage,
     options::Options,
     reader::{self, Read},
-    transaction::Tx,
+    transaction::{ReceivedMessage, Tx},
     writer::{self, WriterRequest},
 };
 use std::{
@@ -25,6 +25,7 @@ const READERS: usize = 2;
 /// were submitted before that are still committed.
 pub(super) struct Core {
     pub(super) options: Options,
+    pub(super) at_hand: Arc<AtHand>,
     writer: Arc<Mailbox<WriterRequest>>,
     readers: Arc<Mailbox<Read>>,
     accepted: Arc<AtomicI64>,
@@ -33,10 +34,11 @@ pub(super) struct Core {
 
 impl Core {
     pub(super) fn start(path: &Path, options: Options) -> Result<Arc<Self>, OpenError> {
-        let accepted = Arc::default();
-        let (writer, readers) = (Arc::new(Mailbox::new()), Arc::new(Mailbox::new()));
-        let mut core = Self { options, writer, readers, accepted, threads: Vec::new() };
-        core.threads.push(writer::spawn(path, &core.options, &core.writer, &core.readers, &core.accepted)?);
+        let (accepted, at_hand) = Default::default();
+        let (writer, readers) = (Arc::new(Mailbox::new(1)), Arc::new(Mailbox::new(READERS)));
+        let mut core = Self { options, at_hand, writer, readers, accepted, threads: Vec::new() };
+        let Self { options, writer, readers, accepted, at_hand, .. } = &core;
+        core.threads.push(writer::spawn(path, options, writer, readers, accepted, at_hand)?);
         for _ in 0..READERS {
             core.threads.push(reader::spawn(path, &core.options, &core.readers)?);
         }

@@ -21,6 +21,8 @@ pub(super) struct Mailbox<T> {
     state: Mutex<State<T>>,
     stirred: Condvar,
     room: Arc<Semaphore>,
+    /// The number of receiving threads.
+    threads: usize,
 }
 
 struct State<T> {
@@ -47,8 +49,9 @@ impl<T> QueuedItem<T> {
 pub(super) struct Closed;
 
 impl<T> Mailbox<T> {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(threads: usize) -> Self {
         Self {
+            threads,
             state: Mutex::new(State { waiting: VecDeque::new(), rung: false, closed: false }),
             stirred: Condvar::new(),
             room: Arc::new(Semaphore::new(ROOM)),
@@ -73,8 +76,12 @@ impl<T> Mailbox<T> {
             return Err(Closed);
         }
         state.waiting.push_back(posted);
+        // Each notification is a system call, and earlier items have woken as many threads.
+        let wakes = state.waiting.len() <= self.threads;
         drop(state);
-        self.stirred.notify_one();
+        if wakes {
+            self.stirred.notify_one();
+        }
         Ok(())
     }
 

@@ -1,20 +1,13 @@
 //! The tables of messages and dead letters.
 
-use super::{options::ms, transaction::Tx};
+use super::{
+    options::ms,
+    transaction::{MessageId, ReceivedMessage, Tx},
+};
 use crate::queue::{Depth, Handle};
 use bytes::Bytes;
 use rusqlite::{Connection, OptionalExtension, params};
 use std::time::Duration;
-
-/// A message taken for a receiver.
-pub(super) struct ReceivedMessage {
-    pub(super) id: MessageId,
-    pub(super) receives: u32,
-    pub(super) body: Bytes,
-}
-
-/// Identifies a message. IDs are never reused.
-pub(super) type MessageId = i64;
 
 /// Decodes a handle: a message's ID and its number of receives.
 pub(super) fn receipt(handle: &Handle) -> Option<(MessageId, u32)> {
@@ -46,15 +39,29 @@ pub(super) fn remove_queue(tx: &mut Tx<'_>, name: &str) -> rusqlite::Result<()> 
     tx.connection.execute("DELETE FROM queues WHERE name = ?1", [name]).map(drop)
 }
 
-/// Puts a message on a queue.
+/// Puts a message on a queue. If it is next in turn for a waiting receiver, it is written with its lease.
 pub(super) fn put_message(tx: &mut Tx<'_>, queue: i64, body: &Bytes) -> rusqlite::Result<()> {
-    tx.connection
+    let delivery = tx.effects.deliveries.iter_mut().find(|delivery| delivery.queue == queue);
+    let delivery = delivery.filter(|to| to.taken.len() < to.max && !tx.effects.queues.contains(&queue));
+    let (lease_ms, receives) = delivery.as_ref().map_or((0, 0), |to| (to.lease_ms, 1));
+    let id = tx
+        .connection
         .prepare_cached(
             "INSERT INTO messages (queue, visible_ms, lease_ms, receives, sent_ms, body)
-             VALUES (?1, ?2, 0, 0, ?2, ?3)",
+             VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
         )?
-        .execute(params![queue, tx.now_ms, &body[..]])?;
-    tx.effects.queues.insert(queue);
+        .insert(params![
+            queue,
+            tx.now_ms.saturating_add(lease_ms),
+            lease_ms,
+            receives,
+            tx.now_ms,
+            &body[..]
+        ])?;
+    match delivery {
+        Some(to) => to.taken.push(ReceivedMessage { id, receives, body: body.clone() }),
+        None => _ = tx.effects.queues.insert(queue),
+    }
     Ok(())
 }
 

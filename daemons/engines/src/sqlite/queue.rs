@@ -3,9 +3,9 @@
 use super::{
     core::Core,
     error::Unavailable,
-    message_table::{ReceivedMessage, depth, put_message, queue_id, receipts, remove_message, rows, since},
+    message_table::{depth, put_message, queue_id, receipts, remove_message, rows, since},
     options::ms,
-    transaction::Tx,
+    transaction::{ReceivedMessage, Tx},
     writer::{WaitingReceiver, WriterRequest},
 };
 use crate::queue::{DeadLetter, Depth, Handle, Message, Queue, QueueError, QueueName};

@@ -15,8 +15,9 @@ const VERSION: i32 = 1;
 /// same hot pages are copied back into the database more often.
 pub(super) const LOG_PAGES: i32 = 4000;
 
-/// Pages that a connection keeps in memory; negative, because it is in KiB.
-const CACHE_SIZE: i32 = -16_384;
+/// Pages that a connection keeps in memory; negative, because it is in KiB. SQLite goes through all of them
+/// after many commits, so a larger cache makes requests slower.
+const CACHE_SIZE: i32 = -2048;
 
 /// The names of the queues. IDs are never reused, so an open handle of a removed queue can't reach another one.
 const QUEUES: &str = "CREATE TABLE queues (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE);";

@@ -2,6 +2,8 @@
 
 use super::options::Options;
 use crate::store::Change;
+use bytes::Bytes;
+use quorate_request::Record;
 use rusqlite::Connection;
 use std::collections::BTreeSet;
 
@@ -22,6 +24,10 @@ pub(super) struct Tx<'a> {
 pub(super) struct Effects {
     /// Queues with new available messages.
     pub(super) queues: BTreeSet<i64>,
+    /// Receivers that wait on empty queues, with the new messages that were leased to them at once.
+    pub(super) deliveries: Vec<Delivery>,
+    /// New records that are kept in memory.
+    pub(super) records: Vec<Record>,
     /// Changes of the store, in order.
     pub(super) changes: Vec<Change>,
     /// The number of accepted records minus that of finished ones.
@@ -29,3 +35,21 @@ pub(super) struct Effects {
     /// Whether leases of the store were granted, renewed or ended.
     pub(super) leases: bool,
 }
+
+/// Up to `max` messages for the first receiver of a queue.
+pub(super) struct Delivery {
+    pub(super) queue: i64,
+    pub(super) max: usize,
+    pub(super) lease_ms: i64,
+    pub(super) taken: Vec<ReceivedMessage>,
+}
+
+/// A message taken for a receiver.
+pub(super) struct ReceivedMessage {
+    pub(super) id: MessageId,
+    pub(super) receives: u32,
+    pub(super) body: Bytes,
+}
+
+/// Identifies a message. IDs are never reused.
+pub(super) type MessageId = i64;

@@ -4,16 +4,17 @@
 //! client hears nothing until its record is durable.
 
 use super::{
+    at_hand::AtHand,
     checkpoint,
     entry_table::{changes_from, end_leases, newest_revision, next_lease_ms, oldest_revision},
     error::{OpenError, Unavailable},
     mailbox::{AbandonOnExit, Mailbox},
-    message_table::{MessageId, ReceivedMessage, due_ms, give_back, sweep_messages, take_messages},
+    message_table::{due_ms, give_back, sweep_messages, take_messages},
     options::{Options, POLL, ms},
     reader::Read,
     record_table::count_accepted,
     schema,
-    transaction::{Effects, Tx},
+    transaction::{Delivery, Effects, MessageId, ReceivedMessage, Tx},
 };
 use crate::{
     Durability,
@@ -37,6 +38,11 @@ use tokio::sync::{mpsc, oneshot};
 
 /// How often messages past their retention are removed.
 const SWEEP: Duration = Duration::from_secs(3600);
+
+/// After a transaction with so many orders, the writer waits a moment for the next ones. Each commit writes about ten
+/// pages whatever it contains. With fewer orders the processors have time for that, and with more it hardly counts.
+const BUSY: std::ops::Range<usize> = 8..64;
+const LINGER: Duration = Duration::from_micros(100);
 
 /// An order for the writer.
 pub(super) enum WriterRequest {
@@ -126,6 +132,7 @@ pub(super) fn spawn(
     mailbox: &Arc<Mailbox<WriterRequest>>,
     readers: &Arc<Mailbox<Read>>,
     accepted: &Arc<AtomicI64>,
+    at_hand: &Arc<AtHand>,
 ) -> Result<JoinHandle<()>, OpenError> {
     let mut connection = schema::open_writer(path, options, now_ms(&*options.clock))?;
     let failed = |source| OpenError::Failed { path: path.into(), source };
@@ -146,6 +153,7 @@ pub(super) fn spawn(
         unserved: BTreeSet::new(),
         given_back: Vec::new(),
         accepted: Arc::clone(accepted),
+        at_hand: Arc::clone(at_hand),
         options: options.clone(),
         connection,
     };
@@ -157,10 +165,14 @@ pub(super) fn spawn(
             let (orders, room): (Vec<_>, Vec<_>) =
                 orders.into_iter().map(|posted| posted.into_parts()).unzip();
             let carried_out = writer.carry_out(orders);
+            let is_busy = BUSY.contains(&room.len());
             drop(room);
             if let Err(error) = carried_out {
                 tracing::error!(%error, "the disk has lost writes of the database; restart the platform");
                 return;
+            }
+            if is_busy {
+                std::thread::sleep(LINGER);
             }
         }
     };
@@ -198,6 +210,7 @@ struct Writer {
 
     /// The number of records that are accepted and not finished, readable by all threads.
     accepted: Arc<AtomicI64>,
+    at_hand: Arc<AtHand>,
 }
 
 #[derive(Default)]
@@ -367,8 +380,16 @@ impl Writer {
             self.unserved.extend(self.parked.keys());
         }
         let now_ms = now_ms(&*self.options.clock);
+        let idle = self.parked.iter().filter(|(queue, _)| !self.unserved.contains(queue));
+        effects.deliveries = idle.filter_map(|(_, waiters)| waiters.delivery(now_ms)).collect();
         let mut tx = Tx { connection, now_ms, effects, options: &self.options };
         work(&mut tx).map_err(|error| RollbackCause::Work(error.into()))?;
+        for delivery in tx.effects.deliveries.drain(..).filter(|delivery| !delivery.taken.is_empty()) {
+            let waiters = self.parked.get_mut(&delivery.queue).expect("it was made for one of them");
+            let due_ms = now_ms.saturating_add(delivery.lease_ms);
+            waiters.next_ms = Some(waiters.next_ms.map_or(due_ms, |next_ms| next_ms.min(due_ms)));
+            committed.served.extend(waiters.line.pop_front().map(|first| (first, delivery.taken)));
+        }
         self.unserved.append(&mut tx.effects.queues);
         for queue in std::mem::take(&mut self.unserved) {
             if let Some(waiters) = self.parked.get_mut(&queue) {
@@ -392,6 +413,7 @@ impl Writer {
             self.lease_ms = next_lease_ms(&self.connection).unwrap_or(Some(0));
         }
         self.tell(effects.changes);
+        effects.records.into_iter().for_each(|record| self.at_hand.keep(record));
         for (parked, taken) in served {
             let queue = parked.queue;
             if let Err(Ok(taken)) = parked.to.send(Ok(taken))
@@ -492,6 +514,18 @@ impl Waiters {
     /// When the receivers have to be served.
     fn due_ms(&self) -> Option<i64> {
         self.next_ms.filter(|_| !self.line.is_empty())
+    }
+
+    /// What the first receiver takes, if no older message is available to it.
+    fn delivery(&self, now_ms: i64) -> Option<Delivery> {
+        let &WaitingReceiver { queue, max, lease_ms, ref to, .. } = self.line.front()?;
+        let is_empty = self.is_empty && self.next_ms.is_none_or(|next_ms| next_ms > now_ms);
+        (is_empty && lease_ms > 0 && !to.is_closed()).then_some(Delivery {
+            queue,
+            max,
+            lease_ms,
+            taken: Vec::new(),
+        })
     }
 
     /// Delivers available messages to the waiting receivers, in order of arrival.

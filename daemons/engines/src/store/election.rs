@@ -12,7 +12,7 @@ pub const LEADERS: &str = "leaders/";
 /// The leadership of this instance, which lasts until this is dropped or [`lost`](Self::lost) returns.
 ///
 /// ```no_run
-/// # async fn example(engine: std::sync::Arc<dyn quorate_engines::Engine>) {
+/// # async fn example(engine: std::sync::Arc<quorate_engines::Engine>) {
 /// use quorate_engines::store::election::Leadership;
 /// use std::time::Duration;
 ///
