@@ -7,10 +7,8 @@ use super::{
 use crate::api::Problem;
 use axum::{
     RequestExt,
-    extract::{FromRequestParts, MatchedPath, Path as Captures, Request, State},
+    extract::{FromRequestParts, MatchedPath, Path as Captures, Request},
     http::{HeaderMap, Method, header, request::Parts},
-    middleware::Next,
-    response::{IntoResponse, Response},
 };
 use quorate_core::{
     config::{Access as Rule, Config},
@@ -277,20 +275,17 @@ async fn calls_public_program(gateway: &Gateway, request: &mut Request) -> bool 
     gateway.callees.is_public(gateway.engine.store(), name).await.unwrap_or(false)
 }
 
-/// Middleware that refuses unauthorised requests. Unknown paths pass, and are answered with 404.
-pub(super) async fn guard(State(gateway): State<Arc<Gateway>>, mut request: Request, next: Next) -> Response {
-    let route = request.extensions().get::<MatchedPath>().cloned();
-    let scopes = route.as_ref().and_then(|route| scopes(request.method(), route.as_str()));
-    if let Some(scopes) = scopes {
-        match gateway.access.check(request.headers(), scopes, Instant::now()) {
-            Ok(caller) => _ = request.extensions_mut().insert(caller),
-            Err(problem) if !calls_public_program(&gateway, &mut request).await => {
-                return problem.into_response();
-            }
-            Err(_) => {}
-        }
+/// Refuses unauthorised requests. The files of the page pass, and so do unknown paths, which are answered with 404.
+pub(super) async fn guard(gateway: &Gateway, request: &mut Request) -> Result<(), Problem> {
+    let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    let route = route.filter(|route| !matches!(*route, "/" | "/page/{file}"));
+    let Some(scopes) = route.and_then(|route| scopes(request.method(), route)) else { return Ok(()) };
+    match gateway.access.check(request.headers(), scopes, Instant::now()) {
+        Ok(caller) => _ = request.extensions_mut().insert(caller),
+        Err(problem) if !Box::pin(calls_public_program(gateway, request)).await => return Err(problem),
+        Err(_) => {}
     }
-    next.run(request).await
+    Ok(())
 }
 
 #[cfg(test)]

@@ -68,11 +68,14 @@ use axum::{
 };
 use bodies::Bodies;
 use callees::Callees;
+use futures::FutureExt as _;
 use metrics::Metrics;
 use scaling::ScalingHistory;
 use serde::de::DeserializeOwned;
-use std::sync::Arc;
+use std::{convert::Infallible, sync::Arc};
 use tokio::net::TcpListener;
+use tower::{Layer as _, ServiceExt as _, service_fn};
+use tower_http::cors::CorsLayer;
 use uuid::Uuid;
 use waiters::Waiters;
 
@@ -109,6 +112,7 @@ struct Gateway {
     admission: Admission,
     bodies: Bodies,
     callees: Callees,
+    cors: CorsLayer,
     metrics: Metrics,
     scaling_history: Arc<ScalingHistory>,
     /// For faults on demand, if the platform was started for them.
@@ -180,6 +184,7 @@ async fn prepare(
         admission: Admission::new(config.limits.accepted),
         bodies: Bodies::new(config.limits.body_bytes),
         callees: Callees::default(),
+        cors: pages::cors(&config.gateway.origins),
         metrics: Metrics::new(),
         waiters: Arc::clone(&waiters),
         scaling_history: Arc::clone(&scaling_history),
@@ -246,14 +251,11 @@ fn router(gateway: Arc<Gateway>) -> Router {
         .route("/healthz", get(platform::healthz))
         .route("/readyz", get(platform::readyz))
         .route("/metrics", get(platform::metrics))
+        .route("/", get(page::index))
+        .route("/page/{file}", get(page::file))
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
-        .layer(DefaultBodyLimit::max(SMALL_BODY_BYTES))
-        .layer(from_fn_with_state(Arc::clone(&gateway), access::guard))
-        .merge(page::routes())
-        .layer(from_fn_with_state(Arc::clone(&gateway), pages::guard))
-        .layer(pages::cors(&gateway.config.gateway.origins))
-        .layer(from_fn_with_state(Arc::clone(&gateway), count))
+        .layer(from_fn_with_state(Arc::clone(&gateway), around))
         .with_state(gateway)
 }
 
@@ -271,8 +273,9 @@ async fn method_not_allowed(request: Request) -> Problem {
     problem::METHOD_NOT_ALLOWED.with(format!("`{method:.20}` is not allowed on `{path:.200}`"))
 }
 
-/// Counts every response.
-async fn count(State(gateway): State<Arc<Gateway>>, request: Request, next: Next) -> Response {
+/// Checks every request, and counts its response. This is the only middleware, because axum copies all inner layers
+/// for each layer and request.
+async fn around(State(gateway): State<Arc<Gateway>>, request: Request, next: Next) -> Response {
     let method = match *request.method() {
         Method::GET => "GET",
         Method::POST => "POST",
@@ -282,16 +285,39 @@ async fn count(State(gateway): State<Arc<Gateway>>, request: Request, next: Next
         _ => "other",
     };
     let route = request.extensions().get::<MatchedPath>().cloned();
-    let response = next.run(request).await;
+    let is_cors = !gateway.config.gateway.origins.is_empty() || request.method() == Method::OPTIONS;
+    let response = if is_cors {
+        let inner = service_fn(|request| guarded(&gateway, request, next.clone()).map(Ok::<_, Infallible>));
+        Box::pin(gateway.cors.layer(inner).oneshot(request)).await.into_response()
+    } else {
+        guarded(&gateway, request, next).await
+    };
     let route = route.as_ref().map_or("none", MatchedPath::as_str);
     gateway.metrics.responded(method, route, response.status().as_u16());
     response
 }
 
+/// Passes a request to its handler unless it is from a foreign page or lacks a token.
+async fn guarded(gateway: &Gateway, mut request: Request, next: Next) -> Response {
+    if let Err(problem) = pages::guard(gateway, &request) {
+        return problem.into_response();
+    }
+    if let Err(problem) = access::guard(gateway, &mut request).await {
+        return problem.into_response();
+    }
+    DefaultBodyLimit::max(SMALL_BODY_BYTES).apply(&mut request);
+    next.run(request).await
+}
+
 impl Gateway {
     /// The message to the schedulers: `{"id": …, "reply_to": …}`.
     fn inbound_message(&self, id: Uuid) -> Bytes {
-        let message = serde_json::json!({ "id": id, "reply_to": self.outbound.as_str() });
+        #[derive(serde::Serialize)]
+        struct Message<'a> {
+            id: Uuid,
+            reply_to: &'a str,
+        }
+        let message = Message { id, reply_to: self.outbound.as_str() };
         serde_json::to_vec(&message).expect("plain strings serialise").into()
     }
 }

@@ -1,17 +1,23 @@
 //! The gateway's metrics, named after Prometheus' conventions: base units, and `_total` for counters.
 
 use metrics::{
-    Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+    Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 use quorate_core::function::Function;
 use quorate_engines::queue::Depth;
 use quorate_request::Record;
-use std::time::Duration;
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
-/// Handles of metrics with fixed labels, which are looked up once.
+/// Handles of metrics, which are looked up once.
 pub(super) struct Metrics {
     done: Histogram,
     failed: Histogram,
+    /// By status, method and route, of which there is a fixed number.
+    responses: Mutex<BTreeMap<(u16, &'static str), BTreeMap<String, Counter>>>,
 }
 
 impl Metrics {
@@ -36,6 +42,7 @@ impl Metrics {
         Self {
             done: histogram!("quorate_expression_duration_seconds", "outcome" => "done"),
             failed: histogram!("quorate_expression_duration_seconds", "outcome" => "failed"),
+            responses: Mutex::default(),
         }
     }
 
@@ -48,11 +55,16 @@ impl Metrics {
     }
 
     pub(super) fn responded(&self, method: &'static str, route: &str, status: u16) {
-        counter!(
-            "quorate_http_requests_total",
-            "method" => method, "route" => route.to_owned(), "status" => status.to_string()
-        )
-        .increment(1);
+        let mut responses = self.responses.lock().unwrap_or_else(PoisonError::into_inner);
+        let routes = responses.entry((status, method)).or_default();
+        if !routes.contains_key(route) {
+            let counter = counter!(
+                "quorate_http_requests_total",
+                "method" => method, "route" => route.to_owned(), "status" => status.to_string()
+            );
+            routes.insert(route.to_owned(), counter);
+        }
+        routes[route].increment(1);
     }
 
     pub(super) fn layer(&self, function: Function, depth: Depth) {

@@ -3,13 +3,11 @@
 //! Its files are a part of the program, and need no token: they contain nothing but markup and code. The page
 //! reads the same routes as the commands, with the token that its visitor gives it.
 
-use super::{Gateway, method_not_allowed, not_found, problem};
+use super::{Gateway, not_found, problem};
 use axum::{
-    Router,
     extract::{Path, Request, State},
     http::{HeaderMap, HeaderName, StatusCode, header},
     response::{IntoResponse, Response},
-    routing::get,
 };
 use quorate_core::hex;
 use ring::digest::{SHA256, digest};
@@ -50,15 +48,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
 ];
 
-/// The routes of the page.
-pub(super) fn routes() -> Router<Arc<Gateway>> {
-    Router::new()
-        .route("/", get(index))
-        .route("/page/{file}", get(file))
-        .method_not_allowed_fallback(method_not_allowed)
-}
-
-async fn index(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
+pub(super) async fn index(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
     if !accepts_pages(request.headers()) {
         return not_found(request).await.into_response();
     }
@@ -69,7 +59,7 @@ async fn index(State(gateway): State<Arc<Gateway>>, request: Request) -> Respons
     respond(request.headers(), "text/html; charset=utf-8", index)
 }
 
-async fn file(Path(name): Path<String>, headers: HeaderMap) -> Response {
+pub(super) async fn file(Path(name): Path<String>, headers: HeaderMap) -> Response {
     match FILES.iter().find(|(known, ..)| *known == name) {
         Some((_, media_type, text)) => respond(&headers, media_type, (*text).into()),
         None => problem::NOT_FOUND.with(format!("the page has no file `{name:.80}`")).into_response(),

@@ -7,19 +7,16 @@
 
 use super::{
     Gateway,
-    access::{self, Access},
+    access::{self},
     problem::FOREIGN,
 };
 use crate::api::Problem;
 use axum::{
-    extract::{Request, State},
-    http::{HeaderMap, HeaderName, HeaderValue, Method, header, uri::Authority},
-    middleware::Next,
-    response::{IntoResponse, Response},
+    extract::Request,
+    http::{HeaderName, HeaderValue, Method, header, uri::Authority},
 };
 use std::{
     net::IpAddr,
-    sync::Arc,
     time::{Duration, Instant},
 };
 use tower_http::cors::{AllowOrigin, CorsLayer};
@@ -40,28 +37,14 @@ pub(super) fn cors(origins: &[String]) -> CorsLayer {
         .max_age(REMEMBER)
 }
 
-/// Middleware that refuses requests of foreign web pages when the gateway requires no tokens.
-pub(super) async fn guard(State(gateway): State<Arc<Gateway>>, request: Request, next: Next) -> Response {
-    // Load balancers check a gateway's health by whatever name they know it.
-    if access::is_public(&request) {
-        return next.run(request).await;
+/// Refuses requests of foreign web pages when the gateway requires no tokens.
+pub(super) fn guard(gateway: &Gateway, request: &Request) -> Result<(), Problem> {
+    let (access, origins) = (&gateway.access, &gateway.config.gateway.origins);
+    // Load balancers check a gateway's health by whatever name they know it, and foreign pages have no token.
+    if access::is_public(request) || access.asks_for_tokens(Instant::now()) {
+        return Ok(());
     }
-    let origins = &gateway.config.gateway.origins;
-    match check(&gateway.access, origins, request.headers(), request.uri().authority()) {
-        Ok(()) => next.run(request).await,
-        Err(problem) => problem.into_response(),
-    }
-}
-
-fn check(
-    access: &Access,
-    origins: &[String],
-    headers: &HeaderMap,
-    target: Option<&Authority>,
-) -> Result<(), Problem> {
-    if access.asks_for_tokens(Instant::now()) {
-        return Ok(()); // foreign pages have no token
-    }
+    let (headers, target) = (request.headers(), request.uri().authority());
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let host = target.map(Authority::as_str).or_else(|| text(header::HOST));
     let is_allowed = |authority: &str| {
