@@ -12,6 +12,7 @@
 //! answer      0 and the value | 1 division by zero | 2 overflow | 3 invalid | 4 fractional exponent
 //!             | 5 and why a deployed function has no result
 //!             | 6 the operation has to be ordered, because it would change something
+//!             | 7 and any other error of a built-in function, as `quorate-dag` encodes it
 //! ```
 //!
 //! Numbers are big-endian, functions are encoded as their number ([`BuiltIn::id`]), and values are in the
@@ -36,7 +37,7 @@ pub mod state;
 pub use name::{ALL_FUNCTIONS, Function, NAME_MAX, is_free_name, is_of_state, version_in};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_dag::{BuiltIn, FunctionId, Limits, NodeError, Value};
+use quorate_dag::{BuiltIn, FunctionId, Limits, NodeError, Portable, Value};
 use quorate_pbft::{Context, Service, State};
 use quorate_request::FunctionLimits;
 
@@ -154,14 +155,12 @@ impl<'a> Call<'a> {
 pub enum Answer {
     /// The value, canonically encoded.
     Value(Bytes),
-    /// The divisor is zero.
-    DivisionByZero,
+    /// A built-in function has no value for these operands.
+    Error(NodeError),
     /// The result has more digits than the operation allows.
     Overflow,
     /// The operation is malformed or belongs to another function.
     Invalid,
-    /// The right operand of `pow` is not a whole number.
-    FractionalExponent,
     /// A deployed function has no result. Contains the encoded reason.
     Failed(Bytes),
     /// The operation was only to be read, but would change something.
@@ -255,11 +254,8 @@ impl<'a> Operation<'a> {
         };
         match self.function.apply(&left, &right, &limits) {
             Ok(value) => Answer::Value(value.to_bytes().into()),
-            Err(NodeError::DivisionByZero) => Answer::DivisionByZero,
             Err(NodeError::Overflow { .. }) => Answer::Overflow,
-            Err(NodeError::FractionalExponent) => Answer::FractionalExponent,
-            Err(NodeError::ExpectedNumber) => Answer::Invalid,
-            Err(NodeError::Failed(_)) => unreachable!("a built-in function has no reasons of its own"),
+            Err(error) => Answer::Error(error),
         }
     }
 }
@@ -277,11 +273,16 @@ impl Answer {
         match self {
             Self::Value(value) => with(0, value),
             Self::Failed(reason) => with(5, reason),
-            Self::DivisionByZero => Bytes::from_static(&[1]),
+            Self::Error(NodeError::DivisionByZero) => Bytes::from_static(&[1]),
             Self::Overflow => Bytes::from_static(&[2]),
             Self::Invalid => Bytes::from_static(&[3]),
-            Self::FractionalExponent => Bytes::from_static(&[4]),
+            Self::Error(NodeError::FractionalExponent) => Bytes::from_static(&[4]),
             Self::NeedsOrder => Bytes::from_static(&[6]),
+            Self::Error(error) => {
+                let mut to = vec![7];
+                error.write(&mut to);
+                to.into()
+            }
         }
     }
 
@@ -293,12 +294,16 @@ impl Answer {
         match **bytes {
             [] => Err(Malformed::Short { bytes: 0 }),
             [0, ..] => Ok(Self::Value(bytes.slice(1..))),
-            [1] => Ok(Self::DivisionByZero),
+            [1] => Ok(Self::Error(NodeError::DivisionByZero)),
             [2] => Ok(Self::Overflow),
             [3] => Ok(Self::Invalid),
-            [4] => Ok(Self::FractionalExponent),
+            [4] => Ok(Self::Error(NodeError::FractionalExponent)),
             [5, ..] => Ok(Self::Failed(bytes.slice(1..))),
             [6] => Ok(Self::NeedsOrder),
+            [7, ref error @ ..] => {
+                let answer = NodeError::read(error).map(Self::Error);
+                answer.filter(|answer| answer.to_bytes() == bytes).ok_or(Malformed::Answer(7))
+            }
             [1..=4, ref rest @ ..] => Err(Malformed::Trailing(rest.len())),
             [kind, ..] => Err(Malformed::Answer(kind)),
         }
@@ -352,10 +357,10 @@ mod tests {
         check(BuiltIn::Sub, "0", "5", Answer::Value(value("-5").into()));
         check(BuiltIn::Mul, "1.5", "4", Answer::Value(value("6").into()));
         check(BuiltIn::Div, "1", "3", Answer::Value(value("1/3").into()));
-        check(BuiltIn::Div, "1", "0", Answer::DivisionByZero);
+        check(BuiltIn::Div, "1", "0", Answer::Error(NodeError::DivisionByZero));
         check(BuiltIn::Mul, "1e20", "1e20", Answer::Overflow);
         check(BuiltIn::Pow, "2", "10", Answer::Value(value("1024").into()));
-        check(BuiltIn::Pow, "2", "0.5", Answer::FractionalExponent);
+        check(BuiltIn::Pow, "2", "0.5", Answer::Error(NodeError::FractionalExponent));
         check(BuiltIn::Pow, "2", "1000", Answer::Overflow);
         check(BuiltIn::Max, "2", "0.5", Answer::Value(value("2").into()));
         check(BuiltIn::Abs, "-2", "-2", Answer::Value(value("2").into()));

@@ -10,13 +10,14 @@
 //! replicas for a replicated worker.
 
 mod invoke;
+mod outcome;
 mod replicated;
 mod state;
 mod unordered;
 
 use crate::program::Program;
 use futures::future::LocalBoxFuture;
-use invoke::{Executor, Invoke};
+use invoke::{Executor, Invoke, TakesCheckpoints};
 use quorate_core::{
     config::Replication,
     pod::{self, Attachment, FromPod, PodSpec, SpecError},
@@ -26,7 +27,7 @@ use quorate_core::{
 };
 use quorate_pbft::runtime::{Client, ClientFailed};
 use replicated::{Connect, Replicas};
-use state::{StateCalls, TakesCheckpoints};
+use state::StateCalls;
 use std::sync::Arc;
 use tokio::{net::TcpListener, sync::watch, task::LocalSet};
 use tonic::{server::NamedService, service::Routes};

@@ -44,7 +44,7 @@ pub(super) struct Work {
     /// What the value of each node takes in memory, and what all values and proofs take.
     sizes: Vec<u32>,
     held: usize,
-    /// Why deployed functions failed, indexed by the number in [`NodeError::Failed`].
+    /// Why functions failed, indexed by the number in [`NodeError::Failed`].
     reasons: Vec<FunctionFailure>,
     /// The predicted nodes of a large plan.
     expected_work: Option<Box<ExpectedWork>>,
@@ -255,7 +255,7 @@ impl Work {
         let _ = self.evaluation.fail(node, error);
     }
 
-    /// Records that a deployed function failed, with its reason and its log.
+    /// Records that a function failed, with its reason and its log.
     pub(super) fn failed(&mut self, node: NodeId, kind: String, detail: String, log: &[u8]) {
         let name = self.evaluation.plan().function_name(node);
         let reason = u32::try_from(self.reasons.len()).expect("a plan has fewer nodes");

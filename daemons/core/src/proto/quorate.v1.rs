@@ -90,7 +90,7 @@ pub struct Failure {
     pub kind: i32,
     #[prost(string, tag = "2")]
     pub detail: ::prost::alloc::string::String,
-    /// The kind of failure of a deployed function, such as `out-of-fuel`.
+    /// The kind of failure of a function, such as `out-of-fuel`.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
 }
@@ -120,7 +120,7 @@ pub mod failure {
         Busy = 5,
         /// The right operand of `pow` is not an integer.
         FractionalExponent = 6,
-        /// A deployed function failed. `reason` and `detail` contain the reason.
+        /// The function failed in another way. `reason` and `detail` contain the reason.
         Failed = 7,
     }
     impl Kind {

@@ -1,17 +1,19 @@
 //! `Function.Invoke`: receives operations and sends their outcomes in the order of completion.
 
 use super::{
-    replicated::{Proof, Replicas},
+    outcome::{failure, outcome_of},
+    replicated::Replicas,
     state::StateCalls,
     unordered::Unordered,
 };
-use crate::program::{Program, reason};
-use bytes::Bytes;
+use crate::program::Program;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use quorate_core::{
-    function::Answer,
     pod::FromPod,
-    proto::{self, InvokeRequest, InvokeResponse, failure::Kind, function_server::Function as Service},
+    proto::{
+        self, CheckpointRequest, CheckpointResponse, InvokeRequest, InvokeResponse,
+        checkpoints_server::Checkpoints, failure::Kind, function_server::Function as Service,
+    },
 };
 use quorate_pbft::Options;
 use std::{
@@ -88,6 +90,18 @@ impl Executor {
             None => std::future::pending().await,
             Some(replicas) => replicas.unready().await,
         }
+    }
+}
+
+/// The gRPC service that makes the replicas take a checkpoint.
+pub(super) struct TakesCheckpoints(pub(super) Arc<Executor>);
+
+#[tonic::async_trait]
+impl Checkpoints for TakesCheckpoints {
+    async fn take(&self, _: Request<CheckpointRequest>) -> Result<Response<CheckpointResponse>, Status> {
+        let Executor::State(replicas, _) = &*self.0 else { unreachable!("other workers don't offer this") };
+        let sequence = replicas.checkpoint().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(CheckpointResponse { sequence: sequence.0 }))
     }
 }
 
@@ -317,33 +331,6 @@ fn invalid(program: &Program, asked: &proto::Operation) -> proto::Outcome {
         format!("this worker runs function `{function}`, not `{}`", asked.function)
     };
     failure(asked.tag, Kind::Invalid, detail)
-}
-
-pub(super) fn outcome_of(tag: u64, answer: Answer, proof: Option<Proof>, log: Bytes) -> proto::Outcome {
-    use proto::outcome::Result;
-    let failure =
-        |kind: Kind| Result::Failure(proto::Failure { kind: kind.into(), ..proto::Failure::default() });
-    let result = match answer {
-        Answer::Value(value) => Result::Value(value),
-        Answer::DivisionByZero => failure(Kind::DivisionByZero),
-        Answer::Overflow => failure(Kind::Overflow),
-        Answer::Invalid => failure(Kind::Invalid),
-        Answer::FractionalExponent => failure(Kind::FractionalExponent),
-        // A worker sends the operation again then.
-        Answer::NeedsOrder => failure(Kind::Unavailable),
-        Answer::Failed(why) => {
-            let (reason, detail) = reason(&why);
-            Result::Failure(proto::Failure { kind: Kind::Failed.into(), detail, reason })
-        }
-    };
-    let (receipt, chain) = proof.map(|proof| (proof.receipt, proof.chain)).unwrap_or_default();
-    proto::Outcome { tag, result: Some(result), receipt, chain, log, repeatable: false }
-}
-
-pub(super) fn failure(tag: u64, kind: Kind, detail: String) -> proto::Outcome {
-    let failure = proto::Failure { kind: kind.into(), detail, ..proto::Failure::default() };
-    let result = Some(proto::outcome::Result::Failure(failure));
-    proto::Outcome { tag, result, ..proto::Outcome::default() }
 }
 
 fn busy(tag: u64) -> proto::Outcome {

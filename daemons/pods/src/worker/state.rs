@@ -1,7 +1,7 @@
 //! Calls of a module that keeps state, for which its replicas agree on the order.
 
 use super::{
-    invoke::{Executor, failure, outcome_of},
+    outcome::{failure, outcome_of},
     replicated::Replicas,
 };
 use crate::program::{module_of, reason};
@@ -13,31 +13,18 @@ use quorate_core::{
     },
     hex,
     pod::{FromPod, PodSpec, SpecError},
-    proto::{self, CheckpointRequest, CheckpointResponse, checkpoints_server::Checkpoints, failure::Kind},
+    proto::{self, failure::Kind},
 };
 use quorate_pbft::Options;
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Mutex, OnceLock, PoisonError},
     time::Duration,
 };
-use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
 /// How long the replicas may take to compile a module and to migrate their state, until this is asked again.
 const INSTALL: Duration = Duration::from_secs(30);
-
-/// The gRPC service that makes the replicas take a checkpoint.
-pub(super) struct TakesCheckpoints(pub(super) Arc<Executor>);
-
-#[tonic::async_trait]
-impl Checkpoints for TakesCheckpoints {
-    async fn take(&self, _: Request<CheckpointRequest>) -> Result<Response<CheckpointResponse>, Status> {
-        let Executor::State(replicas, _) = &*self.0 else { unreachable!("other workers don't offer this") };
-        let sequence = replicas.checkpoint().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(Response::new(CheckpointResponse { sequence: sequence.0 }))
-    }
-}
 
 /// What a worker knows about the module of its replicas.
 pub(super) struct StateCalls {
