@@ -197,29 +197,6 @@ fn the_functions_in_the_documentation_match_the_example_files() {
 }
 
 #[tokio::test]
-async fn every_configuration_key_is_documented_with_its_default() {
-    let page = fs::read_to_string(root().join("docs/configuration.md")).expect("is there");
-    let data = Data::empty();
-    let settings = data.answer(&["config", "check"]).await;
-    let mut missing = Vec::new();
-    for line in settings.lines() {
-        let Some((key, rest)) = line.split_once(" = ") else { continue };
-        let value = rest.split_once("  #").map_or(rest, |(value, _)| value).trim_end();
-        // One section describes the settings of all functions, and the default data folder depends on the
-        // machine.
-        let of_function = key.strip_prefix("functions.").and_then(|key| key.split_once('.'));
-        let key = of_function.map_or(key.to_owned(), |(_, field)| format!("functions.default.{field}"));
-        let row = if key == "data" { "| `data` |".to_owned() } else { format!("| `{key}` | `{value}` |") };
-        if !page.contains(&row) {
-            missing.push(row);
-        }
-    }
-    missing.dedup();
-    assert!(settings.lines().count() > 50, "{settings}");
-    none(missing);
-}
-
-#[tokio::test]
 async fn every_command_and_every_route_is_documented() {
     let page = |name: &str| fs::read_to_string(root().join("docs").join(name)).expect("is there");
     let help = Data::empty().answer(&["--help"]).await;

@@ -8,6 +8,7 @@ mod ends;
 mod functions;
 mod kubernetes;
 mod replicated;
+mod settings;
 mod starts;
 mod supervisor;
 mod tls;

@@ -15,8 +15,8 @@ use std::{
     time::Duration,
 };
 
-/// A key with its meaning and its value, whose type and range decide what is accepted. Error messages, environment
-/// variables and `quorate config check` follow from it.
+/// A key with its meaning in Markdown and its value, whose type and range decide what is accepted. Error messages,
+/// environment variables, `quorate config check` and the tables of `docs/configuration.md` follow from it.
 type Key<T> = (&'static str, &'static str, fn(&mut T) -> ValueRef<'_>);
 
 /// Defines lists of keys, for settings in a type: each key, the place and range of its value, and its meaning.
@@ -32,50 +32,50 @@ macro_rules! keys {
 keys! {
     /// The keys outside `[functions.…]`, except for [`CALL_KEYS`].
     KEYS in Config {
-        "data" => Path(data), "data folder: keys, the database and journals";
-        "listen" => Address(listen), "address of the gateway; port 0 selects a free port";
-        "durability" => Choice(durability), "acknowledged writes survive: disk (a power failure) or process (a crash of the process only)";
-        "advertise" => Host(advertise), "address at which other processes reach separate daemons";
-        "monitor" => Port(monitor), "address for a separate daemon's health checks and metrics (plain HTTP); empty: off";
-        "backend" => Choice(backend), "where pods run: process (on this machine) or kubernetes";
-        "gateway.access" => Choice(gateway.access), "authentication by tokens: auto (as soon as one exists), open (never) or tokens (always)";
-        "gateway.tokens" => File(gateway.tokens), "file with the access tokens; empty: tokens.json in the data folder";
-        "gateway.tls_cert" => File(gateway.tls_cert), "PEM file with the gateway's certificate chain; empty: HTTP without TLS";
-        "gateway.tls_key" => File(gateway.tls_key), "PEM file with the certificate's key";
-        "gateway.origins" => Origins(gateway.origins), "origins of web pages that may use the gateway (CORS); empty: none";
-        "gateway.linger" => Time(gateway.linger, from_ms(0, HOUR)), "how long a separate gateway continues to serve after SIGTERM, until load balancers stop using it";
-        "tls.inside" => Choice(tls.inside), "mutual TLS between the platform's processes: on, or off (the network protects the connections)";
-        "tls.ca" => File(tls.ca), "PEM file with the CA certificate for mutual TLS; empty: a CA in the data folder, created automatically";
-        "tls.ca_key" => File(tls.ca_key), "PEM file with the CA key, for the cluster service, which issues the pods' certificates";
-        "tls.cert" => File(tls.cert), "PEM file with this daemon's certificate; empty: created at each start";
-        "tls.key" => File(tls.key), "PEM file with the certificate's key";
+        "data" => Path(data), "folder for the database, journals, keys and certificates; `XDG_STATE_HOME` changes where it is";
+        "listen" => Address(listen), "the gateway's address; port 0 takes a free port";
+        "durability" => Choice(durability), "`disk`: acknowledged requests survive a power cut. `process`: they survive the end of any process, and each write is faster";
+        "advertise" => Host(advertise), "the IP address at which other machines reach a daemon that runs by itself";
+        "monitor" => Port(monitor), "address for health and metrics (plain HTTP) of a daemon that runs by itself";
+        "backend" => Choice(backend), "where workers and replicas run: `process` (on this machine) or `kubernetes`";
+        "gateway.access" => Choice(gateway.access), "`auto`: ask for a [token](security.md#authentication) as soon as one exists. `tokens`: always ask. `open`: never ask";
+        "gateway.tokens" => File(gateway.tokens), "the file with the tokens; by default `tokens.json` in the data folder";
+        "gateway.tls_cert" => File(gateway.tls_cert), "PEM file with the gateway's certificate and any intermediate ones; turns on [HTTPS](security.md#https)";
+        "gateway.tls_key" => File(gateway.tls_key), "PEM file with that certificate's key";
+        "gateway.origins" => Origins(gateway.origins), "origins of [web pages](security.md#web-pages) that may use the gateway, separated by commas";
+        "gateway.linger" => Time(gateway.linger, from_ms(0, HOUR)), "how long a gateway that runs by itself goes on serving after SIGTERM, until load balancers stop sending requests to it; meanwhile `/readyz` is 503";
+        "tls.inside" => Choice(tls.inside), "mutual TLS between the platform's processes: `on` or `off`";
+        "tls.ca" => File(tls.ca), "PEM file with the CA's certificate; by default the platform creates its own CA";
+        "tls.ca_key" => File(tls.ca_key), "PEM file with the CA's key; only the cluster service needs it";
+        "tls.cert" => File(tls.cert), "PEM file with this daemon's certificate; by default issued at each start";
+        "tls.key" => File(tls.key), "PEM file with that certificate's key";
         "limits.body_bytes" => Size(limits.body_bytes, 1024..=64 * MIB), "size of a request's body in bytes";
         "limits.expression_bytes" => Size(limits.expression_bytes, 1..=64 * MIB), "size of an expression in bytes";
-        "limits.nodes" => Size(limits.nodes, 1..=10_000_000), "number of operations in an expression";
-        "limits.nesting" => Size(limits.nesting, 1..=10_000_000), "depth of nested parentheses";
-        "limits.digits" => Count(limits.digits, 1..=1_000_000), "number of digits of any value";
-        "limits.accepted" => Size(limits.accepted, 1..=10_000_000), "unfinished requests; further ones are refused with 503";
-        "limits.requests_per_second" => Count(limits.requests_per_second, 1..=1_000_000), "requests per second for each token; further ones are refused with 429";
-        "timeouts.request" => Time(timeouts.request, from_ms(1, DAY)), "time from accepting a request to its result; then it fails";
-        "timeouts.wait" => Time(timeouts.wait, from_ms(1, HOUR)), "longest time that a client can wait with ?wait=";
-        "timeouts.keep" => Time(timeouts.keep, seconds(1, 365 * DAY)), "how long finished requests and logs of functions can be read";
-        "timeouts.lease" => Time(timeouts.lease, from_ms(100, 12 * HOUR)), "lease of a scheduler on an inbound message";
-        "timeouts.operation" => Time(timeouts.operation, from_ms(10, HOUR)), "time for an operation of a built-in function at one worker, before another worker retries it";
-        "timeouts.probe_every" => Time(timeouts.probe_every, from_ms(10, HOUR)), "interval between probes of a pod";
-        "timeouts.probes_missed" => Count(timeouts.probes_missed, 1..=100), "successive missed probes after which a pod counts as faulty";
-        "timeouts.fault_pause" => Time(timeouts.fault_pause, seconds(0, HOUR)), "time for a faulty worker to recover before its worker set is replaced";
-        "timeouts.pod_start" => Time(timeouts.pod_start, from_ms(100, HOUR)), "time for a pod to start";
-        "engines.queues" => Engine(engines.queues, Part::Queues), "engine for queues: sqlite (in the data folder) or sqs";
-        "engines.records" => Engine(engines.records, Part::Records), "engine for records: sqlite (in the data folder) or dynamo";
-        "engines.store" => Engine(engines.store, Part::Store), "engine for metadata: sqlite (in the data folder) or etcd";
-        "kubernetes.namespace" => Optional(kubernetes.namespace, LABEL), "namespace of the pods; empty: that of this process, or of the kubeconfig";
-        "kubernetes.image" => Optional(kubernetes.image, TextRule::WORD), "image of the pods, with this program as its entry point";
-        "kubernetes.prefix" => Text(kubernetes.prefix, OBJECT), "prefix for the names of Kubernetes objects";
-        "kubernetes.spread" => Choice(kubernetes.spread), "separate nodes for the replicas of a set: hard (required) or soft (preferred)";
+        "limits.nodes" => Size(limits.nodes, 1..=10_000_000), "operators in one expression";
+        "limits.nesting" => Size(limits.nesting, 1..=10_000_000), "nested parentheses";
+        "limits.digits" => Count(limits.digits, 1..=1_000_000), "digits in any value";
+        "limits.accepted" => Size(limits.accepted, 1..=10_000_000), "requests that are accepted and not answered yet; further ones are refused with status 503";
+        "limits.requests_per_second" => Count(limits.requests_per_second, 1..=1_000_000), "requests per second of one token; further ones are refused with status 429";
+        "timeouts.request" => Time(timeouts.request, from_ms(1, DAY)), "from accepting a request to its answer; after that, the request has failed";
+        "timeouts.wait" => Time(timeouts.wait, from_ms(1, HOUR)), "the longest time that `?wait=` can ask for; [proxies](http.md#behind-a-proxy) have to wait longer";
+        "timeouts.keep" => Time(timeouts.keep, seconds(1, 365 * DAY)), "how long results and the logs of functions can be read";
+        "timeouts.lease" => Time(timeouts.lease, from_ms(100, 12 * HOUR)), "after a scheduler crashes, another one takes over its requests when this time has passed; `10s` with SQS";
+        "timeouts.operation" => Time(timeouts.operation, from_ms(10, HOUR)), "how long one worker may take for an operation of a built-in function before another one gets it; a deployed function may take as long as the request";
+        "timeouts.probe_every" => Time(timeouts.probe_every, from_ms(10, HOUR)), "time between health probes of a worker or replica that has missed the last one; one that answers is probed once a second at most. `1s` in Kubernetes";
+        "timeouts.probes_missed" => Count(timeouts.probes_missed, 1..=100), "missed probes in a row after which a worker or replica counts as failed";
+        "timeouts.fault_pause" => Time(timeouts.fault_pause, seconds(0, HOUR)), "how long a failed worker may take to come back before its worker set is replaced";
+        "timeouts.pod_start" => Time(timeouts.pod_start, from_ms(100, HOUR)), "how long a worker or replica may take to start; `2m` in Kubernetes";
+        "engines.queues" => Engine(engines.queues, Part::Queues), "engine for queues";
+        "engines.records" => Engine(engines.records, Part::Records), "engine for requests and results";
+        "engines.store" => Engine(engines.store, Part::Store), "engine for metadata and leader election";
+        "kubernetes.namespace" => Optional(kubernetes.namespace, LABEL), "namespace for workers and replicas; by default that of the cluster service, or of the kubeconfig";
+        "kubernetes.image" => Optional(kubernetes.image, TextRule::WORD), "image of workers and replicas, with this program as its entry point; required";
+        "kubernetes.prefix" => Text(kubernetes.prefix, OBJECT), "prefix of the names of Kubernetes objects";
+        "kubernetes.spread" => Choice(kubernetes.spread), "`hard`: replicas of a set never share a node. `soft`: they share one if there are too few";
         "kubernetes.cpu" => Text(kubernetes.cpu, QUANTITY), "CPU request of each pod";
-        "kubernetes.memory" => Text(kubernetes.memory, QUANTITY), "memory request of each pod";
-        "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "size limit of a replica's journal, and size of its volume if it keeps state";
-        "kubernetes.storage_class" => Optional(kubernetes.storage_class, TextRule::WORD), "storage class of the volumes for state; empty: the default of the cluster";
+        "kubernetes.memory" => Text(kubernetes.memory, QUANTITY), "memory request of each pod; its limit is 1 GiB or this value, whichever is more, and the memory of a call";
+        "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "largest size of a replica's journal, and size of its volume if it [keeps state](state.md)";
+        "kubernetes.storage_class" => Optional(kubernetes.storage_class, TextRule::WORD), "storage class of the volumes for state; by default that of the Kubernetes cluster";
     }
 
     /// The keys of `[limits]` for calls of all deployed functions. The section of a deployed function has them, too.
@@ -88,19 +88,19 @@ keys! {
 
     /// The keys of each `[functions.NAME]`.
     FUNCTION_KEYS in FunctionConfig {
-        "replication" => Replication(replication), "\"none\", or { f = 1 }: 3f+1 replicas agree on every result, and f of them may lie";
-        "sets_min" => Count(sets_min, 0..=1000), "minimum number of worker sets";
-        "sets_max" => Count(sets_max, 1..=1000), "maximum number of worker sets";
-        "slots" => Count(slots, 1..=65_536), "number of operations that one worker runs at the same time";
-        "policy" => Choice(policy), "scaling policy: balanced, lean, strict, threshold>4, kpa, …; `quorate simulate` compares them";
-        "wait" => Time(wait, from_ms(1, HOUR)), "how long an operation may wait for a worker; the objective of the scaling policy";
-        "step_up" => Count(step_up, 0..=1000), "most worker sets that one scaling decision adds; 0: no limit";
-        "step_down" => Count(step_down, 0..=1000), "most worker sets that one scaling decision removes; 0: no limit";
-        "changes_per_minute" => Count(changes_per_minute, 0..=600), "most scaling changes per minute; 0: no limit";
-        "threshold" => Count(threshold, 1..=1_000_000), "for the policy threshold>4: adds a worker set while more operations than this wait";
-        "keep_alive" => Time(keep_alive, seconds(0, 7 * DAY)), "how long an idle worker set is kept";
-        "fallback" => Count(fallback, 0..=1000), "minimum number of worker sets while the load is unknown; 0: no change";
-        "scaling" => Choice(scaling), "on, or paused: only `quorate scale` changes the number of worker sets";
+        "replication" => Replication(replication), "`{ f = N }`: 3N + 1 replicas agree on every result, and N of them may be faulty. `\"none\"`: the worker computes alone";
+        "sets_min" => Count(sets_min, 0..=1000), "smallest number of worker sets; with 0, the first one starts when a request needs it";
+        "sets_max" => Count(sets_max, 1..=1000), "largest number of worker sets";
+        "slots" => Count(slots, 1..=65_536), "operations that one worker processes at the same time";
+        "policy" => Choice(policy), "the [scaling policy](scaling.md#choose-a-policy), such as `balanced`, `lean` or `strict`; `quorate simulate` compares them";
+        "wait" => Time(wait, from_ms(1, HOUR)), "how long an operation may wait for a worker; `lean`, `balanced` and `strict` aim at it";
+        "step_up" => Count(step_up, 0..=1000), "most worker sets that one decision adds; 0 means no limit";
+        "step_down" => Count(step_down, 0..=1000), "most worker sets that one decision removes; 0 means no limit";
+        "changes_per_minute" => Count(changes_per_minute, 0..=600), "most changes per minute; 0 means no limit";
+        "threshold" => Count(threshold, 1..=1_000_000), "for the policy `threshold>4` only: add a worker set when more operations than this wait";
+        "keep_alive" => Time(keep_alive, seconds(0, 7 * DAY)), "how long the last worker set stays without any work, if `sets_min` is 0";
+        "fallback" => Count(fallback, 0..=1000), "smallest number of worker sets while the load cannot be measured; 0 keeps the present number";
+        "scaling" => Choice(scaling), "`paused` keeps the number of worker sets until `quorate scale` changes it";
     }
 }
 

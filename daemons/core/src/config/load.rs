@@ -66,8 +66,19 @@ pub struct EffectiveSetting {
     pub value: String,
     /// The source of the value.
     pub place: ValueSource,
-    /// The meaning of the key.
-    pub about: &'static str,
+    /// The meaning of the key in Markdown, with links to the documentation.
+    pub markdown: String,
+}
+
+impl EffectiveSetting {
+    /// The meaning of the key as plain text.
+    #[must_use]
+    pub fn about(&self) -> String {
+        let mut parts = self.markdown.split("](");
+        let first = parts.next().into_iter();
+        let text: String = first.chain(parts.filter_map(|link| Some(link.split_once(')')?.1))).collect();
+        text.replace(['[', '`'], "")
+    }
 }
 
 impl Sources {
@@ -129,8 +140,12 @@ impl LoadedConfig {
         keys::names(self.config.functions.deployed())
             .filter(|(key, _)| !key.starts_with("functions.default."))
             .filter_map(|(key, about)| {
-                let value = keys::slot(&mut config, &key)?.show();
-                Some(EffectiveSetting { place: self.place(&key), key, value, about })
+                let value = keys::slot(&mut config, &key)?;
+                let markdown = match value {
+                    ValueRef::Engine(_, part) => format!("{about}: `{}`", keys::engines(part).join("` or `")),
+                    _ => about.to_owned(),
+                };
+                Some(EffectiveSetting { place: self.place(&key), value: value.show(), key, markdown })
             })
             .collect()
     }

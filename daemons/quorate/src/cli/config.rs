@@ -44,7 +44,7 @@ fn as_json(value: &quorate_core::config::EffectiveSetting) -> serde_json::Value 
         "key": value.key,
         "value": value.value.trim_matches('"'),
         "from": value.place.to_string(),
-        "about": value.about,
+        "about": value.about(),
     })
 }
 
@@ -79,7 +79,7 @@ fn text(loaded: &LoadedConfig) -> String {
             ValueSource::Default => String::new(),
             place => format!("[{place}] "),
         };
-        writeln!(text, "{line}{:pad$}  # {place}{}", "", value.about).expect("a String takes all");
+        writeln!(text, "{line}{:pad$}  # {place}{}", "", value.about()).expect("a String takes all");
     }
     text
 }
