@@ -1,9 +1,12 @@
 //! Evaluates an expression directly from its syntax tree, without a plan.
 
+use std::sync::Arc;
+
 use crate::error::{ErrorKind, ExpressionError};
 use crate::evaluate::Parameters;
 use crate::expression::{Expression, ItemKind};
 use crate::function::BuiltIn;
+use crate::limits::Limits;
 use crate::number::{Small, Value};
 
 /// The maximum depth of the operand stack. A more complex expression is planned.
@@ -14,9 +17,23 @@ const DEPTH: usize = 16;
 const ITEMS: usize = 256;
 
 impl Expression {
+    /// Evaluates the expression on this thread, within the default [`Limits`]. The result is the same as that
+    /// of its plan.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a parameter has no value, if a division by zero occurs, or if a value has too many digits.
+    pub fn evaluate(&self, parameters: &Parameters) -> Result<Value, ExpressionError> {
+        if let Some(value) = self.small_value(parameters) {
+            return Ok(value);
+        }
+        let plan = Arc::new(self.plan());
+        plan.evaluate(parameters, &Limits::default())
+    }
+
     /// Returns the value, if all intermediate results fit in machine integers. In this case, every plan of
     /// this expression has the same result.
-    pub(crate) fn small_value(&self, parameters: &Parameters) -> Option<Value> {
+    fn small_value(&self, parameters: &Parameters) -> Option<Value> {
         if self.items.len() > ITEMS {
             return None;
         }

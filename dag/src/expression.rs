@@ -2,15 +2,12 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
 
 use crate::error::{ErrorKind, ExpressionError};
-use crate::evaluate::Parameters;
 use crate::function::{BuiltIn, ExternalFunctions, Functions, Notation, binds};
 use crate::limits::Limits;
 use crate::name::normal_name;
 use crate::number::Value;
-use crate::plan::{Plan, PlanOptions};
 use crate::signs::PlainSigns;
 
 /// A parsed expression with numbers, names, signs, operators and calls.
@@ -222,30 +219,6 @@ impl Expression {
     /// Returns the length of the parsed text.
     pub fn text_len(&self) -> usize {
         self.bytes
-    }
-
-    /// Creates a plan with the default options.
-    pub fn plan(&self) -> Plan {
-        self.plan_with(&PlanOptions::default())
-    }
-
-    /// Creates a plan.
-    pub fn plan_with(&self, options: &PlanOptions) -> Plan {
-        Plan::new(self, options)
-    }
-
-    /// Evaluates the expression on this thread, within the default [`Limits`]. The result is the same as that
-    /// of its plan.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a parameter has no value, if a division by zero occurs, or if a value has too many digits.
-    pub fn evaluate(&self, parameters: &Parameters) -> Result<Value, ExpressionError> {
-        if let Some(value) = self.small_value(parameters) {
-            return Ok(value);
-        }
-        let plan = Arc::new(self.plan());
-        plan.evaluate(parameters, &Limits::default())
     }
 
     fn binds(&self, item: usize) -> u8 {

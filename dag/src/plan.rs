@@ -176,14 +176,22 @@ impl Operand<'_> {
     }
 }
 
+impl Expression {
+    /// Creates a plan with the default options.
+    pub fn plan(&self) -> Plan {
+        self.plan_with(&PlanOptions::default())
+    }
+
+    /// Creates a plan.
+    pub fn plan_with(&self, options: &PlanOptions) -> Plan {
+        build::plan(self, options)
+    }
+}
+
 impl Plan {
     /// The version of the planner. It changes if the same text and options can result in a different plan.
     /// Verifying a receipt requires planning the expression again, with the same nodes.
     pub const VERSION: u32 = 1;
-
-    pub(crate) fn new(expression: &Expression, options: &PlanOptions) -> Self {
-        build::plan(expression, options)
-    }
 
     /// Returns the shape of the plan, for a [`Run`](crate::Run).
     pub fn graph(&self) -> &Arc<Graph> {
