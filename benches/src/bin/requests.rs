@@ -121,11 +121,16 @@ async fn open_accounts(platform: &Platform) {
 fn script(path: &str, body: &str) -> String {
     format!(
         r##"
-local account = 0
+local requests, turn = {{}}, 0
+function init()
+    for account = 0, {ACCOUNTS} - 1 do
+        local path, body = ("{path}"):gsub("#", account), ([=[{body}]=]):gsub("#", account)
+        requests[account] = wrk.format("POST", path, {{["content-type"] = "application/json"}}, body)
+    end
+end
 function request()
-    account = (account + 1) % {ACCOUNTS}
-    local path, body = ("{path}"):gsub("#", account), ([=[{body}]=]):gsub("#", account)
-    return wrk.format("POST", path, {{["content-type"] = "application/json"}}, body)
+    turn = (turn + 1) % {ACCOUNTS}
+    return requests[turn]
 end
 function done(summary, latency)
     local failed = summary.errors.status + summary.errors.timeout + summary.errors.read
