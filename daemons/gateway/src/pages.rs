@@ -5,11 +5,7 @@
 //! page's own that resolves to it (DNS rebinding). Browsers send the page's origin (`Origin`) and the
 //! requested host name (`Host`) with each request, and the gateway refuses unknown ones.
 
-use super::{
-    Gateway,
-    access::{self},
-    problem::FOREIGN,
-};
+use super::{Gateway, access, problem::FOREIGN};
 use crate::api::Problem;
 use axum::{
     extract::Request,

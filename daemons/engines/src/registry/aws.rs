@@ -15,7 +15,12 @@ pub(super) const SQS: Registration = Registration {
             TextRule::WORD,
             "region of SQS and DynamoDB; by default from the AWS environment",
         ),
-        Setting::text("aws.endpoint", "", URL, "another endpoint for both, such as that of a test server"),
+        Setting::text(
+            "aws.endpoint",
+            "",
+            URL,
+            "another endpoint for SQS and DynamoDB, such as that of a test server",
+        ),
         Setting::text("sqs.prefix", "quorate-", PREFIX, "prefix of queue names"),
     ],
     // Every renewal is a request over the network.

@@ -188,7 +188,6 @@ mod tests {
             ..Config::default()
         };
         let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
-        let engine = engine;
         let mut announced = engine.store().watch(&format!("{DAEMONS}cluster/"), Revision(1)).await.unwrap();
         let mut next = async || {
             let change = tokio::time::timeout(PATIENCE, announced.recv()).await.expect("in time");
