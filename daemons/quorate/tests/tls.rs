@@ -136,7 +136,6 @@ impl Platform {
 
         let config = Arc::new(Config { data: self.folder.path().into(), ..Config::default() });
         let engine = sqlite::open(&self.path("quorate.db"), Durability::Process).unwrap();
-        let engine = engine;
         let (port, address) = bind().await;
         let (network, ending) = (self.network(Role::Control), ended());
         tokio::spawn(scheduler::run(config.clone(), engine.clone(), network.clone(), port, ending));

@@ -52,7 +52,6 @@ impl Platform {
         let config = Config { data: folder.path().into(), functions, timeouts, ..Config::default() };
         let config = Arc::new(config);
         let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
-        let engine = engine;
         let (end, shutdown) = watch::channel(false);
         let control_tls = ControlTls::of(&config).unwrap().expect("connections are protected by default");
         let network = Network::of_daemon(Some(&control_tls));
