@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_pbft::crypto::Principal;
 use quorate_pbft::message::{Ending, Message};
-use quorate_pbft::sim::{Adversary, Ledger, Setup, Weather};
+use quorate_pbft::sim::{Adversary, Ledger, Sent, Setup, Weather};
 use quorate_pbft::{Action, ClientId, ReplicaId, Sequence, Timestamp};
 
 use crate::fixtures::{Busy, CLIENT, made, replica, reply, seeds};
@@ -53,6 +53,11 @@ fn a_wrong_answer_among_gathered_ones_delays_a_client_once() {
     group.work(2 * MOMENT);
     let (done, _) = work(&mut group);
     assert!(done * 10 > usual * 9, "{done} operations instead of {usual}");
+    // Only the few clients that the lie has not reached still allow gathering, which adds n·(n+1) to the field.
+    group.work(MOMENT);
+    let allows = |sent: &&Sent| matches!(&sent.message, Message::Request(request) if request.replier.0 >= 20);
+    let allowing = group.cluster.take_sent().iter().filter(allows).count();
+    assert!(allowing < done / 4, "{allowing} of {done} requests");
 }
 
 /// The runtime reads less from a backup whose messages are wasted.
