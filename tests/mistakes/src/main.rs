@@ -114,6 +114,9 @@ fn write_sources(
             let names: Vec<_> = mistakes.iter().map(|mistake| mistake.name).collect();
             text = text.replacen("#![forbid", "#![allow(warnings)]\n#![forbid", 1);
             write!(text, "{SELECT}\nconst MISTAKES: &[&str] = &{names:?};\n")?;
+            // Cargo gives the copy and the crate the same files in the target folder. Without a newer source, it
+            // would take a later build of the crate for one of the copy.
+            let _ = fs::remove_file(to.join(&name));
         }
         write(&to.join(name), &text)?;
     }
