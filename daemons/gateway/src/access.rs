@@ -1,13 +1,9 @@
 //! Authentication by bearer tokens, authorisation by their scopes, and their rate limits.
 
-use super::{
-    Gateway,
-    problem::{FORBIDDEN, RATE, UNAUTHORIZED},
-};
+use super::problem::{FORBIDDEN, RATE, UNAUTHORIZED};
 use crate::api::Problem;
 use axum::{
-    RequestExt,
-    extract::{FromRequestParts, MatchedPath, Path as Captures, Request},
+    extract::{FromRequestParts, MatchedPath, Request},
     http::{HeaderMap, Method, header, request::Parts},
 };
 use quorate_core::{
@@ -15,7 +11,7 @@ use quorate_core::{
     token::{Scope, Token, TokenError, Tokens},
 };
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::HashMap,
     convert::Infallible,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -144,7 +140,12 @@ impl Access {
     }
 
     /// Checks that the headers carry a valid token with one of `scopes`, within its rate limit.
-    fn check(&self, headers: &HeaderMap, scopes: &[Scope], now: Instant) -> Result<Caller, Problem> {
+    pub(super) fn check(
+        &self,
+        headers: &HeaderMap,
+        scopes: &[Scope],
+        now: Instant,
+    ) -> Result<Caller, Problem> {
         let Some((tokens, mut known)) = self.tokens(now) else { return Ok(Caller::default()) };
         let token = bearer(headers).and_then(|text| tokens.find(text)).ok_or_else(|| {
             UNAUTHORIZED.with(
@@ -222,7 +223,7 @@ pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
 const LOGS: &[Scope] = &[Scope::Deploy, Scope::Read];
 
 /// The scopes that allow a request; one of them is enough. `None`: the route needs no token.
-fn scopes(method: &Method, route: &str) -> Option<&'static [Scope]> {
+pub(super) fn scopes(method: &Method, route: &str) -> Option<&'static [Scope]> {
     match (method.as_str(), route) {
         (_, "/healthz" | "/readyz" | "/openapi.json") => None,
         ("POST", "/v1/expressions" | "/v1/functions/{function}")
@@ -261,31 +262,6 @@ fn scopes(method: &Method, route: &str) -> Option<&'static [Scope]> {
 pub(super) fn is_public(request: &Request) -> bool {
     let route = request.extensions().get::<MatchedPath>();
     route.is_some_and(|route| scopes(request.method(), route.as_str()).is_none())
-}
-
-/// Whether a request is for a program that anyone may call: browsers and webhooks have no token.
-async fn calls_public_program(gateway: &Gateway, request: &mut Request) -> bool {
-    if !request.uri().path().starts_with("/f/") {
-        return false;
-    }
-    let Ok(Captures(place)) = request.extract_parts::<Captures<BTreeMap<String, String>>>().await else {
-        return false;
-    };
-    let Some(name) = place.get("function") else { return false };
-    gateway.callees.is_public(gateway.engine.store(), name).await.unwrap_or(false)
-}
-
-/// Refuses unauthorised requests. The files of the page pass, and so do unknown paths, which are answered with 404.
-pub(super) async fn guard(gateway: &Gateway, request: &mut Request) -> Result<(), Problem> {
-    let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-    let route = route.filter(|route| !matches!(*route, "/" | "/page/{file}"));
-    let Some(scopes) = route.and_then(|route| scopes(request.method(), route)) else { return Ok(()) };
-    match gateway.access.check(request.headers(), scopes, Instant::now()) {
-        Ok(caller) => _ = request.extensions_mut().insert(caller),
-        Err(problem) if !Box::pin(calls_public_program(gateway, request)).await => return Err(problem),
-        Err(_) => {}
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Receives the bodies of requests, with limits on their size, their time and the memory of all of them.
 
 use super::{
-    Gateway,
     connections::Requests,
     problem::{BODY_TOO_LARGE, ENCODED_BODY, MALFORMED_BODY, OVERLOADED, SLOW_BODY},
 };
@@ -22,6 +21,9 @@ use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::timeout,
 };
+
+/// The size limit for bodies other than submissions.
+pub(super) const SMALL_BODY_BYTES: usize = 4096;
 
 /// Time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,6 +47,33 @@ impl Bodies {
     /// There is always room for one body of the largest allowed size.
     pub(super) fn new(body_bytes: usize) -> Self {
         Self(Semaphore::new(kibibytes(BODIES_BYTES.max(body_bytes)) as usize))
+    }
+
+    /// Reads a body of a limited size.
+    pub(super) async fn read(
+        &self,
+        headers: &HeaderMap,
+        body: Body,
+        (bytes_max, limit): (usize, &str),
+    ) -> Result<Bytes, Problem> {
+        let encodings = headers.get_all(header::CONTENT_ENCODING).iter();
+        if let Some(encoding) =
+            encodings.into_iter().find(|encoding| !encoding.as_bytes().eq_ignore_ascii_case(b"identity"))
+        {
+            let encoding = String::from_utf8_lossy(encoding.as_bytes());
+            return Err(ENCODED_BODY
+                .with(format!("send it uncompressed, without `Content-Encoding: {encoding:.40}`")));
+        }
+        let fits = |bytes| match bytes > bytes_max {
+            true => Err(BODY_TOO_LARGE.with(format!("the body is over {limit} ({bytes_max})"))),
+            false => Ok(()),
+        };
+        let declared =
+            headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+        fits(declared.unwrap_or(0))?;
+        timeout(BODY_TIMEOUT, self.receive(body, fits))
+            .await
+            .map_err(|_| SLOW_BODY.with(format!("the body did not arrive within {BODY_TIMEOUT:?}")))?
     }
 
     /// The room of a body of which nothing has arrived.
@@ -82,33 +111,6 @@ impl Bodies {
 
 fn kibibytes(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX)
-}
-
-/// Reads a body of a limited size.
-pub(super) async fn read_body(
-    gateway: &Gateway,
-    headers: &HeaderMap,
-    body: Body,
-    (bytes_max, limit): (usize, &str),
-) -> Result<Bytes, Problem> {
-    let encodings = headers.get_all(header::CONTENT_ENCODING).iter();
-    if let Some(encoding) =
-        encodings.into_iter().find(|encoding| !encoding.as_bytes().eq_ignore_ascii_case(b"identity"))
-    {
-        let encoding = String::from_utf8_lossy(encoding.as_bytes());
-        return Err(
-            ENCODED_BODY.with(format!("send it uncompressed, without `Content-Encoding: {encoding:.40}`"))
-        );
-    }
-    let fits = |bytes| match bytes > bytes_max {
-        true => Err(BODY_TOO_LARGE.with(format!("the body is over {limit} ({bytes_max})"))),
-        false => Ok(()),
-    };
-    let declared = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    fits(declared.unwrap_or(0))?;
-    timeout(BODY_TIMEOUT, gateway.bodies.receive(body, fits))
-        .await
-        .map_err(|_| SLOW_BODY.with(format!("the body did not arrive within {BODY_TIMEOUT:?}")))?
 }
 
 /// A body on its way from the client.

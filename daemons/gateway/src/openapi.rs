@@ -1,13 +1,13 @@
 //! Generates the OpenAPI document from the handlers and their types. The program embeds the generated file
 //! and is built without the generator; a test compares them.
 
-use super::{calls, expressions, faults, functions, logs, platform, scaling, state};
 use crate::api::{
     Answer, Chosen, DeadMessage, DeployedFunction, FaultStatus, FunctionEnvironment, FunctionLimits,
     FunctionVersion, Health, LogEntry, LogPart, ModuleFunction, NodeRun, NumberOrText, Problem,
     ProcessStatus, QueueStatus, Redriven, Scale, ScalingStatus, SignedResult, StateEntry, StatePart, Status,
     Submission, VerifiedReceipt,
 };
+use crate::routes::{calls, expressions, faults, functions, logs, platform, scaling, state};
 use utoipa::{
     Modify, OpenApi,
     openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme},

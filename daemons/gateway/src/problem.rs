@@ -3,13 +3,12 @@
 
 use crate::api::Problem;
 use axum::{
-    http::{HeaderValue, StatusCode, header},
+    http::{HeaderValue, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use quorate_dag::ErrorKind;
 use quorate_engines::{StepError, queue::QueueError, records::RecordsError, store::StoreError};
 use quorate_request::Failure;
-
 use quorate_wasm::ModuleError;
 
 /// A kind of problem.
@@ -128,6 +127,11 @@ fn sentence(kind: &str) -> String {
     let words = kind.replace('-', " ");
     let mut characters = words.chars();
     characters.next().map(|first| first.to_uppercase().chain(characters).collect()).unwrap_or_default()
+}
+
+/// The problem that no route has this path.
+pub(super) fn no_path(uri: &Uri) -> Problem {
+    NOT_FOUND.with(format!("there is no path `{:.200}`; /openapi.json lists all paths", uri.path()))
 }
 
 /// The problem for a failure that a scheduler recorded.

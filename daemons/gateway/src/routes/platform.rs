@@ -1,12 +1,14 @@
 //! The routes for operators: processes, queues, dead letters, scaling, health and metrics.
 
-use super::{
-    Gateway, Path,
-    problem::{BODY_TOO_LARGE, MALFORMED_BODY, UNAVAILABLE, UNKNOWN_FUNCTION, UNKNOWN_QUEUE},
-};
 use crate::{
     api::{DeadMessage, Health, Problem, ProcessStatus, QueueStatus, Redriven, Scale},
     monitor,
+};
+use crate::{
+    entries::parsed,
+    extract::Path,
+    gateway::Gateway,
+    problem::{BODY_TOO_LARGE, MALFORMED_BODY, UNAVAILABLE, UNKNOWN_FUNCTION, UNKNOWN_QUEUE},
 };
 use axum::{
     Json,
@@ -31,7 +33,6 @@ use quorate_dag::BuiltIn;
 use quorate_engines::{
     queue::{Depth, Queue, QueueName},
     registry::EMBEDDED,
-    store::Entry,
 };
 use rustix::fs::statvfs;
 use std::{sync::Arc, time::Duration};
@@ -75,15 +76,6 @@ pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
         all.extend(replicas.by_ref().take(set.replicas.len()));
     }
     Ok(Json(all))
-}
-
-/// Parses entries of the store. Logs and skips those that another version wrote in an unknown form.
-pub(super) fn parsed<T: serde::de::DeserializeOwned>(entries: &[Entry]) -> impl Iterator<Item = T> {
-    entries.iter().filter_map(|entry| {
-        serde_json::from_slice(&entry.value)
-            .inspect_err(|error| tracing::warn!(key = entry.key, %error, "skipped an entry of the store that can't be parsed"))
-            .ok()
-    })
 }
 
 fn of_daemon(daemon: DaemonRecord) -> ProcessStatus {

@@ -1,19 +1,17 @@
 //! Faults on demand, on a platform that was started with `quorate up --play`. Elsewhere, this route does not
 //! exist.
 
-use super::{
-    Gateway,
-    platform::{parsed, view_of},
+use super::platform::view_of;
+use crate::api::{InjectedFault, Injection, Problem};
+use crate::{
+    entries::parsed,
+    gateway::Gateway,
     problem::{MALFORMED_BODY, UNKNOWN_POD, WORKERS_DO_NOT_LIE},
 };
-use crate::api::{InjectedFault, Injection, Problem};
 use axum::{Json, body::Bytes, extract::State};
 use futures::future::join_all;
 use quorate_core::set::{SETS, SetRecord};
 use std::sync::Arc;
-
-/// Makes a pod fail.
-pub type Injector = Box<dyn Fn(Injection) + Send + Sync>;
 
 /// The end of a target that stands for the set's current primary.
 const PRIMARY: &str = "-primary";

@@ -1,17 +1,14 @@
-//! What the autoscaler saw and decided: now, and in the last hour.
+//! What the autoscaler saw and decided in the last hour.
 //!
 //! The autoscaler serves no requests. It publishes each change in the store, where every gateway hears it, so
 //! each gateway keeps the last hour in memory.
 
-use super::{Gateway, Query, platform::parsed};
-use crate::api::{Problem, ScalingStatus};
-use axum::{Json, extract::State};
+use crate::{api::ScalingStatus, entries::parsed};
 use quorate_core::{retry::Retries, set::SCALING, shutdown::Shutdown};
 use quorate_engines::{
     Engine,
     store::{Change, StoreError},
 };
-use serde::Deserialize;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -81,51 +78,14 @@ impl ScalingHistory {
         kept.push_back(status);
     }
 
+    /// The decisions for one function, oldest first.
+    pub(super) fn of(&self, function: &str) -> Vec<ScalingStatus> {
+        self.functions().get(function).into_iter().flatten().cloned().collect()
+    }
+
     fn functions(&self) -> MutexGuard<'_, BTreeMap<String, VecDeque<ScalingStatus>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Returns the autoscaler's latest observation and decision for each function.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/scaling", tag = "platform",
-    responses(
-        (status = 200, description = "One entry for each function that the autoscaler has observed", body = Vec<ScalingStatus>),
-        (status = 503, description = "The store is not available", body = Problem, content_type = "application/problem+json"),
-    ),
-))]
-pub(super) async fn scaling(
-    State(gateway): State<Arc<Gateway>>,
-) -> Result<Json<Vec<ScalingStatus>>, Problem> {
-    let (entries, _) = gateway.engine.store().list(SCALING).await?;
-    Ok(Json(parsed(&entries).collect()))
-}
-
-/// Query parameters of the history.
-#[derive(Debug, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams))]
-#[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
-pub(super) struct Of {
-    /// The function's name, such as `add`.
-    function: String,
-}
-
-/// Returns the autoscaler's observations and decisions for one function in the last hour, as far as this gateway has
-/// heard them.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/scaling/history", tag = "platform", params(Of),
-    responses(
-        (status = 200, description = "Oldest first; empty for a function that the autoscaler has not observed", body = Vec<ScalingStatus>),
-        (status = 400, description = "The query is malformed", body = Problem, content_type = "application/problem+json"),
-    ),
-))]
-pub(super) async fn scaling_history(
-    State(gateway): State<Arc<Gateway>>,
-    Query(of): Query<Of>,
-) -> Json<Vec<ScalingStatus>> {
-    let functions = gateway.scaling_history.functions();
-    Json(functions.get(&of.function).into_iter().flatten().cloned().collect())
 }
 
 #[cfg(test)]

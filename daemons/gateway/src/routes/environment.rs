@@ -1,12 +1,11 @@
 //! The environment variables of a deployment. They arrive beside the module in a form, and the cluster service encrypts
 //! them before anything is stored.
 
-use super::{
-    Gateway,
-    bodies::read_body,
+use crate::api::Problem;
+use crate::{
+    gateway::Gateway,
     problem::{MALFORMED_BODY, NOT_DEPLOYABLE, UNAVAILABLE},
 };
-use crate::api::Problem;
 use axum::{
     body::{Body, Bytes},
     http::{HeaderMap, header},
@@ -36,12 +35,12 @@ pub(super) async fn read_deployment(
 ) -> Result<(Bytes, VariableChanges), Problem> {
     let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let Some(boundary) = content_type.and_then(|value| multer::parse_boundary(value).ok()) else {
-        let body = read_body(gateway, headers, body, (MODULE_BYTES_MAX, "what a module may have")).await?;
+        let body = gateway.bodies.read(headers, body, (MODULE_BYTES_MAX, "what a module may have")).await?;
         return Ok((body, VariableChanges::default()));
     };
     let bytes_max = MODULE_BYTES_MAX + FORM_BYTES;
     let limit = "what a module and its environment variables may have";
-    let body = read_body(gateway, headers, body, (bytes_max, limit)).await?;
+    let body = gateway.bodies.read(headers, body, (bytes_max, limit)).await?;
     parse(body, boundary).await
 }
 

@@ -3,7 +3,7 @@
 //! Its files are a part of the program, and need no token: they contain nothing but markup and code. The page
 //! reads the same routes as the commands, with the token that its visitor gives it.
 
-use super::{Gateway, not_found, problem};
+use crate::{gateway::Gateway, problem};
 use axum::{
     extract::{Path, Request, State},
     http::{HeaderMap, HeaderName, StatusCode, header},
@@ -13,20 +13,20 @@ use quorate_core::hex;
 use ring::digest::{SHA256, digest};
 use std::sync::Arc;
 
-const INDEX: &str = include_str!("../page/index.html");
+const INDEX: &str = include_str!("../../page/index.html");
 
 /// The files below `/page/`, with their media types.
 const FILES: &[(&str, &str, &str)] = &[
-    ("page.css", "text/css; charset=utf-8", include_str!("../page/page.css")),
-    script("page.js", include_str!("../page/page.js")),
-    script("api.js", include_str!("../page/api.js")),
-    script("chart.js", include_str!("../page/chart.js")),
-    script("dom.js", include_str!("../page/dom.js")),
-    script("expression.js", include_str!("../page/expression.js")),
-    script("faults.js", include_str!("../page/faults.js")),
-    script("functions.js", include_str!("../page/functions.js")),
-    script("graph.js", include_str!("../page/graph.js")),
-    script("platform.js", include_str!("../page/platform.js")),
+    ("page.css", "text/css; charset=utf-8", include_str!("../../page/page.css")),
+    script("page.js", include_str!("../../page/page.js")),
+    script("api.js", include_str!("../../page/api.js")),
+    script("chart.js", include_str!("../../page/chart.js")),
+    script("dom.js", include_str!("../../page/dom.js")),
+    script("expression.js", include_str!("../../page/expression.js")),
+    script("faults.js", include_str!("../../page/faults.js")),
+    script("functions.js", include_str!("../../page/functions.js")),
+    script("graph.js", include_str!("../../page/graph.js")),
+    script("platform.js", include_str!("../../page/platform.js")),
 ];
 
 const fn script(name: &'static str, text: &'static str) -> (&'static str, &'static str, &'static str) {
@@ -50,7 +50,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
 
 pub(super) async fn index(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
     if !accepts_pages(request.headers()) {
-        return not_found(request).await.into_response();
+        return problem::no_path(request.uri()).into_response();
     }
     let index = match gateway.injector {
         Some(_) => INDEX.replace("<body>", "<body data-play>").into(),

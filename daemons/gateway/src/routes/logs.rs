@@ -1,16 +1,15 @@
-//! The logs of deployed functions: the route that reads them, and what clients learn about a failed call.
+//! The route that reads the logs of deployed functions.
 
-use super::{
-    Gateway, Path, Query, problem,
-    requests::{seconds, unknown, waiting},
-};
+use super::requests::{seconds, unknown, waiting};
 use crate::api::{LogPart, Problem};
-use axum::{Json, extract::State, http::HeaderMap};
+use crate::{
+    extract::{Path, Query},
+    gateway::Gateway,
+};
+use axum::{Json, extract::State};
 use quorate_core::{deployed, function_log};
-use quorate_request::Failure;
 use serde::Deserialize;
 use std::sync::Arc;
-use tokio::time::Instant;
 
 /// Query parameters.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -53,15 +52,5 @@ pub(super) async fn logs(
         new = function_log::wait(store, &name, log.next) => Ok(Json(new?)),
         () = tokio::time::sleep(wait) => Ok(Json(log)),
         _ = ending.wait_for(|ending| *ending) => Ok(Json(log)),
-    }
-}
-
-impl Gateway {
-    /// The problem for a failure that a scheduler recorded. Only clients that may read logs learn what the failed
-    /// function wrote.
-    pub(super) fn problem_of(&self, failure: &Failure, headers: &HeaderMap) -> Problem {
-        let log =
-            failure.log.clone().filter(|_| self.access.may_read_logs(headers, Instant::now().into_std()));
-        Problem { log, ..problem::of_failure(failure) }
     }
 }

@@ -4,15 +4,15 @@
 //! A request is one like any other. Its expression calls the program with two texts: the environment variables that
 //! describe the request, and the body.
 
-use super::{
-    Gateway, Path,
+use super::requests::{accepted, location, request_id, submit, take_result, text_of, unknown};
+use crate::api::Problem;
+use crate::{
     access::Caller,
-    bodies::read_body,
+    extract::Path,
+    gateway::Gateway,
     problem::{MALFORMED_ANSWER, MALFORMED_PATH, NOT_A_PROGRAM},
-    requests::{accepted, location, request_id, submit, take_result, text_of, unknown},
     serve::Client,
 };
-use crate::api::Problem;
 use axum::{
     extract::{Request, State},
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, request::Parts},
@@ -50,7 +50,7 @@ pub(super) async fn run(
         return Err(NOT_A_PROGRAM.with(format!("call `{name}` with POST /v1/functions/{name}")));
     }
     let bytes_max = usize::try_from(callee.limits.input).unwrap_or(usize::MAX);
-    let body = read_body(&gateway, &head.headers, body, (bytes_max, "the function's limit of input")).await?;
+    let body = gateway.bodies.read(&head.headers, body, (bytes_max, "the function's limit of input")).await?;
     let path = place.get("path").map(String::as_str);
     let variables = variables(&name, path, &caller, &head, body.len())?;
     let text = |bytes: &[u8]| Value::from_text(bytes).to_string();

@@ -1,14 +1,15 @@
 //! What all routes that make requests have in common: accepting one, waiting for its end, and its result.
 
-use super::{
-    Gateway,
+use crate::api::{Answer, Problem};
+use crate::{
     access::bearer,
+    gateway::Gateway,
     problem::{EXPIRED, KEY_REUSED, MALFORMED_KEY, MALFORMED_QUERY, UNKNOWN_FUNCTION, UNKNOWN_ID},
     waiters::Waiter,
 };
-use crate::api::{Answer, Problem};
 use axum::{
     Json,
+    body::Bytes,
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
@@ -213,6 +214,17 @@ pub(super) fn millis(time: Duration) -> u64 {
 }
 
 impl Gateway {
+    /// The message to the schedulers: `{"id": …, "reply_to": …}`.
+    fn inbound_message(&self, id: Uuid) -> Bytes {
+        #[derive(serde::Serialize)]
+        struct Message<'a> {
+            id: Uuid,
+            reply_to: &'a str,
+        }
+        let message = Message { id, reply_to: self.outbound.as_str() };
+        serde_json::to_vec(&message).expect("plain strings serialise").into()
+    }
+
     /// Sends a repeated request to the inbound queue again if it has been unfinished for longer than a
     /// scheduler's lease: a gateway may have crashed after storing the record and before sending the message.
     async fn send_again_if_stuck(&self, record: &Record) -> Result<(), Problem> {

@@ -2,15 +2,17 @@
 //!
 //! A call is a request like any other, whose expression calls the function with the body: `greet(input)`.
 
-use super::{
-    Gateway, Path, Query,
-    access::Caller,
-    bodies::read_body,
-    problem::{MALFORMED_BODY, MALFORMED_PARAMETER, WRONG_OPERANDS},
-    requests::{accepted, location, request_id, seconds, submit, take_result, text_of, unknown, waiting},
-    submission::check_signers,
+use super::requests::{
+    accepted, location, request_id, seconds, submit, take_result, text_of, unknown, waiting,
 };
 use crate::api::{Parameter, Problem};
+use crate::{
+    access::Caller,
+    extract::{Path, Query},
+    gateway::Gateway,
+    problem::{MALFORMED_BODY, MALFORMED_PARAMETER, WRONG_OPERANDS},
+    submission::check_signers,
+};
 use axum::{
     body::Body,
     extract::State,
@@ -79,7 +81,7 @@ pub(super) async fn call(
     } else {
         (gateway.config.limits.body_bytes, "limits.body_bytes")
     };
-    let body = read_body(&gateway, &headers, body, (bytes_max, limit)).await?;
+    let body = gateway.bodies.read(&headers, body, (bytes_max, limit)).await?;
     if options.receipt {
         let function = deployed::function(&name, &callee).ok_or_else(|| unknown(&name))?;
         check_signers(&gateway.config, function, &name)?;

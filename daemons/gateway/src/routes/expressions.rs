@@ -1,16 +1,16 @@
 //! The routes for expressions: submit, read, follow, and fetch receipts.
 
-use super::{
-    Gateway, Path, Query,
-    access::Caller,
-    bodies::read_body,
-    problem::{GRAPH_TOO_LARGE, INTERNAL, MALFORMED_ID, NO_RECEIPT, of_expression},
-    requests::{
-        LOOK_EVERY, accepted, existing, finished, millis, request_id, seconds, submit, text_of, waiting,
-    },
-    submission::{self, InvalidSubmission},
+use super::requests::{
+    LOOK_EVERY, accepted, existing, finished, millis, request_id, seconds, submit, text_of, waiting,
 };
 use crate::api::{Answer, Problem, Status, VerifiedReceipt};
+use crate::{
+    access::Caller,
+    extract::{Path, Query},
+    gateway::Gateway,
+    problem::{GRAPH_TOO_LARGE, INTERNAL, MALFORMED_ID, NO_RECEIPT, of_expression},
+    submission::{self, InvalidSubmission},
+};
 use axum::{
     Json,
     body::{Body, Bytes},
@@ -103,7 +103,7 @@ pub(super) async fn calculate_expression(
 /// Reads and parses the body.
 async fn read_request(gateway: &Gateway, headers: &HeaderMap, body: Body) -> Result<Request, Problem> {
     let body =
-        read_body(gateway, headers, body, (gateway.config.limits.body_bytes, "limits.body_bytes")).await?;
+        gateway.bodies.read(headers, body, (gateway.config.limits.body_bytes, "limits.body_bytes")).await?;
     // The first parse finds the called functions. Their current versions become a part of the request.
     let mut functions = BTreeMap::new();
     loop {

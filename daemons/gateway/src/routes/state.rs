@@ -1,11 +1,12 @@
 //! The state of modules that keep one: the route that reads it, and the change to another version.
 
-use super::{
-    Gateway, Path, Query,
-    problem::{MALFORMED_QUERY, NO_STATE, NOT_DEPLOYABLE, UNAVAILABLE},
-    requests::{submit, take_result, text_of, unknown},
-};
+use super::requests::{submit, take_result, text_of, unknown};
 use crate::api::{Problem, StateEntry, StatePart};
+use crate::{
+    extract::{Path, Query},
+    gateway::Gateway,
+    problem::{MALFORMED_QUERY, NO_STATE, NOT_DEPLOYABLE, UNAVAILABLE},
+};
 use axum::{Json, extract::State, http::HeaderMap};
 use quorate_core::{
     deployed::{self, FunctionRecord},

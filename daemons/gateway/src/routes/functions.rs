@@ -1,15 +1,15 @@
 //! The routes for deployed functions: deploy a module, and list, select and remove versions.
 
-use super::{
-    Gateway, Path, Query,
-    bodies::read_body,
-    environment::read_deployment,
-    problem::{self, INTERNAL, KEEPS_STATE, MALFORMED_BODY, NOT_DEPLOYABLE, UNKNOWN_VERSION, VERSION_IN_USE},
-    requests::unknown,
-};
+use super::{environment::read_deployment, requests::unknown};
 use crate::api::{
     Chosen, DeployedFunction, Deployment, FunctionEnvironment, FunctionLimits, FunctionVersion,
     ModuleFunction, Problem,
+};
+use crate::{
+    bodies::SMALL_BODY_BYTES,
+    extract::{Path, Query},
+    gateway::Gateway,
+    problem::{self, INTERNAL, KEEPS_STATE, MALFORMED_BODY, NOT_DEPLOYABLE, UNKNOWN_VERSION, VERSION_IN_USE},
 };
 use axum::{
     Json,
@@ -134,7 +134,7 @@ pub(super) async fn deploy(
 #[cfg(feature = "openapi")]
 #[derive(utoipa::ToSchema)]
 #[expect(dead_code, reason = "it only describes the form")]
-pub(super) struct DeploymentForm {
+pub(crate) struct DeploymentForm {
     /// The module.
     #[schema(value_type = String, format = Binary)]
     module: Vec<u8>,
@@ -316,7 +316,7 @@ pub(super) async fn choose(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<DeployedFunction>, Problem> {
-    let body = read_body(&gateway, &headers, body, (super::SMALL_BODY_BYTES, "what this takes")).await?;
+    let body = gateway.bodies.read(&headers, body, (SMALL_BODY_BYTES, "what this takes")).await?;
     let Chosen { version } = serde_json::from_slice(&body)
         .map_err(|error| MALFORMED_BODY.with(format!("{error}; expected {{\"version\": 1}}")))?;
     let store = gateway.engine.store();

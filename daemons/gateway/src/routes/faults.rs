@@ -1,11 +1,12 @@
 //! The routes for faults.
 
-use super::{
-    Gateway, Path,
-    platform::parsed,
+use crate::api::{FaultStatus, Problem};
+use crate::{
+    entries::parsed,
+    extract::Path,
+    gateway::Gateway,
     problem::{MALFORMED_ID, NO_PROOF, UNKNOWN_FAULT},
 };
-use crate::api::{FaultStatus, Problem};
 use axum::{
     Json,
     extract::State,

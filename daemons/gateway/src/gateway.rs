@@ -1,0 +1,57 @@
+//! The state that all routes share.
+
+use crate::{
+    access::Access,
+    admission::Admission,
+    api::{Injection, Problem},
+    bodies::Bodies,
+    callees::Callees,
+    history::ScalingHistory,
+    metrics::Metrics,
+    problem,
+    waiters::Waiters,
+};
+use axum::http::HeaderMap;
+use quorate_core::{config::Config, network::Network, shutdown::Shutdown};
+use quorate_engines::{
+    Engine,
+    queue::{Queue, QueueName},
+};
+use quorate_request::Failure;
+use std::{sync::Arc, time::Instant};
+use tower_http::cors::CorsLayer;
+
+/// Makes a pod fail.
+pub type Injector = Box<dyn Fn(Injection) + Send + Sync>;
+
+/// A gateway that is serving.
+pub(crate) struct Gateway {
+    pub(crate) config: Arc<Config>,
+    pub(crate) engine: Arc<Engine>,
+    pub(crate) network: Network,
+    pub(crate) inbound: Arc<dyn Queue>,
+    /// The queue to which schedulers send this gateway's notifications.
+    pub(crate) outbound: QueueName,
+    pub(crate) waiters: Arc<Waiters>,
+    pub(crate) access: Access,
+    pub(crate) admission: Admission,
+    pub(crate) bodies: Bodies,
+    pub(crate) callees: Callees,
+    pub(crate) cors: CorsLayer,
+    pub(crate) metrics: Metrics,
+    pub(crate) scaling_history: Arc<ScalingHistory>,
+    /// For faults on demand, if the platform was started for them.
+    pub(crate) injector: Option<Injector>,
+    /// True from when load balancers have to stop sending requests.
+    pub(crate) leaving: Shutdown,
+    pub(crate) shutdown: Shutdown,
+}
+
+impl Gateway {
+    /// The problem for a failure that a scheduler recorded. Only clients that may read logs learn what the failed
+    /// function wrote.
+    pub(super) fn problem_of(&self, failure: &Failure, headers: &HeaderMap) -> Problem {
+        let log = failure.log.clone().filter(|_| self.access.may_read_logs(headers, Instant::now()));
+        Problem { log, ..problem::of_failure(failure) }
+    }
+}
