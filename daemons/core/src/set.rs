@@ -273,7 +273,7 @@ impl DaemonRecord {
     pub async fn announce(&self, engine: &Arc<Engine>, ttl: Duration) -> Result<Announcement, StoreError> {
         let key = format!("{DAEMONS}{}/{}", self.daemon, self.instance);
         let value = serde_json::to_vec(self).expect("texts and numbers have a JSON form");
-        announce(engine, key, value.into(), ttl).await
+        announce(&engine.store, key, value.into(), ttl).await
     }
 }
 

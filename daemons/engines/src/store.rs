@@ -1,4 +1,4 @@
-//! A key-value store for metadata (worker sets, daemons, faults and locks) with the semantics of etcd.
+//! A key-value store for metadata (worker sets, daemons, faults and leaders) with the semantics of etcd.
 
 pub mod announce;
 #[doc(hidden)]
@@ -7,7 +7,6 @@ pub mod election;
 #[cfg(feature = "etcd")]
 pub mod etcd;
 mod leased_key;
-pub mod lock;
 
 use async_trait::async_trait;
 use bytes::Bytes;

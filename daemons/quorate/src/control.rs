@@ -494,7 +494,7 @@ where
     let leads = metrics::gauge!("quorate_leads", "daemon" => daemon.name());
     leads.set(0);
     loop {
-        let campaign = Leadership::campaign(&engine, daemon.name(), &instance, lease);
+        let campaign = Leadership::campaign(&engine.store, daemon.name(), &instance, lease);
         let leadership = tokio::select! {
             () = shutdown::requested(&mut ending) => return Ok(()),
             leadership = campaign => match leadership {

@@ -1,7 +1,6 @@
 //! Announcements: entries that exist as long as the process that wrote them runs.
 
-use super::{StoreError, leased_key::LeasedKey};
-use crate::Engine;
+use super::{Store, StoreError, leased_key::LeasedKey};
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::oneshot;
@@ -29,14 +28,14 @@ impl Announcement {
 /// # Errors
 /// When the engine can't be reached. [`StoreError::Conflict`] if the key exists.
 pub async fn announce(
-    engine: &Arc<Engine>,
+    store: &Arc<dyn Store>,
     key: String,
     value: Bytes,
     ttl: Duration,
 ) -> Result<Announcement, StoreError> {
-    let leased_key = LeasedKey::take(engine, &key, value.clone(), ttl).await?;
+    let leased_key = LeasedKey::take(store, &key, value.clone(), ttl).await?;
     let (stop, mut stopped) = oneshot::channel();
-    let engine = Arc::clone(engine);
+    let store = Arc::clone(store);
     let task = tokio::spawn(async move {
         let mut leased_key = leased_key;
         loop {
@@ -46,7 +45,7 @@ pub async fn announce(
             }
             leased_key = loop {
                 tokio::select! {
-                    taken = LeasedKey::take(&engine, &key, value.clone(), ttl) => match taken {
+                    taken = LeasedKey::take(&store, &key, value.clone(), ttl) => match taken {
                         Ok(leased_key) => break leased_key,
                         Err(error) => tracing::warn!(key, %error, "can't renew an announcement; retrying"),
                     },

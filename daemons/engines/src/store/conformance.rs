@@ -1,16 +1,25 @@
-//! The conformance suite for stores and for the locks, leader elections and announcements that use them.
+//! The conformance suite for stores and for the leader elections and announcements that use them.
 
 use super::{
     Change, Entry, LeaseId, Revision, Store, StoreError, Watch,
     announce::{Announcement, announce},
-    election::{LEADERS, Leadership, leader},
-    lock::{LOCKS, Lock, LockError},
+    election::Leadership,
 };
 use crate::conformance::{EngineUnderTest, refused, soon};
 use bytes::Bytes;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
 
 const TTL: Duration = Duration::from_secs(5);
+
+/// The key with the leader of the election in these checks.
+const LEADER: &str = "leaders/e";
 
 /// A time to live that outlasts every check.
 const LONG: Duration = Duration::from_secs(3600);
@@ -49,14 +58,11 @@ macro_rules! store_conformance {
             a_slow_watch_is_compacted_and_does_not_delay_others,
             a_dropped_watch_is_removed,
             all_watches_see_concurrent_changes_in_the_same_order,
-            a_lock_has_only_one_holder,
-            a_released_lock_passes_to_a_waiter_with_a_higher_token,
-            a_dropped_lock_is_released,
-            a_lock_is_lost_with_its_lease,
-            a_lock_is_released_when_its_lease_expires,
-            waiting_for_a_lock_has_a_time_limit,
             only_one_candidate_leads_until_the_next_takes_over,
+            concurrent_candidates_lead_in_turn,
+            a_dropped_leadership_is_given_up,
             leadership_is_lost_with_its_lease,
+            a_crashed_leader_is_replaced_when_its_lease_expires,
             a_dropped_campaign_leaves_no_keys,
             an_announcement_is_valid_until_it_is_withdrawn,
             a_lost_announcement_is_repeated,
@@ -436,102 +442,76 @@ pub async fn all_watches_see_concurrent_changes_in_the_same_order(subject: &Engi
     assert_eq!(entries, replayed.into_values().collect::<Vec<_>>());
 }
 
-async fn lock(subject: &EngineUnderTest, holder: &str, wait: Duration) -> Result<Lock, LockError> {
-    Lock::acquire(&subject.engine, "l", holder, LONG, wait).await
-}
-
-pub async fn a_lock_has_only_one_holder(subject: &EngineUnderTest) {
-    let first = lock(subject, "first", TTL).await.expect("free");
-    assert_eq!(value(subject, &format!("{LOCKS}l")).await, Some("first".into()));
-    let mut running = tokio::task::JoinSet::new();
-    let inside = Arc::new(std::sync::atomic::AtomicU32::new(0));
-    for number in 0..4 {
-        let (engine, inside) = (Arc::clone(&subject.engine), Arc::clone(&inside));
-        running.spawn(async move {
-            let lock = Lock::acquire(&engine, "l", &number.to_string(), LONG, LONG).await.expect("in turn");
-            assert_eq!(inside.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0, "alone");
-            tokio::task::yield_now().await;
-            inside.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
-            lock.release().await;
-        });
-    }
-    first.release().await;
-    soon(running.join_all()).await;
-}
-
-pub async fn a_released_lock_passes_to_a_waiter_with_a_higher_token(subject: &EngineUnderTest) {
-    let first = lock(subject, "first", TTL).await.expect("free");
-    let token = first.token();
-    let engine = Arc::clone(&subject.engine);
-    let second = tokio::spawn(async move { Lock::acquire(&engine, "l", "second", LONG, LONG).await });
-    first.release().await;
-    let second = soon(second).await.expect("no panic").expect("released");
-    assert!(second.token() > token);
-    assert!(!second.is_lost());
-}
-
-pub async fn a_dropped_lock_is_released(subject: &EngineUnderTest) {
-    drop(lock(subject, "first", TTL).await.expect("free"));
-    soon(lock(subject, "second", LONG)).await.expect("released");
-}
-
-pub async fn a_lock_is_lost_with_its_lease(subject: &EngineUnderTest) {
-    let first = lock(subject, "first", TTL).await.expect("free");
-    store(subject).delete(&format!("{LOCKS}l")).await.expect("deleted");
-    soon(first.lost()).await;
-    assert!(first.is_lost());
-    let second = soon(lock(subject, "second", LONG)).await.expect("free");
-    first.release().await;
-    assert!(!second.is_lost(), "a former holder releases nothing");
-    assert_eq!(value(subject, &format!("{LOCKS}l")).await, Some("second".into()));
-}
-
-pub async fn a_lock_is_released_when_its_lease_expires(subject: &EngineUnderTest) {
-    // The state after a crash of the lock's holder: the key has a lease that is not renewed.
-    let lease = store(subject).grant(TTL).await.expect("granted");
-    put_leased(subject, &format!("{LOCKS}l"), lease).await;
-    let engine = Arc::clone(&subject.engine);
-    let waiter = tokio::spawn(async move { Lock::acquire(&engine, "l", "second", LONG, LONG).await });
-    subject.time.pass(TTL * 2).await;
-    soon(waiter).await.expect("no panic").expect("free");
-}
-
-pub async fn waiting_for_a_lock_has_a_time_limit(subject: &EngineUnderTest) {
-    let _first = lock(subject, "first", TTL).await.expect("free");
-    let error = soon(lock(subject, "second", Duration::from_millis(20))).await.err().expect("held");
-    assert!(matches!(&error, LockError::Held { name, .. } if name == "l"), "{error}");
+/// Waits until an instance leads.
+fn elected(subject: &EngineUnderTest, instance: &str) -> impl Future<Output = Leadership> + use<> {
+    let (store, instance) = (Arc::clone(&subject.engine.store), instance.to_owned());
+    async move { Leadership::campaign(&store, "e", &instance, LONG).await.expect("elected") }
 }
 
 pub async fn only_one_candidate_leads_until_the_next_takes_over(subject: &EngineUnderTest) {
-    assert_eq!(leader(&subject.engine, "e").await.expect("asked"), None);
-    let first = Leadership::campaign(&subject.engine, "e", "first", LONG).await.expect("elected");
-    assert_eq!(leader(&subject.engine, "e").await.expect("asked"), Some("first".into()));
-    let engine = Arc::clone(&subject.engine);
-    let second = tokio::spawn(async move { Leadership::campaign(&engine, "e", "second", LONG).await });
+    let first = elected(subject, "first").await;
+    let second = tokio::spawn(elected(subject, "second"));
+    assert_eq!(value(subject, LEADER).await, Some("first".into()));
     let term = first.term();
     first.resign().await;
-    let second = soon(second).await.expect("no panic").expect("elected");
+    let second = soon(second).await.expect("no panic");
     assert!(second.term() > term);
-    assert_eq!(leader(&subject.engine, "e").await.expect("asked"), Some("second".into()));
+    assert_eq!(value(subject, LEADER).await, Some("second".into()));
+}
+
+pub async fn concurrent_candidates_lead_in_turn(subject: &EngineUnderTest) {
+    let first = elected(subject, "first").await;
+    let mut running = tokio::task::JoinSet::new();
+    let leaders = Arc::new(AtomicU32::new(0));
+    for number in 0..4 {
+        let (campaign, leaders) = (elected(subject, &number.to_string()), Arc::clone(&leaders));
+        running.spawn(async move {
+            let leadership = campaign.await;
+            assert_eq!(leaders.fetch_add(1, Ordering::SeqCst), 0, "alone");
+            tokio::task::yield_now().await;
+            leaders.fetch_sub(1, Ordering::SeqCst);
+            leadership.resign().await;
+        });
+    }
+    first.resign().await;
+    soon(running.join_all()).await;
+}
+
+pub async fn a_dropped_leadership_is_given_up(subject: &EngineUnderTest) {
+    drop(elected(subject, "first").await);
+    soon(elected(subject, "second")).await;
 }
 
 pub async fn leadership_is_lost_with_its_lease(subject: &EngineUnderTest) {
-    let leadership = Leadership::campaign(&subject.engine, "e", "first", LONG).await.expect("elected");
-    store(subject).delete(&format!("{LEADERS}e")).await.expect("deleted");
-    soon(leadership.lost()).await;
-    assert!(leadership.is_lost());
+    let first = elected(subject, "first").await;
+    store(subject).delete(LEADER).await.expect("deleted");
+    soon(first.lost()).await;
+    assert!(first.is_lost());
+    let second = soon(elected(subject, "second")).await;
+    first.resign().await;
+    assert!(!second.is_lost(), "a former leader gives up nothing");
+    assert_eq!(value(subject, LEADER).await, Some("second".into()));
+}
+
+pub async fn a_crashed_leader_is_replaced_when_its_lease_expires(subject: &EngineUnderTest) {
+    // After a crash, the key has a lease that is not renewed.
+    let lease = store(subject).grant(TTL).await.expect("granted");
+    put_leased(subject, LEADER, lease).await;
+    let second = tokio::spawn(elected(subject, "second"));
+    subject.time.pass(TTL * 2).await;
+    soon(second).await.expect("no panic");
 }
 
 pub async fn a_dropped_campaign_leaves_no_keys(subject: &EngineUnderTest) {
-    let first = Leadership::campaign(&subject.engine, "e", "first", LONG).await.expect("elected");
-    let campaign = Leadership::campaign(&subject.engine, "e", "second", LONG);
+    let first = elected(subject, "first").await;
+    let campaign = elected(subject, "second");
     assert!(tokio::time::timeout(Duration::from_millis(20), campaign).await.is_err(), "the first leads");
     first.resign().await;
-    assert_eq!(leader(&subject.engine, "e").await.expect("asked"), None);
+    assert_eq!(value(subject, LEADER).await, None);
 }
 
 async fn announced(subject: &EngineUnderTest) -> Result<Announcement, StoreError> {
-    announce(&subject.engine, "daemons/gateway/a1".into(), "here".into(), LONG).await
+    announce(&subject.engine.store, "daemons/gateway/a1".into(), "here".into(), LONG).await
 }
 
 pub async fn an_announcement_is_valid_until_it_is_withdrawn(subject: &EngineUnderTest) {

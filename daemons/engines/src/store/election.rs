@@ -1,7 +1,6 @@
 //! Leader election among the instances of a daemon. When the leader ends, another instance takes over.
 
-use super::{StoreError, leased_key::LeasedKey};
-use crate::Engine;
+use super::{Store, StoreError, leased_key::LeasedKey};
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +16,7 @@ pub const LEADERS: &str = "leaders/";
 /// use std::time::Duration;
 ///
 /// loop {
-///     let leadership = Leadership::campaign(&engine, "autoscaler", "a1b2", Duration::from_secs(2)).await;
+///     let leadership = Leadership::campaign(&engine.store, "autoscaler", "a1b2", Duration::from_secs(2)).await;
 ///     let Ok(leadership) = leadership else { continue };
 ///     tokio::select! {
 ///         () = leadership.lost() => {}        // campaign again
@@ -34,13 +33,13 @@ impl Leadership {
     /// # Errors
     /// When the engine can't be reached.
     pub async fn campaign(
-        engine: &Arc<Engine>,
+        store: &Arc<dyn Store>,
         election: &str,
         instance: &str,
         ttl: Duration,
     ) -> Result<Self, StoreError> {
         let value = Bytes::copy_from_slice(instance.as_bytes());
-        Ok(Self(LeasedKey::take_when_free(engine, &key(election), value, ttl).await?))
+        Ok(Self(LeasedKey::take_when_free(store, &format!("{LEADERS}{election}"), value, ttl).await?))
     }
 
     /// The term of this leadership. Every new leader has a higher one.
@@ -66,17 +65,4 @@ impl Leadership {
     pub async fn resign(self) {
         self.0.release().await;
     }
-}
-
-/// The current leader, if there is one.
-///
-/// # Errors
-/// When the engine can't be reached.
-pub async fn leader(engine: &Arc<Engine>, election: &str) -> Result<Option<String>, StoreError> {
-    let entry = engine.store().get(&key(election)).await?;
-    Ok(entry.map(|entry| String::from_utf8_lossy(&entry.value).into_owned()))
-}
-
-fn key(election: &str) -> String {
-    format!("{LEADERS}{election}")
 }

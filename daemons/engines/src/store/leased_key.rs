@@ -1,7 +1,6 @@
-//! A key that exists as long as its holder runs: the basis of locks, leader elections and announcements.
+//! A key that exists as long as its holder runs: the basis of leader elections and announcements.
 
-use super::{Change, LeaseId, Revision, StoreError, Watch};
-use crate::Engine;
+use super::{Change, LeaseId, Revision, Store, StoreError, Watch};
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -28,12 +27,11 @@ impl LeasedKey {
     /// # Errors
     /// [`StoreError::Conflict`] if it exists.
     pub(super) async fn take(
-        engine: &Arc<Engine>,
+        store: &Arc<dyn Store>,
         key: &str,
         value: Bytes,
         ttl: Duration,
     ) -> Result<Self, StoreError> {
-        let store = engine.store();
         // The lease is measured with the local clock from before the request, so that the holder never
         // considers it valid for longer than the store does.
         let granted = Instant::now();
@@ -52,7 +50,7 @@ impl LeasedKey {
         };
         let (tell, lost) = watch::channel(false);
         let (stop, stopped) = oneshot::channel();
-        let keeper = LeaseRenewal { engine: Arc::clone(engine), key: key.into(), revision, lease, ttl };
+        let keeper = LeaseRenewal { store: Arc::clone(store), key: key.into(), revision, lease, ttl };
         let task = tokio::spawn(async move {
             tokio::select! {
                 () = keeper.renew(granted) => {}
@@ -60,23 +58,23 @@ impl LeasedKey {
                 _ = stopped => {}
             }
             let _ = tell.send(true); // there may be no receiver
-            let _ = keeper.engine.store().revoke(lease).await; // or it ends by itself
+            let _ = keeper.store.revoke(lease).await; // or it ends by itself
         });
         Ok(Self { revision, lost, stop: Some(stop), task })
     }
 
     /// Waits until the key does not exist and creates it. Dropping the future cancels this.
     pub(super) async fn take_when_free(
-        engine: &Arc<Engine>,
+        store: &Arc<dyn Store>,
         key: &str,
         value: Bytes,
         ttl: Duration,
     ) -> Result<Self, StoreError> {
         loop {
             // The watch begins before the attempt, so that a release between the two is not missed.
-            let (_, revision) = engine.store().list(key).await?;
-            let mut watch = engine.store().watch(key, revision.next()).await?;
-            match Self::take(engine, key, value.clone(), ttl).await {
+            let (_, revision) = store.list(key).await?;
+            let mut watch = store.watch(key, revision.next()).await?;
+            match Self::take(store, key, value.clone(), ttl).await {
                 Err(StoreError::Conflict { .. }) => freed(key, &mut watch).await,
                 taken => return taken,
             }
@@ -115,7 +113,7 @@ async fn freed(key: &str, watch: &mut Watch) {
 }
 
 struct LeaseRenewal {
-    engine: Arc<Engine>,
+    store: Arc<dyn Store>,
     key: String,
     revision: Revision,
     lease: LeaseId,
@@ -131,7 +129,7 @@ impl LeaseRenewal {
         loop {
             ticks.tick().await;
             let asked = Instant::now();
-            match timeout_at(ends, self.engine.store().renew(self.lease)).await {
+            match timeout_at(ends, self.store.renew(self.lease)).await {
                 Ok(Ok(())) => ends = asked + self.ttl,
                 Ok(Err(StoreError::LeaseGone(_))) | Err(_) => return,
                 // The store can't be reached. It may recover before the lease ends.
@@ -154,7 +152,7 @@ impl LeaseRenewal {
             }
         }
         // The end of the watch says nothing about the key. Check it once and leave the rest to the renewals.
-        let ours = match self.engine.store().get(&self.key).await {
+        let ours = match self.store.get(&self.key).await {
             Ok(Some(entry)) => entry.revision == self.revision,
             Ok(None) => false,
             Err(_) => true,

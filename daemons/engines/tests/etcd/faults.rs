@@ -1,4 +1,4 @@
-//! Requests, locks and leaderships during faults of members and connections.
+//! Requests and leaderships during faults of members and connections.
 
 use super::{on_etcd, watches::until};
 use crate::servers::{etcd::Etcd, proxy::Proxy};
@@ -8,7 +8,6 @@ use quorate_engines::{
         LeaseId, Revision, Store, StoreError,
         election::Leadership,
         etcd::{EtcdOptions, EtcdStore, EtcdTls},
-        lock::Lock,
     },
 };
 use std::{
@@ -57,7 +56,7 @@ pub(crate) async fn works<T, F: Future<Output = Result<T, StoreError>>>(what: im
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watches_locks_and_leaderships_survive_killed_members() {
+async fn watches_and_leaderships_survive_killed_members() {
     let mut etcd = Etcd::start(3);
     let folder = tempfile::tempdir().expect("a temporary folder");
     let options = EtcdOptions {
@@ -66,8 +65,7 @@ async fn watches_locks_and_leaderships_survive_killed_members() {
         ..EtcdOptions::new(etcd.endpoints())
     };
     let engine = on_etcd(EtcdStore::connect(options).await.expect("it answers"), &folder);
-    let lock = Lock::acquire(&engine, "l", "me", TTL, TTL).await.expect("free");
-    let leadership = Leadership::campaign(&engine, "e", "me", TTL).await.expect("elected");
+    let leadership = Leadership::campaign(&engine.store, "e", "me", TTL).await.expect("elected");
     let mut watch = engine.store().watch("k/", Revision(0)).await.expect("watching");
     let told = tokio::spawn(async move { until(&mut watch, "k/end").await });
 
@@ -122,7 +120,7 @@ async fn watches_locks_and_leaderships_survive_killed_members() {
     let told: std::collections::BTreeSet<_> =
         told.iter().map(quorate_engines::store::Change::revision).collect();
     assert!(done.iter().all(|revision| told.contains(revision)), "what was acknowledged is there");
-    assert!(!lock.is_lost() && !leadership.is_lost(), "a quorum lived all the time");
+    assert!(!leadership.is_lost(), "a quorum lived all the time");
 }
 
 #[tokio::test]
@@ -131,8 +129,7 @@ async fn without_a_quorum_requests_fail_within_the_time_limit_and_succeed_afterw
     let folder = tempfile::tempdir().expect("a temporary folder");
     let engine = on_etcd(store(etcd.endpoints()).await, &folder);
     let store = engine.store();
-    let lock = Lock::acquire(&engine, "l", "me", TTL, TTL).await.expect("free");
-    let leadership = Leadership::campaign(&engine, "e", "me", TTL).await.expect("elected");
+    let leadership = Leadership::campaign(&engine.store, "e", "me", TTL).await.expect("elected");
     let lease = store.grant(TTL).await.expect("granted");
     store.put("leased", "1".into(), Some(lease)).await.expect("put");
     let stands = store.put("a", "1".into(), None).await.expect("put");
@@ -157,9 +154,9 @@ async fn without_a_quorum_requests_fail_within_the_time_limit_and_succeed_afterw
         unavailable(&etcd, store.revoke(LeaseId(7))),
     );
     assert!(said.0.contains("no leader") || said.0.contains("no answer in time"), "{}", said.0);
-    // Their leases are not renewed, which the holders notice by their own clocks.
-    soon(async { tokio::join!(lock.lost(), leadership.lost()) }).await;
-    assert!(lock.is_lost() && leadership.is_lost());
+    // Its lease is not renewed, which the leader notices by its own clock.
+    soon(leadership.lost()).await;
+    assert!(leadership.is_lost());
 
     etcd.thaw(1);
     etcd.restart(0);
@@ -168,8 +165,8 @@ async fn without_a_quorum_requests_fail_within_the_time_limit_and_succeed_afterw
     // The lease expires after its full duration, counted from the election of a new leader.
     soon(async { while works(|| store.get("leased")).await.is_some() {} }).await;
     assert!(matches!(refused(store.renew(lease).await), StoreError::LeaseGone(gone) if gone == lease));
-    let again = Lock::acquire(&engine, "l", "another", TTL, Duration::from_secs(20)).await.expect("free");
-    assert!(again.token() > lock.token());
+    let again = soon(Leadership::campaign(&engine.store, "e", "another", TTL)).await.expect("elected");
+    assert!(again.term() > leadership.term());
 }
 
 #[tokio::test]
@@ -178,15 +175,12 @@ async fn a_holder_notices_that_an_operator_revoked_its_lease() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let engine = on_etcd(store(etcd.endpoints()).await, &folder);
     let hour = Duration::from_secs(3600);
-    let lock = Lock::acquire(&engine, "l", "me", hour, TTL).await.expect("free");
-    let leadership = Leadership::campaign(&engine, "e", "me", hour).await.expect("elected");
+    let leadership = Leadership::campaign(&engine.store, "e", "me", hour).await.expect("elected");
     let leases = etcd.ctl(&["lease", "list"]);
-    let leases: Vec<_> = leases.lines().skip(1).collect(); // `found 2 leases`
-    assert_eq!(leases.len(), 2);
-    for lease in leases {
-        etcd.ctl(&["lease", "revoke", lease]);
-    }
-    soon(async { tokio::join!(lock.lost(), leadership.lost()) }).await;
+    let leases: Vec<_> = leases.lines().skip(1).collect(); // `found 1 leases`
+    assert_eq!(leases.len(), 1);
+    etcd.ctl(&["lease", "revoke", leases[0]]);
+    soon(leadership.lost()).await;
 }
 
 #[tokio::test]

@@ -13,20 +13,17 @@ use quorate_core::{
     set::{CONDEMNED, DAEMONS, SETS, SetRecord, SetState, keeps_state},
     tls::Authority,
 };
-use quorate_engines::{
-    Engine,
-    store::{election::LEADERS, lock::LOCKS},
-};
+use quorate_engines::{Engine, store::election::LEADERS};
 use std::{io, path::Path, time::UNIX_EPOCH};
 
 /// The file that identifies the folder in which the platform last ran.
 pub(crate) const PLACE: &str = "place";
 
-/// Removes the announcements, leaderships and locks of the former run. Otherwise daemons would wait until
+/// Removes the announcements and leaderships of the former run. Otherwise daemons would wait until
 /// their leases expire. The former gateway's notifications are removed, too: nobody waits for them any more, and the
 /// new gateway may have another name.
 pub(super) async fn forget_daemons(engine: &Engine) -> Result<(), Failure> {
-    for prefix in [DAEMONS, LEADERS, LOCKS] {
+    for prefix in [DAEMONS, LEADERS] {
         let (entries, _) = engine.store().list(prefix).await?;
         for entry in entries {
             engine.store().delete(&entry.key).await?;
