@@ -1,10 +1,13 @@
-//! Shared parts of the conformance suites, which every engine must pass. The suites are next to the traits. A
-//! test crate runs them with `queue_conformance!`, `records_conformance!` and `store_conformance!`, which
-//! create one test for each check.
+//! The conformance suites, which every engine must pass. A test crate runs them with `queue_conformance!`,
+//! `records_conformance!` and `store_conformance!`, which create one test for each check.
+
+pub mod queue;
+pub mod records;
+pub mod store;
 
 use crate::{
-    Engine,
     clock::{Clock, ManualClock, SystemClock},
+    engine::Engine,
     queue::{Queue, QueueName},
 };
 use async_trait::async_trait;
@@ -94,7 +97,7 @@ macro_rules! conformance_tests {
             #[tokio::test]
             async fn $check() {
                 let subject: $crate::conformance::EngineUnderTest = $subject.await;
-                $crate::$area::conformance::$check(&subject).await;
+                $crate::conformance::$area::$check(&subject).await;
             }
         )*
     };

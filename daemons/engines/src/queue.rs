@@ -1,8 +1,6 @@
 //! Queues with the semantics of SQS: at-least-once delivery, a lease (visibility timeout) for each received
 //! message, deletion by receipt handle, and a dead-letter queue for messages that were received too often.
 
-#[doc(hidden)]
-pub mod conformance;
 #[cfg(feature = "sqs")]
 pub mod sqs;
 

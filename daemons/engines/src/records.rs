@@ -1,8 +1,6 @@
 //! Records: the authoritative state of each request. A record is written when its request is accepted and
 //! again when it is finished.
 
-#[doc(hidden)]
-pub mod conformance;
 #[cfg(feature = "dynamo")]
 pub mod dynamo;
 

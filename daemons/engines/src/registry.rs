@@ -11,7 +11,7 @@ mod sqlite;
 
 pub use registration::{Part, Parts, Registration, Setting, Settings, Setup, TextRule};
 
-use crate::{Durability, Engine};
+use crate::engine::{Durability, Engine};
 use registration::Failure;
 use serde::{Deserialize, Serialize};
 use std::{path::Path, sync::Arc};

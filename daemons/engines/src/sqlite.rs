@@ -44,8 +44,8 @@ pub use options::{Options, POLL};
 
 use self::core::Core;
 use crate::{
-    Conclusion, Durability, Engine, Listener, StepError, Transactions,
     clock::SystemClock,
+    engine::{Conclusion, Durability, Engine, Listener, StepError, Transactions},
     queue::{Queue, QueueError, QueueName, Queues},
     records::{Created, Finished, NewRecord},
 };

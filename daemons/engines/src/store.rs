@@ -1,8 +1,6 @@
 //! A key-value store for metadata (worker sets, daemons, faults and leaders) with the semantics of etcd.
 
 pub mod announce;
-#[doc(hidden)]
-pub mod conformance;
 pub mod election;
 #[cfg(feature = "etcd")]
 pub mod etcd;

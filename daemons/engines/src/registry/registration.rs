@@ -1,6 +1,11 @@
 //! What an engine says about itself: its name, its settings, and how it is opened.
 
-use crate::{Durability, Transactions, queue::Queues, records::Records, store::Store};
+use crate::{
+    engine::{Durability, Transactions},
+    queue::Queues,
+    records::Records,
+    store::Store,
+};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::{

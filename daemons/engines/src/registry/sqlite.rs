@@ -1,7 +1,7 @@
 //! Everything in one SQLite file.
 
 use super::registration::{Failure, Part, Parts, Registration, Setup};
-use crate::{Engine, sqlite};
+use crate::{engine::Engine, sqlite};
 
 pub(super) const SQLITE: Registration = Registration {
     name: "sqlite",

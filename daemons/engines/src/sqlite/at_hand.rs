@@ -3,7 +3,7 @@
 //!
 //! Whatever is missing here is read from the file, so nothing is lost when it is forgotten.
 
-use crate::{Listener, queue::QueueName};
+use crate::{engine::Listener, queue::QueueName};
 use quorate_request::Record;
 use std::{
     collections::HashMap,

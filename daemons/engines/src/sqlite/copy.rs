@@ -1,7 +1,7 @@
 //! A consistent copy of the database while other processes write to it.
 
 use super::{error::OpenError, options::Options, schema::open_reader};
-use crate::Durability;
+use crate::engine::Durability;
 use std::{fs::File, path::Path};
 
 /// Copies the database of an engine, which may be in use, to a file that does not exist yet.

@@ -1,8 +1,8 @@
 //! The options of the embedded engine.
 
 use crate::{
-    Durability,
     clock::{Clock, SystemClock},
+    engine::Durability,
     records::RECEIPT_BYTES_MAX,
 };
 use std::{fs::File, io, sync::Arc, time::Duration};

@@ -1,7 +1,7 @@
 //! Opening the database file, checking it and creating its tables.
 
 use super::{error::OpenError, options::Options};
-use crate::Durability;
+use crate::engine::Durability;
 use rusqlite::{Connection, ErrorCode, OpenFlags, config::DbConfig};
 use std::{fs::File, path::Path};
 

@@ -17,8 +17,8 @@ use super::{
     transaction::{Delivery, Effects, MessageId, ReceivedMessage, Tx},
 };
 use crate::{
-    Durability,
     clock::Clock,
+    engine::Durability,
     store::{Change, Revision, StoreError, Watch},
 };
 use rusqlite::Connection;

@@ -1,11 +1,10 @@
 //! What every engine's records must do, and the two steps that join them to the queues.
 
-use super::{Created, Finished, Lookup, NewRecord, Records};
+use super::{EngineUnderTest, refused, soon};
 use crate::{
-    Conclusion,
-    conformance::{EngineUnderTest, refused, soon},
+    engine::{Conclusion, StepError},
     queue::{Handle, QueueError},
-    records::RecordsError,
+    records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
 };
 use bytes::Bytes;
 use quorate_request::{Callee, Failure, FunctionLimits, NodeRun, Outcome, Record, Request};
@@ -344,10 +343,7 @@ pub async fn accepting_a_too_large_message_creates_no_record(subject: &EngineUnd
     let id = record.id;
     let large = Bytes::from(vec![0; (1 << 20) + 1]);
     let error = refused(subject.engine.accept(record, &*inbound, large).await);
-    assert!(
-        matches!(error, crate::StepError::Queue(QueueError::TooLarge { .. })),
-        "the queue refuses: {error}"
-    );
+    assert!(matches!(error, StepError::Queue(QueueError::TooLarge { .. })), "the queue refuses: {error}");
     assert_eq!(looked_up(subject, id).await, Lookup::Unknown);
     assert_eq!(records(subject).accepted().await.expect("counted"), 0);
 }

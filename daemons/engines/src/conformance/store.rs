@@ -1,11 +1,11 @@
 //! The conformance suite for stores and for the leader elections and announcements that use them.
 
-use super::{
+use super::{EngineUnderTest, refused, soon};
+use crate::store::{
     Change, Entry, LeaseId, Revision, Store, StoreError, Watch,
     announce::{Announcement, announce},
     election::Leadership,
 };
-use crate::conformance::{EngineUnderTest, refused, soon};
 use bytes::Bytes;
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,7 @@
 //! The conformance suite for queues.
 
-use super::{Message, Queue, QueueError};
-use crate::conformance::{EngineUnderTest, refused, soon};
+use super::{EngineUnderTest, refused, soon};
+use crate::queue::{Handle, Message, Queue, QueueError, QueueName};
 use bytes::Bytes;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -243,7 +243,7 @@ pub async fn an_unknown_handle_has_no_effect(subject: &EngineUnderTest) {
     let queue = subject.queue("q").await;
     send(&*queue, &["a"]).await;
     for strange in ["", "-", "1", "1-", "-1", "x-y", "99999999999999999999-1", "1-0", "é-1"] {
-        let strange = [super::Handle(strange.into())];
+        let strange = [Handle(strange.into())];
         queue.extend(&strange, LEASE).await.expect("passed over");
         queue.delete(&strange).await.expect("passed over");
     }
@@ -362,17 +362,17 @@ pub async fn a_queue_is_created_only_once(subject: &EngineUnderTest) {
 pub async fn queues_are_listed_by_name(subject: &EngineUnderTest) {
     let _ = (subject.queue("r").await, subject.queue("q").await, subject.queue("r").await);
     let names = subject.engine.queues.names().await.expect("listed");
-    assert_eq!(names.iter().map(super::QueueName::as_str).collect::<Vec<_>>(), ["q", "r"]);
+    assert_eq!(names.iter().map(QueueName::as_str).collect::<Vec<_>>(), ["q", "r"]);
 }
 
 pub async fn a_removed_queue_leaves_nothing(subject: &EngineUnderTest) {
     let (old, kept) = (subject.queue("old").await, subject.queue("kept").await);
     send(&*old, &["lost"]).await;
-    let name = super::QueueName::named("old");
+    let name = QueueName::named("old");
     subject.engine.queues.remove(&name).await.expect("removed");
     assert_empty(&*old).await;
     subject.engine.queues.remove(&name).await.expect("there is nothing to remove");
-    assert_eq!(subject.engine.queues.names().await.expect("listed"), [super::QueueName::named("kept")]);
+    assert_eq!(subject.engine.queues.names().await.expect("listed"), [QueueName::named("kept")]);
     // Whoever still has the old queue does not disturb a new one.
     let new = subject.queue("new").await;
     let _ = old.send(vec!["lost".into()]).await;
