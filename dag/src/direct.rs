@@ -56,7 +56,7 @@ impl Expression {
                     if function == BuiltIn::Div && right == Small::ZERO {
                         return None;
                     }
-                    Small::apply(function, left, right)?
+                    Small::apply(function.basic()?, left, right)?
                 }
             };
             *stack.get_mut(depth)? = operand;
@@ -108,12 +108,13 @@ impl Expression {
                     let right = stack.pop().expect("an operator follows its operands");
                     let left = stack.pop().expect("an operator follows its operands");
                     len = function.len();
-                    left.zip(right).map(|(left, right)| (function.entry().float)(left, right))
+                    left.zip(right)
+                        .map(|(left, right)| (function.entry().float)(left, right).map_err(Into::into))
                 }
                 ItemKind::Unary(function) => {
                     len = function.len();
                     let of = stack.pop().expect("a call follows its operand");
-                    of.map(|of| (function.entry().float)(of, of))
+                    of.map(|of| (function.entry().float)(of, of).map_err(Into::into))
                 }
                 // Deployed functions are not available here.
                 ItemKind::Call(place) => {

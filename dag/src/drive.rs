@@ -11,7 +11,7 @@ use std::time::Instant;
 use crate::graph::NodeId;
 use crate::run::{NodeState, OnFailure, Progress, Run, RunError};
 #[cfg(feature = "arithmetic")]
-use crate::{Evaluation, NodeError, Value};
+use crate::{evaluate::Evaluation, number::Value, operation::NodeError};
 
 #[cfg(feature = "tokio")]
 pub use tasks::run_async;

@@ -6,6 +6,7 @@ use std::ops::Range;
 use unicode_width::UnicodeWidthChar;
 
 use crate::function::BuiltIn;
+use crate::operation::NodeError;
 
 /// An error in an expression: its kind and its position in the text.
 ///
@@ -137,7 +138,7 @@ pub enum ErrorKind {
     /// The right operand of `^` is not an integer.
     #[error("the exponent is not a whole number")]
     FractionalExponent,
-    /// A deployed function failed: see [`NodeError::Failed`](crate::NodeError::Failed).
+    /// A deployed function failed: see [`NodeError::Failed`].
     #[error("the function has no result")]
     Failed(u32),
     /// A floating-point number or result is infinite or NaN.
@@ -191,6 +192,18 @@ impl ErrorKind {
                 | Self::TooDeep { .. }
                 | Self::TooManyDigits { .. }
         )
+    }
+}
+
+impl From<NodeError> for ErrorKind {
+    fn from(error: NodeError) -> Self {
+        match error {
+            NodeError::DivisionByZero => Self::DivisionByZero,
+            NodeError::Overflow { limit } => Self::Overflow { limit },
+            NodeError::FractionalExponent => Self::FractionalExponent,
+            NodeError::ExpectedNumber => Self::ExpectedNumber,
+            NodeError::Failed(reason) => Self::Failed(reason),
+        }
     }
 }
 

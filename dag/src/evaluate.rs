@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::error::{ErrorKind, ExpressionError};
-use crate::function::{BuiltIn, Function, NodeError};
+use crate::function::{BuiltIn, apply};
 use crate::graph::NodeId;
 use crate::limits::Limits;
 use crate::name::normal_name;
-use crate::number::{Value, apply};
+use crate::number::Value;
+use crate::operation::{Function, NodeError};
 use crate::plan::{Plan, Ref, Target};
 use crate::rank::Costs;
 use crate::run::{NodeState, OnFailure, Portable, RestoreError, Run, RunError};
@@ -513,18 +514,6 @@ fn bind(plan: &Plan, parameters: &Parameters) -> Result<Vec<Value>, ExpressionEr
     let value =
         |name: &crate::expression::Name| parameters.value(&name.name).cloned().ok_or_else(|| name.unknown());
     plan.names().iter().map(value).collect()
-}
-
-impl From<NodeError> for ErrorKind {
-    fn from(error: NodeError) -> Self {
-        match error {
-            NodeError::DivisionByZero => Self::DivisionByZero,
-            NodeError::Overflow { limit } => Self::Overflow { limit },
-            NodeError::FractionalExponent => Self::FractionalExponent,
-            NodeError::ExpectedNumber => Self::ExpectedNumber,
-            NodeError::Failed(reason) => Self::Failed(reason),
-        }
-    }
 }
 
 impl Plan {

@@ -1,14 +1,11 @@
 //! The syntax tree of an expression as a flat array.
 
 use std::fmt;
-use std::str::FromStr;
 
 use crate::error::{ErrorKind, ExpressionError};
-use crate::function::{BuiltIn, ExternalFunctions, Functions, Notation, binds};
-use crate::limits::Limits;
+use crate::function::{BuiltIn, ExternalFunctions, Notation, binds};
 use crate::name::normal_name;
 use crate::number::Value;
-use crate::signs::PlainSigns;
 
 /// A parsed expression with numbers, names, signs, operators and calls.
 ///
@@ -132,71 +129,6 @@ pub(crate) struct Name {
 }
 
 impl Expression {
-    /// Parses an expression with numbers, names and `+ - * /`, within the default [`Limits`].
-    /// [`Expression::parse_with`] supports further functions.
-    ///
-    /// # Errors
-    ///
-    /// Returns the first error in the text.
-    pub fn parse(text: &str) -> Result<Self, ExpressionError> {
-        Self::parse_within(text, &Limits::default())
-    }
-
-    /// Parses an expression within the given limits.
-    ///
-    /// # Errors
-    ///
-    /// Returns the first error in the text.
-    pub fn parse_within(text: &str, limits: &Limits) -> Result<Self, ExpressionError> {
-        Self::parse_with(text, limits, &Functions::default())
-    }
-
-    /// Parses an expression that can use the given functions. Signs such as `×` mean the same as the ASCII operators.
-    ///
-    /// # Errors
-    ///
-    /// Returns the first error in the text.
-    pub fn parse_with(text: &str, limits: &Limits, functions: &Functions) -> Result<Self, ExpressionError> {
-        let parse = |text: &str| crate::parse::parse(text, limits, functions);
-        // A too long text is not copied.
-        let Some(plain) = Some(text).filter(|text| text.len() <= limits.bytes).and_then(PlainSigns::of)
-        else {
-            return parse(text);
-        };
-        let mut expression =
-            parse(&plain.text).map_err(|error| ExpressionError { span: plain.span(&error.span), ..error })?;
-        expression.items.iter_mut().for_each(|item| item.at = plain.place(item.at));
-        for name in &mut expression.names {
-            let end = plain.place(name.at + name.len);
-            name.at = plain.place(name.at);
-            name.len = end - name.at;
-        }
-        expression.bytes = text.len();
-        Ok(expression)
-    }
-
-    /// The same as [`Expression::parse_within`].
-    ///
-    /// # Errors
-    ///
-    /// Returns the first error in the text.
-    #[cfg(feature = "parallel")]
-    #[deprecated = "use `parse_within`"]
-    pub fn parse_parallel(text: &str, limits: &Limits) -> Result<Self, ExpressionError> {
-        Self::parse_within(text, limits)
-    }
-
-    /// The same as [`Expression::parse_within`].
-    ///
-    /// # Errors
-    ///
-    /// Returns the first error in the text.
-    #[cfg(feature = "parallel")]
-    #[deprecated = "use `parse_within`"]
-    pub fn parse_in_parts(text: &str, limits: &Limits, _parts: usize) -> Result<Self, ExpressionError> {
-        Self::parse_within(text, limits)
-    }
-
     /// Returns the names of the parameters in the order of their first use.
     pub fn parameters(&self) -> impl ExactSizeIterator<Item = &str> {
         self.names.iter().map(|name| &*name.name)
@@ -247,15 +179,6 @@ impl Expression {
             starts.push(start);
         }
         starts
-    }
-}
-
-/// Parses an expression within the default [`Limits`].
-impl FromStr for Expression {
-    type Err = ExpressionError;
-
-    fn from_str(text: &str) -> Result<Self, ExpressionError> {
-        Self::parse(text)
     }
 }
 

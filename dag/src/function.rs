@@ -1,14 +1,14 @@
-//! The built-in functions and their errors. A table contains everything about each function.
+//! The functions that expressions can call. A table contains everything about each built-in one.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use crate::error::ErrorKind;
 use crate::graph::FunctionId;
 use crate::limits::Limits;
 use crate::name::normal_name;
 use crate::number::{self, Value};
+use crate::operation::{Function, NodeError};
 
 /// A built-in function with one or two operands. [`Function`] contains only the four basic operators.
 ///
@@ -87,7 +87,7 @@ pub(crate) struct FunctionInfo {
     /// equal.
     pub(crate) exact: fn(&Value, &Value, &Limits) -> Result<Value, NodeError>,
     /// Computes the floating-point result from finite operands.
-    pub(crate) float: fn(f64, f64) -> Result<f64, ErrorKind>,
+    pub(crate) float: fn(f64, f64) -> Result<f64, NodeError>,
 }
 
 const SUM: Option<[BuiltIn; 2]> = Some([BuiltIn::Add, BuiltIn::Sub]);
@@ -106,7 +106,7 @@ const TABLE: &[FunctionInfo] = &[
         name: "add",
         written: operator(b'+', binds::SUM),
         chain: SUM,
-        exact: |a, b, _| Ok(number::operate(BuiltIn::Add, a, b)),
+        exact: |a, b, _| Ok(number::operate(Function::Add, a, b)),
         float: |a, b| Ok(a + b),
     },
     FunctionInfo {
@@ -114,7 +114,7 @@ const TABLE: &[FunctionInfo] = &[
         name: "sub",
         written: operator(b'-', binds::SUM),
         chain: SUM,
-        exact: |a, b, _| Ok(number::operate(BuiltIn::Sub, a, b)),
+        exact: |a, b, _| Ok(number::operate(Function::Sub, a, b)),
         float: |a, b| Ok(a - b),
     },
     FunctionInfo {
@@ -122,7 +122,7 @@ const TABLE: &[FunctionInfo] = &[
         name: "mul",
         written: operator(b'*', binds::PRODUCT),
         chain: PRODUCT,
-        exact: |a, b, _| Ok(number::operate(BuiltIn::Mul, a, b)),
+        exact: |a, b, _| Ok(number::operate(Function::Mul, a, b)),
         float: |a, b| Ok(a * b),
     },
     FunctionInfo {
@@ -131,7 +131,7 @@ const TABLE: &[FunctionInfo] = &[
         written: operator(b'/', binds::PRODUCT),
         chain: PRODUCT,
         exact: number::divide,
-        float: |a, b| if b == 0.0 { Err(ErrorKind::DivisionByZero) } else { Ok(a / b) },
+        float: |a, b| if b == 0.0 { Err(NodeError::DivisionByZero) } else { Ok(a / b) },
     },
     FunctionInfo {
         function: BuiltIn::Pow,
@@ -294,6 +294,18 @@ impl BuiltIn {
         listed(Self::ALL.iter().copied())
     }
 
+    /// Returns the basic operator, if this is one.
+    #[inline]
+    pub(crate) const fn basic(self) -> Option<Function> {
+        match self {
+            Self::Add => Some(Function::Add),
+            Self::Sub => Some(Function::Sub),
+            Self::Mul => Some(Function::Mul),
+            Self::Div => Some(Function::Div),
+            _ => None,
+        }
+    }
+
     /// Returns the function of an ASCII operator.
     #[inline]
     pub(crate) fn of_operator(byte: u8) -> Option<Self> {
@@ -335,31 +347,6 @@ impl FromStr for BuiltIn {
     fn from_str(name: &str) -> Result<Self, UnknownFunction> {
         Self::ALL.iter().copied().find(|function| function.name() == name).ok_or(UnknownFunction)
     }
-}
-
-/// One of the four basic operators `+ - * /`, which [`Expression::parse`](crate::Expression::parse) supports.
-/// [`BuiltIn`] contains all functions.
-///
-/// ```
-/// use quorate_dag::{Function, Limits, Value, apply};
-///
-/// let div: Function = "div".parse()?;
-/// let third = apply(div, &Value::from(1), &Value::from(3), &Limits::default())?;
-/// assert_eq!(third.to_string(), "1/3");
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-// Programs match on all variants, so no further ones can be added.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[repr(u8)]
-pub enum Function {
-    /// `left + right`
-    Add,
-    /// `left - right`
-    Sub,
-    /// `left * right`
-    Mul,
-    /// `left / right`
-    Div,
 }
 
 impl Function {
@@ -404,6 +391,16 @@ impl Function {
     pub fn from_id(id: FunctionId) -> Option<Self> {
         Self::ALL.get(usize::from(id.0)).copied()
     }
+}
+
+/// Computes one of the four basic operators. [`BuiltIn::apply`] supports all functions.
+///
+/// # Errors
+///
+/// Returns [`NodeError::DivisionByZero`], or [`NodeError::Overflow`] if the numerator or denominator of the
+/// result has more than `limits.digits` digits.
+pub fn apply(function: Function, left: &Value, right: &Value, limits: &Limits) -> Result<Value, NodeError> {
+    BuiltIn::from(function).apply(left, right, limits)
 }
 
 impl From<Function> for BuiltIn {
@@ -636,21 +633,15 @@ impl Functions {
         }
     }
 
-    /// Returns the error for a name that is not a function.
-    pub(crate) fn refusal(&self, name: &str) -> ErrorKind {
-        let name = name.to_owned();
-        if self.built_in { ErrorKind::UnknownFunction { name } } else { ErrorKind::ReservedCall { name } }
-    }
-
-    /// Returns whether texts can be used.
-    pub(crate) fn has_texts(&self) -> bool {
+    /// Returns whether calls of built-in functions and texts can be used.
+    pub(crate) fn has_built_in(&self) -> bool {
         self.built_in
     }
 
     /// Returns whether an operator can be used.
     #[inline]
     pub(crate) fn has(&self, operator: BuiltIn) -> bool {
-        self.built_in || (operator as usize) < Function::ALL.len()
+        self.built_in || operator.basic().is_some()
     }
 }
 
@@ -658,40 +649,3 @@ impl Functions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown function; the functions are {}", BuiltIn::names())]
 pub struct UnknownFunction;
-
-/// The error of a single node. [`Evaluation`](crate::Evaluation) converts it to an
-/// [`ExpressionError`](crate::ExpressionError) with a position in the source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum NodeError {
-    /// The right operand of `div` is zero, or `pow` would divide by zero.
-    #[error("division by zero")]
-    DivisionByZero,
-    /// The result has more digits than [`Limits::digits`](crate::Limits::digits).
-    #[error("the result has more than {limit} digits")]
-    Overflow {
-        /// The limit.
-        limit: usize,
-    },
-    /// The right operand of `pow` is not an integer.
-    #[error("the exponent is not a whole number")]
-    FractionalExponent,
-    /// An operand is a text.
-    #[error("expected a number, found a text")]
-    ExpectedNumber,
-    /// A deployed function failed. The number identifies the reason, which the caller stores.
-    #[error("the function has no result")]
-    Failed(u32),
-}
-
-impl NodeError {
-    /// Returns a stable name such as `division-by-zero`, which is also that of the expression's error.
-    pub const fn as_str(&self) -> &'static str {
-        match self {
-            Self::DivisionByZero => "division-by-zero",
-            Self::Overflow { .. } => "overflow",
-            Self::FractionalExponent => "fractional-exponent",
-            Self::ExpectedNumber => "expected-number",
-            Self::Failed(_) => "failed",
-        }
-    }
-}

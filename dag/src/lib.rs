@@ -8,6 +8,7 @@
 #[cfg(any(feature = "parallel", feature = "tokio"))]
 mod drive;
 mod graph;
+mod predict;
 mod rank;
 mod run;
 
@@ -30,6 +31,8 @@ mod name;
 #[cfg(feature = "arithmetic")]
 mod number;
 #[cfg(feature = "arithmetic")]
+mod operation;
+#[cfg(feature = "arithmetic")]
 mod parse;
 #[cfg(feature = "arithmetic")]
 mod plan;
@@ -45,7 +48,8 @@ pub use drive::run_parallel;
 #[cfg(any(feature = "parallel", feature = "tokio"))]
 pub use drive::{Drive, DriveError};
 pub use graph::{Dag, DagError, FunctionId, Graph, NodeId};
-pub use rank::{Costs, Prediction};
+pub use predict::Prediction;
+pub use rank::Costs;
 pub use run::{Batches, NodeState, OnFailure, Portable, Progress, RestoreError, Run, RunError};
 
 #[cfg(feature = "arithmetic")]
@@ -53,10 +57,11 @@ pub use {
     error::{ErrorKind, ExpressionError},
     evaluate::{Call, Evaluation, Parameters},
     expression::Expression,
-    function::{BuiltIn, ExternalFunction, Function, Functions, NodeError, UnknownFunction},
+    function::{BuiltIn, ExternalFunction, Functions, UnknownFunction, apply},
     limits::Limits,
     name::{is_name, normal_name},
-    number::{Value, ValueError, WireError, apply},
+    number::{Value, ValueError, WireError},
+    operation::{Function, NodeError},
     parse::expression_field,
     plan::{Operand, Plan, PlanOptions},
 };

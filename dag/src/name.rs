@@ -8,7 +8,23 @@ use std::borrow::Cow;
 use unicode_ident::{is_xid_continue, is_xid_start};
 use unicode_normalization::{UnicodeNormalization, is_nfc};
 
-use crate::signs::plain;
+/// Returns the ASCII character with the same meaning as a typographic sign. No name contains the operators
+/// among them.
+pub(crate) fn plain(sign: char) -> Option<char> {
+    Some(match sign {
+        '\u{2212}' | '\u{2013}' | '\u{fe63}' | '\u{ff0d}' => '-',
+        '\u{d7}' | '\u{b7}' | '\u{387}' | '\u{2217}' | '\u{22c5}' | '\u{ff0a}' => '*',
+        '\u{f7}' | '\u{2215}' | '\u{ff0f}' => '/',
+        '\u{ff0b}' => '+',
+        '\u{ff08}' => '(',
+        '\u{ff09}' => ')',
+        '\u{ff0c}' => ',',
+        '\u{ff3e}' => '^',
+        '\u{ff0e}' => '.',
+        '\u{ff10}'..='\u{ff19}' => char::from_u32(u32::from(sign) - 0xff10 + u32::from('0'))?,
+        _ => return None,
+    })
+}
 
 /// Whether a name can start with this character. Some letters that UAX 31 leaves out are allowed, too.
 pub(crate) fn starts_name(first: char) -> bool {

@@ -15,8 +15,8 @@ use dashu_base::BitTest;
 use dashu_int::{IBig, UBig};
 use dashu_ratio::RBig;
 
-use crate::function::{BuiltIn, Function, NodeError};
 use crate::limits::Limits;
+use crate::operation::{Function, NodeError};
 
 pub use text::ValueError;
 pub use wire::WireError;
@@ -82,18 +82,8 @@ pub(crate) struct Small {
 
 const ONE: NonZeroU64 = NonZeroU64::MIN;
 
-/// Computes one of the four basic operators. [`BuiltIn::apply`] supports all functions.
-///
-/// # Errors
-///
-/// Returns [`NodeError::DivisionByZero`], or [`NodeError::Overflow`] if the numerator or denominator of the
-/// result has more than `limits.digits` digits.
-pub fn apply(function: Function, left: &Value, right: &Value, limits: &Limits) -> Result<Value, NodeError> {
-    BuiltIn::from(function).apply(left, right, limits)
-}
-
 /// Computes one of the four basic operators. The divisor must not be zero.
-pub(crate) fn operate(function: BuiltIn, left: &Value, right: &Value) -> Value {
+pub(crate) fn operate(function: Function, left: &Value, right: &Value) -> Value {
     match (&left.0, &right.0) {
         (Repr::Small(a), Repr::Small(b)) => match Small::apply(function, *a, *b) {
             Some(small) => Value(Repr::Small(small)),
@@ -104,18 +94,17 @@ pub(crate) fn operate(function: BuiltIn, left: &Value, right: &Value) -> Value {
 }
 
 pub(crate) fn divide(left: &Value, right: &Value, _: &Limits) -> Result<Value, NodeError> {
-    if right.is_zero() { Err(NodeError::DivisionByZero) } else { Ok(operate(BuiltIn::Div, left, right)) }
+    if right.is_zero() { Err(NodeError::DivisionByZero) } else { Ok(operate(Function::Div, left, right)) }
 }
 
 #[cold]
-fn big(function: BuiltIn, left: &Value, right: &Value) -> Value {
+fn big(function: Function, left: &Value, right: &Value) -> Value {
     let (a, b) = (left.to_rational(), right.to_rational());
     Value::from_rational(match function {
-        BuiltIn::Add => a + b,
-        BuiltIn::Sub => a - b,
-        BuiltIn::Mul => a * b,
-        BuiltIn::Div => a / b,
-        _ => unreachable!("only operators are computed here"),
+        Function::Add => a + b,
+        Function::Sub => a - b,
+        Function::Mul => a * b,
+        Function::Div => a / b,
     })
 }
 
@@ -261,28 +250,26 @@ impl Small {
     /// Computes one of the four basic operators, or returns `None` if the result does not fit. The caller
     /// then uses big integers. For `Div`, `b` must not be zero.
     #[inline]
-    pub(crate) fn apply(function: BuiltIn, a: Self, b: Self) -> Option<Self> {
+    pub(crate) fn apply(function: Function, a: Self, b: Self) -> Option<Self> {
         if a.denominator == ONE && b.denominator == ONE {
             let whole = match function {
-                BuiltIn::Add => a.numerator.checked_add(b.numerator)?,
-                BuiltIn::Sub => a.numerator.checked_sub(b.numerator)?,
-                BuiltIn::Mul => a.numerator.checked_mul(b.numerator)?,
-                BuiltIn::Div => return Self::divide(a, b),
-                _ => return None,
+                Function::Add => a.numerator.checked_add(b.numerator)?,
+                Function::Sub => a.numerator.checked_sub(b.numerator)?,
+                Function::Mul => a.numerator.checked_mul(b.numerator)?,
+                Function::Div => return Self::divide(a, b),
             };
             return Some(Self { numerator: whole, denominator: ONE });
         }
         match function {
-            BuiltIn::Add => Self::add(a, b),
-            BuiltIn::Sub => Self::add(a, b.negated()?),
-            BuiltIn::Mul => Self::multiply(
+            Function::Add => Self::add(a, b),
+            Function::Sub => Self::add(a, b.negated()?),
+            Function::Mul => Self::multiply(
                 a.numerator.into(),
                 a.denominator.get(),
                 b.numerator.into(),
                 b.denominator.get(),
             ),
-            BuiltIn::Div => Self::divide(a, b),
-            _ => None,
+            Function::Div => Self::divide(a, b),
         }
     }
 

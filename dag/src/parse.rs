@@ -8,6 +8,7 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
+use std::str::FromStr;
 
 use crate::error::{ErrorKind, ExpressionError};
 use crate::expression::{Expression, Item, ItemKind, Name};
@@ -16,12 +17,86 @@ use crate::kinds;
 use crate::limits::Limits;
 use crate::name::{called_len, continues_name, name_len, starts_name};
 use crate::number::{self, Value};
+use crate::signs::PlainSigns;
 
-pub(crate) fn parse(
-    text: &str,
-    limits: &Limits,
-    functions: &Functions,
-) -> Result<Expression, ExpressionError> {
+impl Expression {
+    /// Parses an expression with numbers, names and `+ - * /`, within the default [`Limits`].
+    /// [`Expression::parse_with`] supports further functions.
+    ///
+    /// # Errors
+    ///
+    /// Returns the first error in the text.
+    pub fn parse(text: &str) -> Result<Self, ExpressionError> {
+        Self::parse_within(text, &Limits::default())
+    }
+
+    /// Parses an expression within the given limits.
+    ///
+    /// # Errors
+    ///
+    /// Returns the first error in the text.
+    pub fn parse_within(text: &str, limits: &Limits) -> Result<Self, ExpressionError> {
+        Self::parse_with(text, limits, &Functions::default())
+    }
+
+    /// Parses an expression that can use the given functions. Signs such as `×` mean the same as the ASCII operators.
+    ///
+    /// # Errors
+    ///
+    /// Returns the first error in the text.
+    pub fn parse_with(text: &str, limits: &Limits, functions: &Functions) -> Result<Self, ExpressionError> {
+        let parse = |text: &str| parse_plain(text, limits, functions);
+        // A too long text is not copied.
+        let Some(plain) = Some(text).filter(|text| text.len() <= limits.bytes).and_then(PlainSigns::of)
+        else {
+            return parse(text);
+        };
+        let mut expression =
+            parse(&plain.text).map_err(|error| ExpressionError { span: plain.span(&error.span), ..error })?;
+        expression.items.iter_mut().for_each(|item| item.at = plain.place(item.at));
+        for name in &mut expression.names {
+            let end = plain.place(name.at + name.len);
+            name.at = plain.place(name.at);
+            name.len = end - name.at;
+        }
+        expression.bytes = text.len();
+        Ok(expression)
+    }
+
+    /// The same as [`Expression::parse_within`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the first error in the text.
+    #[cfg(feature = "parallel")]
+    #[deprecated = "use `parse_within`"]
+    pub fn parse_parallel(text: &str, limits: &Limits) -> Result<Self, ExpressionError> {
+        Self::parse_within(text, limits)
+    }
+
+    /// The same as [`Expression::parse_within`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the first error in the text.
+    #[cfg(feature = "parallel")]
+    #[deprecated = "use `parse_within`"]
+    pub fn parse_in_parts(text: &str, limits: &Limits, _parts: usize) -> Result<Self, ExpressionError> {
+        Self::parse_within(text, limits)
+    }
+}
+
+/// Parses an expression within the default [`Limits`].
+impl FromStr for Expression {
+    type Err = ExpressionError;
+
+    fn from_str(text: &str) -> Result<Self, ExpressionError> {
+        Self::parse(text)
+    }
+}
+
+/// Parses a text that has only ASCII signs and normal names.
+fn parse_plain(text: &str, limits: &Limits, functions: &Functions) -> Result<Expression, ExpressionError> {
     let bytes_max = limits.bytes.min(Limits::BYTES_MAX);
     if text.len() > bytes_max {
         let kind = ErrorKind::TooLong { limit: bytes_max };
@@ -144,7 +219,7 @@ impl<'a> Parser<'a> {
                     self.push_pending(StackItem::Parenthesis);
                     self.open()?;
                 }
-                b'"' if self.functions.has_texts() => return self.text(),
+                b'"' if self.functions.has_built_in() => return self.text(),
                 b' ' | b'\t' | b'\n' | b'\r' => self.at += 1,
                 b'+' => self.at += 1,
                 b'-' => {
@@ -394,7 +469,7 @@ impl<'a> Parser<'a> {
         if behind.starts_with('(') {
             let name = &rest[..len];
             let Some(function) = self.functions.called(name) else {
-                return Err(self.here(self.functions.refusal(name), len));
+                return Err(self.not_a_function(name));
             };
             self.push_pending(StackItem::Call(function.number(), 0));
             self.at = self.text.len() - behind.len();
@@ -431,6 +506,17 @@ impl<'a> Parser<'a> {
     fn too_many_nodes(&self, at: usize) -> ExpressionError {
         let limit = self.limits.nodes;
         ExpressionError::new(ErrorKind::TooManyNodes { limit }, at..at + 1)
+    }
+
+    #[cold]
+    fn not_a_function(&self, name: &str) -> ExpressionError {
+        let (len, name) = (name.len(), name.to_owned());
+        let kind = if self.functions.has_built_in() {
+            ErrorKind::UnknownFunction { name }
+        } else {
+            ErrorKind::ReservedCall { name }
+        };
+        self.here(kind, len)
     }
 
     fn missing_operand(&self) -> ExpressionError {

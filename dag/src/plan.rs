@@ -9,11 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::expression::{Expression, Name};
-use crate::function::{BuiltIn, ExternalFunctions, Function};
+use crate::function::{BuiltIn, ExternalFunctions};
 use crate::graph::{Graph, NodeId};
 use crate::limits::Limits;
 use crate::number::Value;
-use crate::rank::{Costs, Prediction};
+use crate::operation::Function;
+use crate::predict::Prediction;
+use crate::rank::Costs;
 
 /// Options for planning an expression.
 ///

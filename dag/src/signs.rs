@@ -10,24 +10,7 @@ use std::ops::Range;
 
 use unicode_normalization::is_nfc;
 
-use crate::name::{name_len, normal_name, starts_name};
-
-/// Returns the ASCII character with the same meaning.
-pub(crate) fn plain(sign: char) -> Option<char> {
-    Some(match sign {
-        '\u{2212}' | '\u{2013}' | '\u{fe63}' | '\u{ff0d}' => '-',
-        '\u{d7}' | '\u{b7}' | '\u{387}' | '\u{2217}' | '\u{22c5}' | '\u{ff0a}' => '*',
-        '\u{f7}' | '\u{2215}' | '\u{ff0f}' => '/',
-        '\u{ff0b}' => '+',
-        '\u{ff08}' => '(',
-        '\u{ff09}' => ')',
-        '\u{ff0c}' => ',',
-        '\u{ff3e}' => '^',
-        '\u{ff0e}' => '.',
-        '\u{ff10}'..='\u{ff19}' => char::from_u32(u32::from(sign) - 0xff10 + u32::from('0'))?,
-        _ => return None,
-    })
-}
+use crate::name::{name_len, normal_name, plain, starts_name};
 
 /// A byte order mark, which some editors write at the start of a file.
 const MARK: char = '\u{feff}';

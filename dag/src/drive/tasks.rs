@@ -10,7 +10,12 @@ use super::{Drive, DriveError, DrivenRun, InFlightGuard, message};
 use crate::graph::NodeId;
 use crate::run::Run;
 #[cfg(feature = "arithmetic")]
-use crate::{Call, Evaluation, ExpressionError, NodeError, Value};
+use crate::{
+    error::ExpressionError,
+    evaluate::{Call, Evaluation},
+    number::Value,
+    operation::NodeError,
+};
 
 /// Runs all nodes, up to `slots` at the same time. Nodes with the longest remaining path start first.
 ///

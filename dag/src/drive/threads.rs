@@ -8,7 +8,12 @@ use super::{Drive, DriveError, DrivenRun, InFlightGuard, STARTED, message};
 use crate::graph::NodeId;
 use crate::run::Run;
 #[cfg(feature = "arithmetic")]
-use crate::{Call, Evaluation, ExpressionError, NodeError, Value};
+use crate::{
+    error::ExpressionError,
+    evaluate::{Call, Evaluation},
+    number::Value,
+    operation::NodeError,
+};
 
 /// Runs all nodes on the current Rayon pool. Nodes with the longest remaining path start first.
 ///

@@ -5,9 +5,8 @@ use dashu_int::IBig;
 use dashu_ratio::RBig;
 
 use super::{ONE, Repr, Small, Value};
-use crate::error::ErrorKind;
-use crate::function::NodeError;
 use crate::limits::Limits;
+use crate::operation::NodeError;
 
 impl Value {
     fn is_whole(&self) -> bool {
@@ -74,12 +73,12 @@ pub(crate) fn power(base: &Value, exponent: &Value, limits: &Limits) -> Result<V
 
 /// Computes the power by squaring, so that the result is the same everywhere. The `pow` of system libraries
 /// doesn't guarantee this.
-pub(crate) fn power_f64(base: f64, exponent: f64) -> Result<f64, ErrorKind> {
+pub(crate) fn power_f64(base: f64, exponent: f64) -> Result<f64, NodeError> {
     if exponent.fract() != 0.0 {
-        return Err(ErrorKind::FractionalExponent);
+        return Err(NodeError::FractionalExponent);
     }
     if base == 0.0 && exponent < 0.0 {
-        return Err(ErrorKind::DivisionByZero);
+        return Err(NodeError::DivisionByZero);
     }
     let (mut rest, mut square, mut power) = (exponent.abs(), base, 1.0);
     while rest >= 1.0 {

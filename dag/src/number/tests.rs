@@ -1,4 +1,5 @@
 use super::*;
+use crate::function::apply;
 use proptest::prelude::*;
 
 fn value(text: &str) -> Value {
@@ -190,7 +191,7 @@ proptest! {
             if function == Function::Div && right.is_zero() {
                 prop_assert_eq!(found, Err(NodeError::DivisionByZero));
             } else {
-                prop_assert_eq!(found, Ok(big(function.into(), &left, &right)));
+                prop_assert_eq!(found, Ok(big(function, &left, &right)));
             }
         }
         prop_assert_eq!(left.cmp(&right), left.to_rational().cmp(&right.to_rational()));

@@ -8,8 +8,9 @@ use dashu_base::DivRem;
 use dashu_int::{IBig, UBig};
 use dashu_ratio::RBig;
 
-use super::{ONE, Repr, Small, Value, gcd, quoted};
+use super::{ONE, Repr, Small, Value, gcd, operate, quoted};
 use crate::limits::Limits;
+use crate::operation::Function;
 use crate::signs::PlainSigns;
 
 /// An error in the text of a value. [`ValueError::span`] returns its position.
@@ -230,8 +231,11 @@ impl Value {
         if denominator.is_zero() {
             return Err(ValueError::DivisionByZero { span: at..at + 1 });
         }
-        super::apply(crate::Function::Div, &numerator, &denominator, limits)
-            .map_err(|_| ValueError::TooManyDigits { span: 0..text.len(), limit: limits.digits })
+        let value = operate(Function::Div, &numerator, &denominator);
+        if value.has_more_digits_than(limits.digits) {
+            return Err(ValueError::TooManyDigits { span: 0..text.len(), limit: limits.digits });
+        }
+        Ok(value)
     }
 
     /// Formats the value as a decimal with exactly `places` digits after the point, correctly rounded (ties
