@@ -1,6 +1,7 @@
 use std::fmt;
 
-use crate::{Observation, Seconds};
+use crate::observation::Observation;
+use crate::seconds::Seconds;
 
 /// The decision of a policy at one tick.
 #[derive(Clone, Copy, Debug, PartialEq)]

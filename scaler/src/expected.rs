@@ -1,4 +1,4 @@
-use crate::Seconds;
+use crate::seconds::Seconds;
 
 /// Known future requests of a layer by the time when they are due, for example operations that wait for their
 /// operands, delayed messages, or a schedule.

@@ -1,7 +1,10 @@
 use std::collections::VecDeque;
 use std::num::NonZeroU32;
 
-use crate::{Decision, Observation, Policy, Reason, Seconds};
+use crate::decision::{Decision, Reason};
+use crate::observation::Observation;
+use crate::policy::Policy;
+use crate::seconds::Seconds;
 
 /// The largest limit of changes per minute in [`Limits`], because the time of each change is stored.
 pub const CHANGES_PER_MINUTE_LIMIT: u32 = 600;

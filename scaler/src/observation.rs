@@ -1,6 +1,7 @@
 use std::num::NonZeroU32;
 
-use crate::{Expected, Seconds};
+use crate::expected::Expected;
+use crate::seconds::Seconds;
 
 /// The state of a layer at one tick. This is the only input of a policy.
 ///

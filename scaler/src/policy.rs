@@ -1,6 +1,7 @@
 //! Scaling policies: the [`Policy`] trait, and a module for each policy.
 
-use crate::{Decision, Observation};
+use crate::decision::Decision;
+use crate::observation::Observation;
 
 mod conditions;
 mod dc2;

@@ -1,4 +1,4 @@
-use crate::Seconds;
+use crate::seconds::Seconds;
 
 /// The known properties of a layer, for creating a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

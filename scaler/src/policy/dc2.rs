@@ -1,8 +1,11 @@
+use super::Policy;
+use super::conditions::Conditions;
 use super::timer::Timer;
 use super::usage::Usage;
-use super::{Conditions, Policy};
+use crate::decision::{Decision, Reason};
+use crate::observation::Observation;
+use crate::seconds::Seconds;
 use crate::window::Recent;
-use crate::{Decision, Observation, Reason, Seconds};
 
 /// The interval between measurements.
 const INTERVAL: Seconds = Seconds::new(10);

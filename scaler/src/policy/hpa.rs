@@ -1,9 +1,12 @@
+use super::Policy;
+use super::conditions::Conditions;
 use super::stabilised::Stabilised;
 use super::timer::Timer;
 use super::usage::Usage;
-use super::{Conditions, Policy};
+use crate::decision::{Decision, Reason};
+use crate::observation::Observation;
 use crate::queueing::to_count;
-use crate::{Decision, Observation, Reason, Seconds};
+use crate::seconds::Seconds;
 
 /// The interval of the horizontal pod autoscaler: `--horizontal-pod-autoscaler-sync-period`.
 pub(super) const SYNC: Seconds = Seconds::new(15);

@@ -1,9 +1,12 @@
+use super::Policy;
+use super::conditions::Conditions;
 use super::hpa::{SYNC, TOLERANCE};
 use super::stabilised::Stabilised;
 use super::timer::Timer;
-use super::{Conditions, Policy};
+use crate::decision::{Decision, Reason};
+use crate::observation::Observation;
 use crate::queueing::to_count;
-use crate::{Decision, Observation, Reason, Seconds};
+use crate::seconds::Seconds;
 
 /// KEDA's `pollingInterval`.
 const POLL: Seconds = Seconds::new(30);

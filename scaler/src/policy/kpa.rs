@@ -1,8 +1,11 @@
+use super::Policy;
+use super::conditions::Conditions;
 use super::timer::Timer;
-use super::{Conditions, Policy};
+use crate::decision::{Decision, Reason};
+use crate::observation::Observation;
 use crate::queueing::to_count;
+use crate::seconds::Seconds;
 use crate::window::Recent;
-use crate::{Decision, Observation, Reason, Seconds};
 
 /// The interval between decisions: `tick-interval`.
 const LOOK: Seconds = Seconds::new(2);

@@ -1,11 +1,17 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::{
-    Conditions, Dc2, Hpa, Keda, Kpa, Policy, Predictive, PredictiveSettings, QueueModel, TargetTracking,
-    Threshold, ThresholdSettings,
-};
-use crate::{Decision, Observation};
+use super::Policy;
+use super::conditions::Conditions;
+use super::dc2::{Dc2, QueueModel};
+use super::hpa::Hpa;
+use super::keda::Keda;
+use super::kpa::Kpa;
+use super::predictive::{Predictive, PredictiveSettings};
+use super::target_tracking::TargetTracking;
+use super::threshold::{Threshold, ThresholdSettings};
+use crate::decision::Decision;
+use crate::observation::Observation;
 
 macro_rules! names {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)* ; $($old:ident = $old_text:literal => $same:ident,)*) => {

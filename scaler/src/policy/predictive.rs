@@ -6,10 +6,13 @@ mod trend_persistence;
 use self::burst_reserve::{BurstReserve, TickLoad};
 use self::filter_bank::FilterBank;
 use self::trend_persistence::TrendPersistence;
-use super::{Conditions, Policy};
+use super::Policy;
+use super::conditions::Conditions;
+use crate::decision::{Decision, Reason};
+use crate::observation::Observation;
 use crate::queueing::{Staffing, to_count};
+use crate::seconds::Seconds;
 use crate::window::{Peak, Recent};
-use crate::{Decision, Observation, Reason, Seconds};
 
 pub use settings::PredictiveSettings;
 

@@ -1,5 +1,5 @@
+use crate::decision::{Decision, Reason};
 use crate::window::Recent;
-use crate::{Decision, Reason};
 
 /// The number of former recommendations that are compared with a lower one: 300 s with one every 15 s
 /// (`--horizontal-pod-autoscaler-downscale-stabilization`).

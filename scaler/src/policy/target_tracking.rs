@@ -1,7 +1,10 @@
+use super::Policy;
+use super::conditions::Conditions;
 use super::timer::Timer;
-use super::{Conditions, Policy};
+use crate::decision::{Decision, Reason};
+use crate::observation::Observation;
 use crate::queueing::to_count;
-use crate::{Decision, Observation, Reason, Seconds};
+use crate::seconds::Seconds;
 
 /// The interval between two data points of the metric.
 const PERIOD: Seconds = Seconds::new(60);

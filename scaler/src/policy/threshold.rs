@@ -1,7 +1,9 @@
 use std::num::NonZeroU32;
 
 use super::Policy;
-use crate::{Decision, Observation, Reason, Seconds};
+use crate::decision::{Decision, Reason};
+use crate::observation::Observation;
+use crate::seconds::Seconds;
 
 /// Adds a pod while more requests than a threshold are waiting, and removes one after a time with an idle
 /// pod.

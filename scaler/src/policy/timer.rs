@@ -1,4 +1,4 @@
-use crate::Seconds;
+use crate::seconds::Seconds;
 
 /// A periodic action of policies that are called more often.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-use crate::{Observation, Seconds};
+use crate::observation::Observation;
+use crate::seconds::Seconds;
 
 /// The busy time of a layer and the total time of its slots since the last reset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

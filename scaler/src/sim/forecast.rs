@@ -1,6 +1,9 @@
-use super::{Outcome, Replay, Tick, Workload};
+use super::replay::{Outcome, Replay, Tick};
+use super::workload::Workload;
+use crate::decision::{Decision, Reason};
+use crate::observation::Observation;
 use crate::queueing::{servers_for, to_count};
-use crate::{Decision, Reason, Seconds};
+use crate::seconds::Seconds;
 
 /// The share of requests that may wait longer than the objective, and the backlog above which additional pods
 /// are ordered.
@@ -20,7 +23,7 @@ pub fn forecast(replay: &Replay, workload: &Workload) -> Outcome {
 pub fn watch_forecast(replay: &Replay, workload: &Workload, watch: impl FnMut(Tick<'_>)) -> Outcome {
     let service = replay.conditions().service_prior.as_f64();
     let ahead = (2 * replay.start_delay.as_micros()).div_ceil(1_000_000);
-    let decide = |observation: &crate::Observation| {
+    let decide = |observation: &Observation| {
         let second = observation.now.as_micros() / 1_000_000;
         let loads = (second..second + ahead.max(1)).map(|second| workload.load(second));
         let load = loads.fold(0.0, f64::max);

@@ -1,5 +1,5 @@
-use super::Workload;
-use crate::Seconds;
+use super::workload::Workload;
+use crate::seconds::Seconds;
 
 const SECOND: u64 = 1_000_000;
 

@@ -265,6 +265,15 @@ impl fmt::Display for Recording {
 }
 
 impl Trace {
+    /// Parses a text like [`Recording`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Recording::parse`].
+    pub fn parse(text: &str) -> Result<Self, TraceError> {
+        Recording::parse(text).map(|recording| recording.trace)
+    }
+
     /// Creates a trace from counts, some of which may be fractions.
     #[expect(
         clippy::cast_possible_truncation,

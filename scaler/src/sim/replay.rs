@@ -1,8 +1,10 @@
 use std::collections::VecDeque;
 
-use super::Workload;
-use crate::policy::Conditions;
-use crate::{Decision, Observation, Policy, Seconds};
+use super::workload::Workload;
+use crate::decision::Decision;
+use crate::observation::Observation;
+use crate::policy::{Conditions, Policy};
+use crate::seconds::Seconds;
 
 const SECOND: u64 = 1_000_000;
 

@@ -1,5 +1,3 @@
-use super::recording::Recording;
-
 /// The longest replay: 92 days.
 pub(super) const SECONDS_MAX: u64 = 92 * 86_400;
 
@@ -117,15 +115,6 @@ pub enum TraceError {
 }
 
 impl Trace {
-    /// Parses a text like [`Recording`].
-    ///
-    /// # Errors
-    ///
-    /// See [`Recording::parse`].
-    pub fn parse(text: &str) -> Result<Self, TraceError> {
-        Recording::parse(text).map(|recording| recording.trace)
-    }
-
     /// Creates a trace from counts.
     ///
     /// # Errors

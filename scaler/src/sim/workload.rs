@@ -1,7 +1,7 @@
 use std::fmt;
 
-use super::Trace;
 use super::random::SplitMix64;
+use super::trace::Trace;
 
 /// The most requests of a workload. Each takes 12 bytes.
 pub const REQUESTS_MAX: u64 = 100_000_000;

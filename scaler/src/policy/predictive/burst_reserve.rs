@@ -1,6 +1,6 @@
 //! Reserve capacity for unpredictable load, either permanently or at recurring times.
 
-use crate::Seconds;
+use crate::seconds::Seconds;
 
 /// The number of bins for each doubling of the load, and their total number: up to a million busy slots.
 const BINS_PER_OCTAVE: f64 = 8.0;
