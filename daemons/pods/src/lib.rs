@@ -2,6 +2,7 @@
 //! separate process, which receives its specification from the process that started it
 //! ([`quorate_core::pod`]).
 
+mod call;
 pub mod liar;
 pub mod program;
 pub mod replica;

@@ -7,7 +7,7 @@
 //! The module is a part of the state, so another version becomes current with one operation on all replicas, and a
 //! replica that restarts executes each operation with the module that was current then.
 
-use crate::program::{Executed, execute, limits_of};
+use crate::call::{Executed, execute, limits_of};
 use bytes::Bytes;
 use quorate_core::function::{
     Answer,

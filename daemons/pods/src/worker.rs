@@ -9,23 +9,26 @@
 //! and `quorate.v1.Function` is serving while the worker accepts operations, which requires 2f+1 reachable
 //! replicas for a replicated worker.
 
+mod error;
 mod invoke;
 mod outcome;
 mod replicated;
 mod state;
 mod unordered;
 
+pub use error::WorkerError;
+
 use crate::program::Program;
 use futures::future::LocalBoxFuture;
 use invoke::{Executor, Invoke, TakesCheckpoints};
 use quorate_core::{
     config::Replication,
-    pod::{self, Attachment, FromPod, PodSpec, SpecError},
+    pod::{self, Attachment, FromPod, PodSpec},
     proto::{MESSAGE_BYTES_MAX, checkpoints_server::CheckpointsServer, function_server::FunctionServer},
     tls::Role,
     witness,
 };
-use quorate_pbft::runtime::{Client, ClientFailed};
+use quorate_pbft::runtime::Client;
 use replicated::{Connect, Replicas};
 use state::StateCalls;
 use std::sync::Arc;
@@ -121,29 +124,4 @@ async fn serve_with(
         () = executor.succeed(orders, &send) => Ok(()),
         _ = ended.wait_for(|ended| *ended) => Ok(()),
     }
-}
-
-/// Why a worker can't run.
-#[derive(Debug, thiserror::Error)]
-pub enum WorkerError {
-    /// The specification is invalid.
-    #[error(transparent)]
-    Spec(#[from] SpecError),
-    /// The PBFT client can't be created.
-    #[error("can't create the client for the set's replicas: {0}")]
-    Client(#[from] ClientFailed),
-    /// The worker can't listen.
-    #[error("can't listen on {address}: {source}")]
-    Bind {
-        /// The address.
-        address: String,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// The listening socket is unusable.
-    #[error("the worker's listening socket is unusable: {0}")]
-    Socket(#[from] std::io::Error),
-    /// The gRPC server failed.
-    #[error("the worker's gRPC server failed: {0}")]
-    Server(#[source] tonic::transport::Error),
 }

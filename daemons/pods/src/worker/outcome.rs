@@ -1,7 +1,7 @@
 //! The outcomes that a worker sends to schedulers.
 
 use super::replicated::Proof;
-use crate::program::reason;
+use crate::call::reason;
 use bytes::Bytes;
 use quorate_core::{
     function::Answer,

@@ -1,6 +1,6 @@
 //! The PBFT client of a replicated worker.
 
-use super::{WorkerError, unordered};
+use super::{error::WorkerError, unordered};
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
 use quorate_core::{

@@ -4,7 +4,7 @@ use super::{
     outcome::{failure, outcome_of},
     replicated::Replicas,
 };
-use crate::program::{module_of, reason};
+use crate::{call::reason, program::module_of};
 use bytes::Bytes;
 use quorate_core::{
     function::{

@@ -1,0 +1,63 @@
+//! A call of a deployed function, with or without state: converts its operands, limits, result and error.
+
+use bytes::Bytes;
+use quorate_core::function::{Answer, Call};
+use quorate_dag::{Limits, Value};
+use quorate_request::FunctionLimits;
+use quorate_wasm::{CallError, Changes, Input, Module, Output, Surroundings, World};
+
+/// What became of a call.
+pub(crate) struct Executed {
+    pub(crate) answer: Answer,
+    pub(crate) log: Bytes,
+    pub(crate) changes: Changes,
+    /// Whether the function has read a clock.
+    pub(crate) saw_time: bool,
+}
+
+/// Executes a call on a module.
+pub(crate) fn execute(module: &Module, call: &Call<'_>, world: &World, around: Surroundings) -> Executed {
+    let digits = usize::try_from(call.digits_max).unwrap_or(usize::MAX);
+    let limits = Limits { digits, ..Limits::default() };
+    let operands: Result<Vec<Value>, _> =
+        call.operands.iter().map(|operand| Value::from_bytes(operand, &limits)).collect();
+    let Ok(operands) = operands else {
+        let (log, changes) = Default::default();
+        return Executed { answer: Answer::Invalid, log, changes, saw_time: false };
+    };
+    // What does not fit the function's signature is refused by the module.
+    let input = match &*operands {
+        [text] if text.as_text().is_some() => Input::Bytes(text.as_text().unwrap_or_default()),
+        [variables, body] if variables.as_text().is_some() && body.as_text().is_some() => Input::Request {
+            variables: variables.as_text().unwrap_or_default(),
+            body: body.as_text().unwrap_or_default(),
+        },
+        operands => Input::Numbers(operands),
+    };
+    let called = module.call_within(world, call.export, input, &limits_of(&call.limits), around);
+    let answer = match called.outcome {
+        Ok(Output::Number(value)) if value.has_more_digits_than(digits) => Answer::Overflow,
+        Ok(Output::Number(value)) => Answer::Value(value.to_bytes().into()),
+        Ok(Output::Bytes(text)) => Answer::Value(Value::from_text(text).to_bytes().into()),
+        Err(error) => Answer::Failed(error.to_bytes().into()),
+    };
+    Executed { answer, log: called.log.into(), changes: called.changes, saw_time: called.saw_time }
+}
+
+pub(crate) fn limits_of(limits: &FunctionLimits) -> quorate_wasm::CallLimits {
+    let bytes = |limit: u32| usize::try_from(limit).unwrap_or(usize::MAX);
+    quorate_wasm::CallLimits {
+        fuel: limits.fuel.into(),
+        memory: bytes(limits.memory),
+        input: bytes(limits.input),
+        output: bytes(limits.output),
+    }
+}
+
+/// The kind and description of a deployed function's failure.
+pub(crate) fn reason(bytes: &[u8]) -> (String, String) {
+    match CallError::from_bytes(bytes) {
+        Some(error) => (error.as_str().to_owned(), error.to_string()),
+        None => ("failed".to_owned(), "for a reason that this version does not know".to_owned()),
+    }
+}
