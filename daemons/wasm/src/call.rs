@@ -1,46 +1,21 @@
 //! Calls a function.
 
 use crate::{
-    CallError, Module, Signature, Trap,
+    entries::{Changes, Overlay, Surroundings},
+    error::{CallError, Trap},
     host::{Ended, Given, Host, LOG_BYTES_MAX, no_memory_left},
     instance::Running,
-    signature::number,
-    state::{Changes, Overlay, Surroundings},
+    limits::CallLimits,
+    module::Module,
+    signature::{Signature, Type, number},
     wasi::START,
+    world::World,
 };
 use quorate_dag::Value;
 use wasmi::{Error, TrapCode, Val};
 
 /// The number of characters of an operand in an error.
 const SHOWN: usize = 40;
-
-/// The limits of one call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CallLimits {
-    /// Units of fuel. Most instructions use one unit, and copies use one for 64 bytes.
-    pub fuel: u64,
-    /// The size of the memory in bytes, including tables.
-    pub memory: usize,
-    /// The size of the input in bytes.
-    pub input: usize,
-    /// The size of the output in bytes.
-    pub output: usize,
-}
-
-impl Default for CallLimits {
-    fn default() -> Self {
-        Self { fuel: 500_000_000, memory: 64 << 20, input: 1 << 20, output: 1 << 20 }
-    }
-}
-
-/// What a function can learn about the world: a time and random numbers. On replicas, both have to be agreed on.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct World {
-    /// What the clocks show during the call, in nanoseconds since the Unix epoch.
-    pub time: u64,
-    /// The random numbers follow from this seed, so everybody who knows it knows them, too.
-    pub seed: [u8; 32],
-}
 
 /// The input of a function.
 #[derive(Clone, Copy, Debug)]
@@ -82,61 +57,85 @@ pub struct Call {
     pub saw_time: bool,
 }
 
-pub(crate) fn call(
-    module: &Module,
-    export: &str,
-    input: Input<'_>,
-    limits: &CallLimits,
-    world: &World,
-    around: Surroundings,
-) -> Call {
-    let operands = match operands(module, export, input, limits) {
-        Ok(operands) => operands,
-        Err(error) => {
-            let (log, changes) = Default::default();
-            return Call { outcome: Err(error), fuel: 0, log, changes, saw_time: false };
-        }
-    };
-    let returns_number = !matches!(module.exports().get(export), Some(Signature::Bytes));
-    let (variables, bytes, output_max) = match input {
-        Input::Numbers(_) => (&[][..], &[][..], 0),
-        Input::Bytes(bytes) => (&[][..], bytes, limits.output),
-        Input::Request { variables, body } => (variables, body, limits.output),
-    };
-    let given = Given { input: bytes, variables, is_program: export == START };
-    let mut running = Running::of(module, limits, || {
-        let mut host = Host::new(given, output_max, limits.memory, *world);
-        host.variables.extend_from_slice(&module.variables);
-        host.state = Overlay::new(around);
-        host
-    });
-    let mut result = [Val::I32(0)];
-    let results = if returns_number { &mut result[..] } else { &mut [] };
-    let outcome = running.call(module, export, &operands, results);
-    let left = running.store.get_fuel().expect("the engine counts fuel");
-    let mut log = std::mem::take(&mut running.store.data_mut().log);
-    log.drain(..log.len().saturating_sub(LOG_BYTES_MAX));
-    let has_ended = |error: &Error| error.i32_exit_status() == Some(0) && !returns_number;
-    let host = running.store.data_mut();
-    let (mut changes, saw_time) = (std::mem::take(&mut host.state.changes), host.saw_time);
-    let outcome = match outcome {
-        Err(error) if !has_ended(&error) => Err(reason(error, running.store.data(), limits)),
-        _ => {
-            let output = std::mem::take(&mut running.store.data_mut().output);
-            running.keep(module);
-            if returns_number {
-                number(&result[0]).map(Output::Number).ok_or(CallError::NotFinite)
-            } else {
-                Ok(Output::Bytes(output))
-            }
-        }
-    };
-    let fuel =
-        if matches!(outcome, Err(CallError::OutOfFuel { .. })) { limits.fuel } else { limits.fuel - left };
-    if outcome.is_err() {
-        changes.clear();
+impl Module {
+    /// Calls an exported function, which finds nothing of earlier calls.
+    ///
+    /// # Aborts
+    /// If the machine has no memory left although the function is within its limit. Other replicas may have
+    /// enough memory, so every answer would be wrong.
+    #[must_use]
+    pub fn call(&self, export: &str, input: Input<'_>, limits: &CallLimits) -> Call {
+        self.call_in(&World::default(), export, input, limits)
     }
-    Call { outcome, fuel, log, changes, saw_time }
+
+    /// Like [`call`](Self::call), with clocks and random numbers: without them, it is 1970, and all calls have the same
+    /// random numbers.
+    #[must_use]
+    pub fn call_in(&self, world: &World, export: &str, input: Input<'_>, limits: &CallLimits) -> Call {
+        self.call_within(world, export, input, limits, Surroundings::default())
+    }
+
+    /// Like [`call_in`](Self::call_in), with the state that the call can read. [`Call::changes`] has what it changed.
+    #[must_use]
+    pub fn call_within(
+        &self,
+        world: &World,
+        export: &str,
+        input: Input<'_>,
+        limits: &CallLimits,
+        around: Surroundings,
+    ) -> Call {
+        let operands = match operands(self, export, input, limits) {
+            Ok(operands) => operands,
+            Err(error) => {
+                let (log, changes) = Default::default();
+                return Call { outcome: Err(error), fuel: 0, log, changes, saw_time: false };
+            }
+        };
+        let returns_number = !matches!(self.exports().get(export), Some(Signature::Bytes));
+        let (variables, bytes, output_max) = match input {
+            Input::Numbers(_) => (&[][..], &[][..], 0),
+            Input::Bytes(bytes) => (&[][..], bytes, limits.output),
+            Input::Request { variables, body } => (variables, body, limits.output),
+        };
+        let given = Given { input: bytes, variables, is_program: export == START };
+        let mut running = Running::of(&self.compiled, limits, || {
+            let mut host = Host::new(given, output_max, limits.memory, *world);
+            host.variables.extend_from_slice(&self.variables);
+            host.state = Overlay::new(around);
+            host
+        });
+        let mut result = [Val::I32(0)];
+        let results = if returns_number { &mut result[..] } else { &mut [] };
+        let outcome = running.call(&self.compiled, export, &operands, results);
+        let left = running.store.get_fuel().expect("the engine counts fuel");
+        let mut log = std::mem::take(&mut running.store.data_mut().log);
+        log.drain(..log.len().saturating_sub(LOG_BYTES_MAX));
+        let has_ended = |error: &Error| error.i32_exit_status() == Some(0) && !returns_number;
+        let host = running.store.data_mut();
+        let (mut changes, saw_time) = (std::mem::take(&mut host.state.changes), host.saw_time);
+        let outcome = match outcome {
+            Err(error) if !has_ended(&error) => Err(reason(error, running.store.data(), limits)),
+            _ => {
+                let output = std::mem::take(&mut running.store.data_mut().output);
+                running.keep(&self.compiled);
+                if returns_number {
+                    number(&result[0]).map(Output::Number).ok_or(CallError::NotFinite)
+                } else {
+                    Ok(Output::Bytes(output))
+                }
+            }
+        };
+        let fuel = if matches!(outcome, Err(CallError::OutOfFuel { .. })) {
+            limits.fuel
+        } else {
+            limits.fuel - left
+        };
+        if outcome.is_err() {
+            changes.clear();
+        }
+        Call { outcome, fuel, log, changes, saw_time }
+    }
 }
 
 /// Converts the operands to the function's types.
@@ -148,7 +147,7 @@ fn operands(
 ) -> Result<Vec<Val>, CallError> {
     match (module.exports().get(export).ok_or(CallError::UnknownFunction)?, input) {
         (Signature::Numbers { operands, .. }, Input::Numbers(values)) if operands.len() == values.len() => {
-            let exact = |(position, (ty, value)): (u8, (&crate::Type, &Value))| {
+            let exact = |(position, (ty, value)): (u8, (&Type, &Value))| {
                 ty.operand(value).ok_or_else(|| CallError::Inexact {
                     position,
                     value: shortened(value),

@@ -1,6 +1,6 @@
 //! Errors of modules and of calls.
 
-use crate::{Type, module::MODULE_BYTES_MAX};
+use crate::{entries::KEY_BYTES_MAX, limits::MODULE_BYTES_MAX, signature::Type};
 use wasmi::TrapCode;
 
 /// Why a module is refused.
@@ -145,7 +145,7 @@ pub enum CallError {
     #[error("{0}")]
     Failed(String),
     /// A key of the state is empty or too long.
-    #[error("a key of the state has 1 to {} bytes, not {bytes}", crate::state::KEY_BYTES_MAX)]
+    #[error("a key of the state has 1 to {KEY_BYTES_MAX} bytes, not {bytes}")]
     KeyLength {
         /// Its length.
         bytes: u64,

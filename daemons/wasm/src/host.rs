@@ -1,6 +1,10 @@
 //! The environment of a running function: its input and output, and the limit for its memory.
 
-use crate::{CallError, World, state::Overlay, wasi::Random};
+use crate::{
+    entries::Overlay,
+    error::CallError,
+    world::{Random, World},
+};
 use std::{alloc::Layout, fmt};
 use wasmi::{
     Caller, Engine, Error, FuncType, Linker, Memory, ResourceLimiter, TrapCode, ValType,

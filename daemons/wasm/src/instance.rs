@@ -1,9 +1,35 @@
 //! Instances for calls: a new one for each call, or the same one again if no call can change it.
 
-use crate::{CallLimits, Module, host::Host, module::INITIALIZE};
+use crate::{host::Host, limits::CallLimits};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use wasmi::{Error, Instance, Store, Val};
+use wasmi::{Error, Instance, Linker, Store, Val};
 use wasmparser::{BinaryReaderError, Parser, Payload};
+
+/// The function that initialises a module. It runs before each call, if the module has one.
+pub(crate) const INITIALIZE: &str = "_initialize";
+
+/// A compiled module with its imports, from which instances are created.
+#[derive(Debug)]
+pub(crate) struct Compiled {
+    pub(crate) module: wasmi::Module,
+    linker: Linker<Host>,
+    initializes: bool,
+    /// Whether a call could change the instance.
+    has_state: bool,
+    /// The instance of a module that [has no state](has_state), if no call is using it. Creating one takes longer than
+    /// many calls, mainly because of its memory.
+    kept: Mutex<Option<Running>>,
+}
+
+impl Compiled {
+    pub(crate) fn new(bytes: &[u8], module: wasmi::Module, linker: Linker<Host>, initializes: bool) -> Self {
+        Self { module, linker, initializes, has_state: has_state(bytes), kept: Mutex::default() }
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Option<Running>> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// A module in execution.
 #[derive(Debug)]
@@ -16,10 +42,10 @@ pub(crate) struct Running {
 
 impl Running {
     /// The instance of an earlier call if it is like a new one, and otherwise one that is created when it runs.
-    pub(crate) fn of(module: &Module, limits: &CallLimits, host: impl FnOnce() -> Host) -> Self {
-        let kept = module.kept.lock().take_if(|kept| kept.limits == *limits);
+    pub(crate) fn of(compiled: &Compiled, limits: &CallLimits, host: impl FnOnce() -> Host) -> Self {
+        let kept = compiled.kept().take_if(|kept| kept.limits == *limits);
         kept.unwrap_or_else(|| {
-            let mut store = Store::new(module.module.engine(), host());
+            let mut store = Store::new(compiled.module.engine(), host());
             store.limiter(|host| &mut host.memory);
             store.set_fuel(limits.fuel).expect("the engine counts fuel");
             Self { store, started: None, limits: *limits }
@@ -29,7 +55,7 @@ impl Running {
     /// Calls an export of the module.
     pub(crate) fn call(
         &mut self,
-        module: &Module,
+        compiled: &Compiled,
         export: &str,
         operands: &[Val],
         results: &mut [Val],
@@ -41,8 +67,8 @@ impl Running {
                 instance
             }
             None => {
-                let instance = module.linker.instantiate_and_start(&mut *store, &module.module)?;
-                if module.initializes {
+                let instance = compiled.linker.instantiate_and_start(&mut *store, &compiled.module)?;
+                if compiled.initializes {
                     instance.get_typed_func::<(), ()>(&*store, INITIALIZE)?.call(&mut *store, ())?;
                 }
                 self.started = Some((instance, store.get_fuel()?));
@@ -54,27 +80,16 @@ impl Running {
     }
 
     /// Keeps the instance for the next call, after one that returned.
-    pub(crate) fn keep(self, module: &Module) {
-        if !module.has_state {
-            *module.kept.lock() = Some(self);
+    pub(crate) fn keep(self, compiled: &Compiled) {
+        if !compiled.has_state {
+            *compiled.kept() = Some(self);
         }
-    }
-}
-
-/// The instance of a module that [has no state](has_state), if no call is using it. Creating one takes longer than
-/// many calls, mainly because of its memory.
-#[derive(Debug, Default)]
-pub(crate) struct Kept(Mutex<Option<Running>>);
-
-impl Kept {
-    fn lock(&self) -> MutexGuard<'_, Option<Running>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Whether a valid module contains an instruction that could change its memory, a global variable or a table.
 /// Imports can change the memory.
-pub(crate) fn has_state(module: &[u8]) -> bool {
+fn has_state(module: &[u8]) -> bool {
     let has_state = || -> Result<bool, BinaryReaderError> {
         for part in Parser::new(0).parse_all(module) {
             match part? {

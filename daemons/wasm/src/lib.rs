@@ -45,6 +45,8 @@
 //! differently from the others: the process aborts instead of answering.
 
 mod call;
+mod complexity;
+mod entries;
 mod error;
 mod host;
 mod instance;
@@ -53,12 +55,15 @@ mod module;
 mod signature;
 mod state;
 mod wasi;
+mod world;
 
-pub use call::{Call, CallLimits, Input, Output, World};
+pub use call::{Call, Input, Output};
+pub use entries::{CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundings, VALUE_BYTES_MAX};
 pub use error::{CallError, ModuleError, Trap};
-pub use module::{MODULE_BYTES_MAX, Module};
+pub use limits::{CallLimits, MODULE_BYTES_MAX};
+pub use module::Module;
 pub use signature::{OPERANDS_MAX, Signature, Type, UnknownSignature};
-pub use state::{CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundings, VALUE_BYTES_MAX};
+pub use world::World;
 
 /// The engine that executes modules. Replicas agree on the used fuel and on the calls that reach a limit only
 /// if all of them have the same engine.

@@ -1,59 +1,23 @@
-//! How many things of each kind a module may have, so that compiling it takes little time and memory.
-//!
-//! The engine has such limits, too, but only all of them together, and they refuse every program in Go: its compiler
-//! writes a data segment for each gap between zeros.
+//! The limits of modules and calls that users know.
 
-use crate::ModuleError;
-use wasmparser::{Parser, Payload};
+/// The largest size of a module.
+pub const MODULE_BYTES_MAX: usize = 8 << 20;
 
-const GLOBALS_MAX: u32 = 1_000;
-const TABLES_MAX: u32 = 100;
-const FUNCTIONS_MAX: u32 = 20_000;
-const ELEMENT_SEGMENTS_MAX: u32 = 1_000;
-/// The largest number of parameters, and of results, of a type.
-const VALUES_MAX: usize = 32;
-/// The least average size of functions, which keeps tiny ones from needing much more memory than the file.
-const FUNCTION_BYTES_MIN: u32 = 40;
-/// A smaller code section may have smaller functions.
-const CODE_BYTES_MIN: u32 = 1_000;
-
-/// Checks a valid module.
-pub(crate) fn check(bytes: &[u8]) -> Result<(), ModuleError> {
-    let too_complex = |detail: String| Err(ModuleError::TooComplex { detail });
-    for part in Parser::new(0).parse_all(bytes) {
-        let (count, limit, what) = match part.map_err(invalid)? {
-            Payload::TypeSection(types) => {
-                for ty in types.into_iter_err_on_gc_types() {
-                    let ty = ty.map_err(invalid)?;
-                    if ty.params().len().max(ty.results().len()) > VALUES_MAX {
-                        return too_complex(format!(
-                            "a function has more than {VALUES_MAX} parameters or results"
-                        ));
-                    }
-                }
-                continue;
-            }
-            Payload::GlobalSection(section) => (section.count(), GLOBALS_MAX, "global variables"),
-            Payload::TableSection(section) => (section.count(), TABLES_MAX, "tables"),
-            Payload::ElementSection(section) => (section.count(), ELEMENT_SEGMENTS_MAX, "element segments"),
-            Payload::CodeSectionStart { count, size, .. } => {
-                let average = size / count.max(1);
-                if size >= CODE_BYTES_MIN && average < FUNCTION_BYTES_MIN {
-                    return too_complex(format!(
-                        "its {count} functions have {average} bytes on average, and need at least {FUNCTION_BYTES_MIN}"
-                    ));
-                }
-                (count, FUNCTIONS_MAX, "functions")
-            }
-            _ => continue,
-        };
-        if count > limit {
-            return too_complex(format!("it has {count} {what}, and may have {limit}"));
-        }
-    }
-    Ok(())
+/// The limits of one call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CallLimits {
+    /// Units of fuel. Most instructions use one unit, and copies use one for 64 bytes.
+    pub fuel: u64,
+    /// The size of the memory in bytes, including tables.
+    pub memory: usize,
+    /// The size of the input in bytes.
+    pub input: usize,
+    /// The size of the output in bytes.
+    pub output: usize,
 }
 
-fn invalid(error: wasmparser::BinaryReaderError) -> ModuleError {
-    ModuleError::Invalid { detail: error.to_string() }
+impl Default for CallLimits {
+    fn default() -> Self {
+        Self { fuel: 500_000_000, memory: 64 << 20, input: 1 << 20, output: 1 << 20 }
+    }
 }

@@ -1,22 +1,19 @@
-//! : Validates and compiles modules.
+//! Validates and compiles modules.
 
 use crate::{
-    ModuleError, Signature,
-    call::{self, Call, CallLimits, Input, World},
-    host::{self, Host},
-    instance::{Kept, has_state},
-    limits,
-    state::{self, Surroundings},
-    wasi,
+    complexity,
+    error::ModuleError,
+    host,
+    instance::{Compiled, INITIALIZE},
+    limits::MODULE_BYTES_MAX,
+    signature::Signature,
+    state, wasi,
 };
 use quorate_dag::normal_name;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use wasmi::{CompilationMode, Config, Engine, ExternType, Linker, errors::ErrorKind};
+use wasmi::{CompilationMode, Config, Engine, ExternType, errors::ErrorKind};
 use wasmparser::{Parser, Payload, Validator, WasmFeatures};
-
-/// The largest size of a module.
-pub const MODULE_BYTES_MAX: usize = 8 << 20;
 
 /// The deepest recursion. The interpreter has its own stack, so a deep recursion needs memory but can't
 /// overflow the thread's stack.
@@ -24,20 +21,12 @@ const RECURSION_MAX: usize = 10_000;
 /// The size of that stack.
 const STACK_BYTES_MAX: usize = 1 << 20;
 
-/// The function that initialises a module. It runs before each call, if the module has one.
-pub(crate) const INITIALIZE: &str = "_initialize";
-
 /// A module that has been checked and compiled. [`Module::call`] can run on several threads at once.
 #[derive(Debug)]
 pub struct Module {
-    pub(crate) module: wasmi::Module,
-    pub(crate) linker: Linker<Host>,
+    pub(crate) compiled: Compiled,
     exports: BTreeMap<String, Signature>,
     digest: [u8; 32],
-    pub(crate) initializes: bool,
-    /// Whether a call could change the instance.
-    pub(crate) has_state: bool,
-    pub(crate) kept: Kept,
     /// Its environment variables, each with a zero at its end.
     pub(crate) variables: Vec<u8>,
 }
@@ -59,7 +48,7 @@ impl Module {
         // The compiler checks each instruction just before it translates it, and panics on some that follow the
         // end of a function. So the whole module is checked first.
         wasmi::Module::validate(&engine, bytes).map_err(|error| refusal(bytes, &error))?;
-        limits::check(bytes)?;
+        complexity::check(bytes)?;
         let module = wasmi::Module::new(&engine, bytes).map_err(|error| refusal(bytes, &error))?;
         check_imports(&module)?;
         let (exports, initializes) = exports(&module)?;
@@ -71,13 +60,9 @@ impl Module {
             state::link(&mut linker);
         }
         Ok(Self {
-            module,
-            linker,
+            compiled: Compiled::new(bytes, module, linker, initializes),
             exports,
             digest: Sha256::digest(bytes).into(),
-            initializes,
-            has_state: has_state(bytes),
-            kept: Kept::default(),
             variables: Vec::new(),
         })
     }
@@ -109,7 +94,7 @@ impl Module {
         self.digest
     }
 
-    /// Whether its functions may depend on the time or on random numbers ([`World`]).
+    /// Whether its functions may depend on the time or on random numbers ([`World`](crate::World)).
     #[must_use]
     pub fn sees_the_world(&self) -> bool {
         self.imports(|name| matches!(name, "clock_time_get" | "random_get"))
@@ -118,7 +103,7 @@ impl Module {
     /// Whether its functions use state that outlives calls, or ask who called them.
     #[must_use]
     pub fn keeps_state(&self) -> bool {
-        keeps_state(&self.module)
+        keeps_state(&self.compiled.module)
     }
 
     /// Whether its functions may read environment variables.
@@ -129,37 +114,7 @@ impl Module {
 
     /// Whether it imports one of these functions of WASI.
     fn imports(&self, is_one: impl Fn(&str) -> bool) -> bool {
-        self.module.imports().any(|import| import.module() == wasi::MODULE && is_one(import.name()))
-    }
-
-    /// Calls an exported function, which finds nothing of earlier calls.
-    ///
-    /// # Aborts
-    /// If the machine has no memory left although the function is within its limit. Other replicas may have
-    /// enough memory, so every answer would be wrong.
-    #[must_use]
-    pub fn call(&self, export: &str, input: Input<'_>, limits: &CallLimits) -> Call {
-        self.call_in(&World::default(), export, input, limits)
-    }
-
-    /// Like [`call`](Self::call), with clocks and random numbers: without them, it is 1970, and all calls have the same
-    /// random numbers.
-    #[must_use]
-    pub fn call_in(&self, world: &World, export: &str, input: Input<'_>, limits: &CallLimits) -> Call {
-        self.call_within(world, export, input, limits, Surroundings::default())
-    }
-
-    /// Like [`call_in`](Self::call_in), with the state that the call can read. [`Call::changes`] has what it changed.
-    #[must_use]
-    pub fn call_within(
-        &self,
-        world: &World,
-        export: &str,
-        input: Input<'_>,
-        limits: &CallLimits,
-        around: Surroundings,
-    ) -> Call {
-        call::call(self, export, input, limits, world, around)
+        self.compiled.module.imports().any(|import| import.module() == wasi::MODULE && is_one(import.name()))
     }
 }
 

@@ -1,94 +1,16 @@
-//! State that outlives calls: a sorted map of bytes, which the functions of a module read and change through imports.
+//! The imports through which the functions of a module read and change its entries.
 
 use crate::{
-    CallError,
+    entries::{CHANGES_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX},
+    error::CallError,
     host::{Ended, Host, MODULE, charge, charge_more, memory, span},
 };
-use std::{borrow::Cow, collections::BTreeMap, fmt, ops::Bound};
 use wasmi::{Caller, Error, FuncType, Linker, TrapCode, ValType};
-
-/// The longest key of an entry.
-pub const KEY_BYTES_MAX: usize = 1024;
-/// The longest value of an entry.
-pub const VALUE_BYTES_MAX: usize = 1 << 20;
-/// The most bytes of keys and values that a call can set.
-pub const CHANGES_BYTES_MAX: usize = 4 << 20;
 
 /// The fuel for finding an entry: about as much as instructions would use in the same time.
 const FUEL_OF_LOOKUP: u64 = 2_000;
 /// The fuel for a change, which the replicas also have to hash and store.
 const FUEL_OF_CHANGE: u64 = 20_000;
-
-/// The entries as they were before a call.
-pub trait Entries: fmt::Debug + Send + Sync {
-    /// The value of a key.
-    fn get(&self, key: &[u8]) -> Option<Cow<'_, [u8]>>;
-    /// The first key after this one, which need not exist.
-    fn next(&self, key: &[u8]) -> Option<Cow<'_, [u8]>>;
-}
-
-impl Entries for BTreeMap<Vec<u8>, Vec<u8>> {
-    fn get(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        Self::get(self, key).map(Into::into)
-    }
-
-    fn next(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        let mut behind = self.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded));
-        behind.next().map(|(key, _)| key.into())
-    }
-}
-
-/// What a call changes: new values by key, and `None` for entries to be removed.
-pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
-
-/// What a call knows besides its input.
-#[derive(Debug, Default)]
-pub struct Surroundings {
-    /// The entries that it can read; without them, there are none yet.
-    pub entries: Option<Box<dyn Entries>>,
-    /// The name of who made the request.
-    pub caller: String,
-}
-
-/// The entries as a call sees them.
-#[derive(Debug, Default)]
-pub(crate) struct Overlay {
-    around: Surroundings,
-    pub(crate) changes: Changes,
-    /// The length of everything that the call has set.
-    bytes: usize,
-}
-
-impl Overlay {
-    pub(crate) fn new(around: Surroundings) -> Self {
-        Self { around, ..Self::default() }
-    }
-
-    fn get(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        match self.changes.get(key) {
-            Some(value) => value.as_deref().map(Into::into),
-            None => self.around.entries.as_ref()?.get(key),
-        }
-    }
-
-    /// The first key after this one, and how many entries were looked at.
-    fn next(&self, key: &[u8]) -> (Option<Vec<u8>>, u64) {
-        let mut looked_at = 1;
-        let (mut from, mut kept) = (Cow::Borrowed(key), None);
-        while let Some(next) = self.around.entries.as_ref().and_then(|entries| entries.next(&from)) {
-            if self.changes.get(&*next) != Some(&None) {
-                kept = Some(next.into_owned());
-                break;
-            }
-            looked_at += 1;
-            from = next;
-        }
-        let behind = self.changes.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded));
-        let new = behind.inspect(|_| looked_at += 1).find(|(_, value)| value.is_some());
-        let new = new.map(|(key, _)| key.clone());
-        (kept.into_iter().chain(new).min(), looked_at)
-    }
-}
 
 /// All imports with their types.
 pub(crate) fn imports() -> [(&'static str, FuncType); 5] {

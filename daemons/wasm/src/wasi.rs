@@ -2,11 +2,7 @@
 //! error, clocks, random numbers and exit. There are no files and sockets, so everything else answers with the error
 //! number that the specification has for it, and programs fail with their own message.
 
-use crate::{
-    World,
-    host::{Host, Stream, charge, memory},
-};
-use sha2::{Digest, Sha256};
+use crate::host::{Host, Stream, charge, memory};
 use wasmi::{Caller, Error, FuncType, Linker, TrapCode, Val, ValType};
 
 /// The name of the module in imports.
@@ -197,28 +193,6 @@ fn random_get(caller: &mut Caller<'_, Host>, [to, length, ..]: [u64; 9]) -> Resu
     let (place, host) = place(caller, to, length)?;
     host.random.fill(place);
     Ok(Errno::Success)
-}
-
-/// Random numbers that follow from a seed: digests of the seed and a counter.
-#[derive(Debug)]
-pub(crate) struct Random {
-    seed: [u8; 32],
-    next: u64,
-}
-
-impl Random {
-    pub(crate) const fn new(world: &World) -> Self {
-        Self { seed: world.seed, next: 0 }
-    }
-
-    fn fill(&mut self, place: &mut [u8]) {
-        for part in place.chunks_mut(32) {
-            let digest =
-                Sha256::new().chain_update(self.seed).chain_update(self.next.to_be_bytes()).finalize();
-            part.copy_from_slice(&digest[..part.len()]);
-            self.next += 1;
-        }
-    }
 }
 
 fn proc_exit(_: &mut Caller<'_, Host>, [status, ..]: [u64; 9]) -> Result<Errno, Error> {
