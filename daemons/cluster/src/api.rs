@@ -1,9 +1,6 @@
 //! The cluster service's API: gRPC, and REST on the same port.
 
-use crate::{
-    backend::{Backend, BackendError},
-    environment,
-};
+use crate::backend::{Backend, BackendError, PodDaemon};
 use axum::{
     Json, Router,
     extract::{Path, State},
@@ -13,6 +10,7 @@ use axum::{
 };
 use quorate_core::{
     deployed,
+    environment::EnvironmentKey,
     function::Function,
     identity::Identities,
     network::Incoming,
@@ -191,7 +189,7 @@ fn pod(set: &SetRecord, member: &Member) -> proto::Pod {
     let index = set.index_of(&member.pod);
     proto::Pod {
         name: member.pod.clone(),
-        daemon: super::daemon_of(index).name().into(),
+        daemon: PodDaemon::of(index).name().into(),
         function: set.function.name().into(),
         set: set.name.clone(),
         index,
@@ -341,12 +339,24 @@ impl ClusterApi for Api {
         Ok(tonic::Response::new(proto::ScaleResponse { desired }))
     }
 
+    /// Encrypts the environment variables of a new version.
     async fn seal(
         &self,
         request: tonic::Request<proto::SealRequest>,
     ) -> Result<tonic::Response<proto::SealResponse>, Status> {
-        let sealed = environment::seal(&*self.backend, &self.identities, request.into_inner());
-        Ok(tonic::Response::new(sealed.await?))
+        let proto::SealRequest { function, digest, sealed, changes } = request.into_inner();
+        let key = self.backend.private_key(&self.identities).await;
+        let key = EnvironmentKey::new(&key.map_err(|error| Status::unavailable(error.to_string()))?);
+        let former = (!digest.is_empty()).then_some((&*digest, &*sealed));
+        let changes = changes.into_iter().map(|change| (change.name, change.value)).collect();
+        let sealed = key.change(&function, former, &changes);
+        let sealed = sealed.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let response = sealed.map(|sealed| proto::SealResponse {
+            digest: sealed.digest,
+            sealed: sealed.bytes,
+            variables: sealed.variables,
+        });
+        Ok(tonic::Response::new(response.unwrap_or_default()))
     }
 }
 

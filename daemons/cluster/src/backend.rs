@@ -141,6 +141,11 @@ pub enum PodDaemon {
 }
 
 impl PodDaemon {
+    /// The program of the member with this index. Only replicas have one.
+    pub(crate) fn of(index: Option<u32>) -> Self {
+        if index.is_some() { Self::Replica } else { Self::Worker }
+    }
+
     /// The subcommand that runs it.
     #[must_use]
     pub fn name(self) -> &'static str {

@@ -21,14 +21,14 @@ pub use call::CallError;
 use super::{Backend, BackendError, PodDaemon, PodEvent, RunningPod, Stop};
 use async_trait::async_trait;
 use budgets::Budgets;
-use call::{Call, PATIENCE};
+use call::{Call, PATIENCE, delete};
 use claims::Claims;
 use futures::StreamExt;
 use incarnations::Incarnations;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::{
     Api, Client, Config,
-    api::{DeleteParams, Patch, PatchParams, PostParams},
+    api::{Patch, PatchParams, PostParams},
     runtime::watcher::{self, watcher},
 };
 use pod_connection::ConnectionEvent;
@@ -43,10 +43,8 @@ use quorate_core::{
 };
 use quorate_pbft::{Configuration, membership::Reconfigure};
 use secrets::{CertifyError, Secrets};
-use serde::de::DeserializeOwned;
 use std::{
     collections::BTreeSet,
-    fmt::Debug,
     sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
@@ -221,23 +219,6 @@ impl KubernetesBackend {
 
 fn unavailable(asked: &'static str) -> impl FnOnce(CallError) -> BackendError {
     move |source| BackendError::Unavailable { asked, source: Box::new(source) }
-}
-
-/// Deletes an object and returns whether it existed.
-async fn delete<K>(objects: &Api<K>, call: Call<'_>, object: &str, how: Stop) -> Result<bool, CallError>
-where
-    K: Clone + DeserializeOwned + Debug,
-{
-    let parameters = match how {
-        // The object specifies the grace period.
-        Stop::Gently => DeleteParams::default(),
-        Stop::Now => DeleteParams::default().grace_period(0),
-    };
-    match call.answer(objects.delete(object, &parameters)).await {
-        Ok(_) => Ok(true),
-        Err(error) if error.is_not_found() => Ok(false),
-        Err(error) => Err(error),
-    }
 }
 
 #[async_trait]

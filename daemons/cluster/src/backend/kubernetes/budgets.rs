@@ -2,8 +2,7 @@
 //! when nodes are drained, upgraded or consolidated. Kubernetes rejects further evictions.
 
 use super::{
-    call::{Call, CallError},
-    delete,
+    call::{Call, CallError, delete},
     labels::FIELD_MANAGER,
     manifest,
 };

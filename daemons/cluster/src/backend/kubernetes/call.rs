@@ -1,7 +1,10 @@
 //! Requests to the API server with a time limit and clear errors.
 
+use crate::backend::Stop;
+use kube::{Api, api::DeleteParams};
 use quorate_engines::error_causes::{causes, with_causes};
-use std::time::Duration;
+use serde::de::DeserializeOwned;
+use std::{fmt::Debug, time::Duration};
 
 /// The time limit for an answer of the API server.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
@@ -111,6 +114,28 @@ impl Call<'_> {
         } else {
             CallError::Refused { code, verb, resource, namespace, message }
         }
+    }
+}
+
+/// Deletes an object and returns whether it existed.
+pub(super) async fn delete<K>(
+    objects: &Api<K>,
+    call: Call<'_>,
+    object: &str,
+    how: Stop,
+) -> Result<bool, CallError>
+where
+    K: Clone + DeserializeOwned + Debug,
+{
+    let parameters = match how {
+        // The object specifies the grace period.
+        Stop::Gently => DeleteParams::default(),
+        Stop::Now => DeleteParams::default().grace_period(0),
+    };
+    match call.answer(objects.delete(object, &parameters)).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.is_not_found() => Ok(false),
+        Err(error) => Err(error),
     }
 }
 

@@ -4,8 +4,7 @@
 //! replaced. A replica whose claim an operator deletes, because the disk is lost, is replaced.
 
 use super::{
-    call::{Call, CallError},
-    delete,
+    call::{Call, CallError, delete},
     labels::{INDEX, SET, selector},
     manifest,
 };

@@ -8,8 +8,7 @@
 //! with its Secret.
 
 use super::{
-    call::{Call, CallError},
-    delete,
+    call::{Call, CallError, delete},
     labels::{FIELD_MANAGER, SET, labels, selector},
 };
 use crate::backend::Stop;

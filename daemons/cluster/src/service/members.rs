@@ -1,13 +1,20 @@
 //! The lifecycle of members: they listen, become ready, end, and are restarted after faults.
 
-use super::{Cluster, ClusterError, RESTART_PAUSE, apply_message, peers_of};
+use super::{Cluster, ClusterError, succession::apply_succession};
 use crate::backend::PodEvent;
 use quorate_core::{
     fault::{FailureMode, Fault},
-    pod::FromPod,
+    pod::{FromPod, ToPod},
     set::{CONDEMNED, Member, MemberState, SetRecord, SetState},
 };
-use std::{collections::BTreeMap, time::Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+/// The first pause between restarts of a member that keeps failing, which doubles each time, and its upper
+/// limit. It is reset after the member has run without a fault for as long as the upper limit.
+const RESTART_PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
 
 impl Cluster {
     /// Finds the member with this pod.
@@ -222,5 +229,69 @@ fn log(set: &str, event: &PodEvent, state: SetState) {
             tracing::debug!(set, pod, status, "pod ended");
         }
         PodEvent::Ended { pod, status, .. } => tracing::warn!(set, pod, status, "pod ended"),
+    }
+}
+
+/// The message to all members of a set after an address has changed.
+fn peers_of(set: &SetRecord) -> ToPod {
+    ToPod::Peers { transports: set.replicas.iter().map(|replica| replica.transport.clone()).collect() }
+}
+
+/// Applies a pod's message to its record.
+fn apply_message(set: &mut SetRecord, pod: &str, message: &FromPod, now_ms: u64) {
+    let is_worker = set.worker.pod == pod;
+    let Some(member) = set.member_mut(pod) else { return };
+    // An incarnation that is down stays down, even if its former messages are processed again.
+    if member.state == MemberState::Down {
+        return;
+    }
+    match message {
+        FromPod::Listening { address, transport } => {
+            member.address = Some(address.clone());
+            member.transport.clone_from(transport);
+        }
+        FromPod::Succeeded { succession } => apply_succession(set, succession),
+        // The record of the function has the version that is current.
+        FromPod::Installed { .. } => {}
+        FromPod::Ready => {
+            member.state = MemberState::Ready;
+            if is_worker && matches!(set.state, SetState::Starting | SetState::Paused) {
+                set.state = SetState::Ready;
+                let took = now_ms.saturating_sub(set.ordered_ms);
+                set.start_ms.get_or_insert(took);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_core::config::Replication;
+
+    fn plain(state: SetState, member: MemberState) -> SetRecord {
+        let mut set = SetRecord::new("add-0", quorate_dag::BuiltIn::Add.into(), Replication::None);
+        (set.state, set.worker.state) = (state, member);
+        set
+    }
+
+    #[test]
+    fn a_ready_worker_makes_its_set_ready() {
+        for state in [SetState::Starting, SetState::Paused] {
+            let mut set = plain(state, MemberState::Starting);
+            apply_message(&mut set, "add-0-worker", &FromPod::Ready, 0);
+            assert_eq!((set.state, set.worker.state), (SetState::Ready, MemberState::Ready));
+        }
+    }
+
+    #[test]
+    fn a_pod_that_is_down_stays_down_when_its_messages_are_processed_again() {
+        let before = plain(SetState::Paused, MemberState::Down);
+        let mut set = before.clone();
+        let listening = FromPod::Listening { address: "127.0.0.1:1".into(), transport: None };
+        for message in [listening, FromPod::Ready] {
+            apply_message(&mut set, "add-0-worker", &message, 0);
+        }
+        assert_eq!(set, before);
     }
 }

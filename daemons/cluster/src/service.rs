@@ -1,0 +1,678 @@
+//! The state of the cluster service and the loop that drives it. Each submodule adds the methods for one concern.
+//!
+//! A single task owns the whole state. It receives events from pods, requests for numbers of sets, and faults
+//! from the event bus. It writes the state of the sets to their records by compare-and-swap, where all other
+//! daemons read it. The desired numbers are stored as `desired/<function>`, so that a restarted cluster
+//! service continues where the former one stopped.
+
+mod creation;
+mod environment;
+mod installation;
+mod leftovers;
+mod members;
+mod succession;
+
+use crate::{
+    api::{self, Request},
+    backend::{Backend, BackendError, PodDaemon, PodEvent, Stop},
+    reconcile::{self, Change},
+};
+use quorate_core::{
+    config::{Config, Replication},
+    deployed,
+    fault::Fault,
+    function::Function,
+    identity::{Identities, IdentityError},
+    network::Network,
+    retry::Retries,
+    set::{CONDEMNED, DESIRED, LOST, MemberState, SETS, SetRecord, SetState, keeps_state},
+    shutdown::{self, Running, Shutdown},
+    tls::Role,
+};
+use quorate_engines::{
+    Engine,
+    queue::{Message, Queue, QueueError, QueueName},
+    store::{Revision, StoreError},
+};
+use quorate_wasm::ENGINE;
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    net::SocketAddr,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::{
+    net::TcpListener,
+    sync::{Notify, mpsc},
+};
+
+/// How long the pods of a draining set keep running, so that the worker can finish operations that schedulers
+/// dispatched before they saw the new state.
+const DRAIN: Duration = Duration::from_millis(500);
+
+/// The shortest time between two checks of time limits: of draining sets, failed replacements, delayed restarts.
+const TICK: Duration = Duration::from_millis(100);
+
+/// The number of requests that may wait.
+const REQUESTS_MAX: usize = 256;
+
+/// The number of keys that an idle service generates in advance for the next sets.
+const SPARE_IDENTITIES: usize = 5;
+
+/// The interval for comparing the records with the running pods.
+const COMPARE: Duration = Duration::from_secs(5);
+
+/// A pod that was ordered less than this ago may not be running yet.
+const RECENT: Duration = Duration::from_secs(5);
+
+/// How long after the start and after the creation of a set keys are generated in advance.
+const QUIET: Duration = Duration::from_secs(3);
+
+/// The service's dependencies and settings.
+pub struct Setup {
+    /// The configuration.
+    pub config: Arc<Config>,
+    /// The folder for the pods' files.
+    pub state: PathBuf,
+    /// Whether no pods can be left from a former run. The pods of known sets are then started without
+    /// reporting faults.
+    pub fresh: bool,
+    /// Queues and store.
+    pub engine: Arc<Engine>,
+    /// The backend for pods.
+    pub backend: Arc<dyn Backend>,
+    /// The events of pods.
+    pub pods: mpsc::UnboundedReceiver<PodEvent>,
+    /// Connections inside the platform.
+    pub network: Network,
+    /// The socket for its API.
+    pub listener: TcpListener,
+    /// The signal to shut down.
+    pub shutdown: Shutdown,
+}
+
+/// Why the cluster service ended.
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterError {
+    /// An error of the store.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// An error of a queue.
+    #[error(transparent)]
+    Queue(#[from] QueueError),
+    /// An error of the backend.
+    #[error(transparent)]
+    Backend(#[from] BackendError),
+    /// Keys can't be generated or read.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The module of a function is not available.
+    #[error("can't provide module {sha256} to pods: {source}")]
+    Module {
+        /// Its digest.
+        sha256: String,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// A set's record is invalid.
+    #[error("can't parse the record of worker set {name}: {source}")]
+    Record {
+        /// The set.
+        name: String,
+        /// Why.
+        source: serde_json::Error,
+    },
+    /// The service can't listen.
+    #[error("the cluster service's listening socket is unusable: {0}")]
+    Listen(#[source] std::io::Error),
+}
+
+impl ClusterError {
+    /// Whether retrying may help. Retrying loses nothing: the records contain the state, messages are
+    /// redelivered, and missed events are found by comparing the records with the running pods.
+    fn may_pass(&self) -> bool {
+        matches!(
+            self,
+            Self::Store(_)
+                | Self::Queue(_)
+                | Self::Module { .. }
+                | Self::Backend(BackendError::Unavailable { .. })
+        )
+    }
+}
+
+/// Runs the service until shutdown.
+///
+/// # Errors
+/// When it can't start, the backend has ended, or a record can't be read.
+pub fn run(setup: Setup) -> Running<Result<(), ClusterError>> {
+    Box::pin(work(setup))
+}
+
+async fn work(setup: Setup) -> Result<(), ClusterError> {
+    let (ask, requests) = mpsc::channel(REQUESTS_MAX);
+    let address = setup.listener.local_addr().map_err(ClusterError::Listen)?;
+    let (engine, backend) = (setup.engine.clone(), setup.backend.clone());
+    let incoming = setup.network.listen(setup.listener, "cluster", &[Role::Control]);
+    let incoming = incoming.map_err(ClusterError::Listen)?;
+    let identities = Identities::at(&setup.config.data);
+    let serving = api::serve(incoming, ask, engine, (backend, identities.clone()), setup.shutdown.clone());
+    // The API must stop when this future is dropped, because the service is no longer the leader then.
+    let _server = AbortOnDrop(tokio::spawn(serving));
+    let events = setup.engine.queue(&QueueName::events()).await?;
+    let (made, making_done) = mpsc::unbounded_channel();
+    let (made_orders, orders) = mpsc::unbounded_channel();
+    let mut cluster = Cluster {
+        identities,
+        config: setup.config,
+        state: setup.state,
+        engine: setup.engine,
+        backend: setup.backend,
+        sets: BTreeMap::new(),
+        replaced: BTreeSet::new(),
+        desired: BTreeMap::new(),
+        making: BTreeMap::new(),
+        refused: BTreeMap::new(),
+        made,
+        succeeding: BTreeMap::new(),
+        made_orders,
+        since: HashMap::new(),
+        restarts: HashMap::new(),
+        due: Vec::new(),
+        started: HashMap::new(),
+        compared: Some(Instant::now()),
+        clean_at: None,
+        gateways_at: Instant::now(),
+        away: BTreeSet::new(),
+        stock_after: Some(Instant::now()),
+        shutdown: setup.shutdown,
+    };
+    cluster.load(setup.fresh).await?;
+    cluster.drive((setup.pods, requests, making_done, orders), events, address).await
+}
+
+/// The service's inputs: events of pods, requests, and the keys and orders that were generated in the
+/// background.
+type Inbox = (
+    mpsc::UnboundedReceiver<PodEvent>,
+    mpsc::Receiver<Request>,
+    mpsc::UnboundedReceiver<(String, creation::CreatedKeys)>,
+    mpsc::UnboundedReceiver<succession::SignedOrder>,
+);
+
+struct Cluster {
+    config: Arc<Config>,
+    state: PathBuf,
+    identities: Identities,
+    engine: Arc<Engine>,
+    backend: Arc<dyn Backend>,
+    /// The sets' records as this service last wrote or read them.
+    sets: BTreeMap<String, SetRecord>,
+    /// Sets that are or were to be replaced, including removed ones. Their names and keys must not be used
+    /// again.
+    replaced: BTreeSet<String>,
+    desired: BTreeMap<Function, u32>,
+    /// Sets whose keys are being generated.
+    making: BTreeMap<String, Function>,
+    made: mpsc::UnboundedSender<(String, creation::CreatedKeys)>,
+    /// Sets in which a replica is being replaced, and since when.
+    succeeding: BTreeMap<String, Instant>,
+    made_orders: mpsc::UnboundedSender<succession::SignedOrder>,
+    /// Failed attempts to generate keys, for functions whose last attempt failed.
+    refused: BTreeMap<Function, creation::KeyFailures>,
+    /// Since when a set has its state, as far as this service has seen.
+    since: HashMap<String, (SetState, Instant)>,
+    /// The number of restarts of each failing pod, and the time of the last or next one.
+    restarts: HashMap<String, (u32, Instant)>,
+    /// When each recently ordered pod was ordered.
+    started: HashMap<String, Instant>,
+    /// Pods to be restarted, and when.
+    due: Vec<(Instant, Fault)>,
+    /// When the service started or last created a set; `None` after keys were generated in advance.
+    stock_after: Option<Instant>,
+    /// The signal to shut down.
+    shutdown: Shutdown,
+    /// When the records were last compared with the running pods; `None` if this has to be done at once.
+    compared: Option<Instant>,
+    /// When to search for what removed functions have left behind.
+    clean_at: Option<Instant>,
+    /// When to search for queues of former gateways.
+    gateways_at: Instant,
+    /// The queues whose gateway was away at the last look.
+    away: BTreeSet<QueueName>,
+}
+
+impl Cluster {
+    /// Loads the records, the desired numbers and the running pods.
+    async fn load(&mut self, fresh: bool) -> Result<(), ClusterError> {
+        let (desired, _) = self.engine.store().list(DESIRED).await?;
+        for entry in desired {
+            let function = entry.key.strip_prefix(DESIRED).and_then(Function::from_name);
+            let count = std::str::from_utf8(&entry.value).ok().and_then(|text| text.parse().ok());
+            if let (Some(function), Some(count)) = (function, count) {
+                self.desired.insert(function, count);
+            }
+        }
+        for function in Function::built_in() {
+            let (least, most) = self.bounds(function);
+            let count = self.desired.entry(function).or_default();
+            *count = (*count).clamp(least, most);
+        }
+        for prefix in [CONDEMNED, LOST] {
+            let (entries, _) = self.engine.store().list(prefix).await?;
+            self.replaced.extend(entries.iter().map(|entry| entry.key[prefix.len()..].to_string()));
+        }
+        let (records, _) = self.engine.store().list(SETS).await?;
+        for entry in records {
+            let name = entry.key[SETS.len()..].to_string();
+            match serde_json::from_slice(&entry.value) {
+                Ok(record) => _ = self.sets.insert(name, record),
+                // Another set would begin without the state.
+                Err(source) if keeps_state(&name) => {
+                    return Err(ClusterError::Record { name, source });
+                }
+                Err(error) => {
+                    // The service creates other sets instead. The name stays reserved, and so do all
+                    // remaining files of the set.
+                    tracing::error!(set = %name, %error, "can't parse the record of a worker set; ignoring the set");
+                    self.replaced.insert(name);
+                }
+            }
+        }
+        for name in self.config.functions.deployed() {
+            if deployed::find(self.engine.store(), name).await?.is_none() {
+                tracing::warn!(function = %name, "the configuration has a section for a function that is not deployed");
+            }
+        }
+        let changed = |set: &SetRecord| {
+            let is_of_engine = set.deployed.as_ref().is_none_or(|code| code.engine == ENGINE);
+            let is_replicated = set.replication == self.replication_of(set.function);
+            match (is_of_engine, is_replicated) {
+                (true, true) => None,
+                (_, false) => Some((set.name.clone(), "its function's replication has changed")),
+                // Members that start from now on have another one.
+                (false, _) => Some((set.name.clone(), "its engine for WebAssembly has changed")),
+            }
+        };
+        let changed: Vec<_> = self.sets.values().filter_map(changed).collect();
+        for (name, why) in changed {
+            self.drain(&name, why).await?;
+        }
+        self.update_engines().await?;
+        // Sets of functions that were removed while this service was not running must not start again.
+        self.clean().await?;
+        for (pod, incarnation) in self.compare(fresh).await? {
+            self.start_again(&pod, incarnation).await?;
+        }
+        self.install_next().await
+    }
+
+    /// Compares the records with the running pods. Processes the pods' messages again, and treats missing
+    /// pods as ended. If no pods can be running, returns the members to be started instead.
+    async fn compare(&mut self, fresh: bool) -> Result<Vec<(String, u64)>, ClusterError> {
+        let running = tokio::select! {
+            running = self.backend.list() => running?,
+            // The backend may be shutting down, too, and no longer answer.
+            () = shutdown::requested(&mut self.shutdown) => return Ok(Vec::new()),
+        };
+        for pod in &running {
+            if self.member(&pod.pod).is_none() {
+                self.backend.stop(&pod.pod, Stop::Now).await?;
+            }
+        }
+        let now = Instant::now();
+        self.started.retain(|_, at| now.duration_since(*at) < RECENT);
+        let mut events = Vec::new();
+        let mut missing = Vec::new();
+        for member in self.sets.values().flat_map(SetRecord::members) {
+            match running.iter().find(|r| r.pod == member.pod && r.incarnation == member.incarnation) {
+                Some(there) => {
+                    let (pod, incarnation) = (there.pod.clone(), there.incarnation);
+                    events.push(PodEvent::Started { pod: pod.clone(), incarnation, pid: there.pid });
+                    events.extend(there.messages.iter().map(|message| PodEvent::Message {
+                        pod: pod.clone(),
+                        incarnation,
+                        message: message.clone(),
+                    }));
+                }
+                None if fresh => missing.push((member.pod.clone(), member.incarnation)),
+                // This is already known and must not be reported again.
+                None if member.state == MemberState::Down => {}
+                // It may still wait for the end of its predecessor.
+                None if self.started.contains_key(&member.pod) => {}
+                None => events.push(PodEvent::Ended {
+                    pod: member.pod.clone(),
+                    incarnation: member.incarnation,
+                    status: "the pod no longer exists".into(),
+                }),
+            }
+        }
+        self.on_pod_events(events).await?;
+        Ok(missing)
+    }
+
+    /// Starts a member's pod as described by its record.
+    async fn start_pod(&mut self, set: &SetRecord, pod: &str) -> Result<(), ClusterError> {
+        if let Some(code) = &set.deployed {
+            self.provide(&code.version).await?;
+        }
+        self.started.insert(pod.into(), Instant::now());
+        Ok(self.backend.start(PodDaemon::of(set.index_of(pod)), &self.spec(set, pod)).await?)
+    }
+
+    async fn drive(
+        &mut self,
+        (mut pods, mut requests, mut made, mut orders): Inbox,
+        bus: Arc<dyn Queue>,
+        address: SocketAddr,
+    ) -> Result<(), ClusterError> {
+        tracing::info!(%address, sets = self.sets.len(), "cluster service started");
+        let (faults, mut fault_messages) = mpsc::channel(16);
+        let _listening =
+            AbortOnDrop(tokio::spawn(receive_faults(bus.clone(), faults, self.config.timeouts.lease)));
+        let functions_changed = Arc::new(Notify::new());
+        let watching = leftovers::watch_functions(self.engine.clone(), functions_changed.clone());
+        let _watching = AbortOnDrop(tokio::spawn(watching));
+        let mut ticked = Instant::now();
+        let mut retries = Retries::of("cluster");
+        let mut shutdown = self.shutdown.clone();
+        while !*shutdown.borrow() {
+            let step = async {
+                self.apply_desired().await?;
+                let wake_at = self.wake_at().max(ticked + TICK);
+                tokio::select! {
+                    biased;
+                    () = shutdown::requested(&mut shutdown) => Ok(()),
+                    event = pods.recv() => {
+                        let mut events = vec![event.ok_or(BackendError::Gone)?];
+                        while let Ok(event) = pods.try_recv() {
+                            events.push(event);
+                        }
+                        self.on_pod_events(events).await
+                    }
+                    Some((name, keys)) = made.recv() => self.on_keys(&name, keys).await,
+                    Some(order) = orders.recv() => self.on_order(order).await,
+                    Some(request) = requests.recv() => self.on_request(request).await,
+                    Some(message) = fault_messages.recv() => self.on_fault_message(&bus, message).await,
+                    () = functions_changed.notified() => {
+                        self.clean_soon();
+                        self.install_next().await
+                    }
+                    () = tokio::time::sleep_until(wake_at.into()) => {
+                        ticked = Instant::now();
+                        self.on_tick().await
+                    }
+                }
+            };
+            match step.await {
+                Ok(()) => retries.succeeded(),
+                Err(error) if error.may_pass() => {
+                    self.compared = None;
+                    retries.pause(&error, &mut shutdown).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply_desired(&mut self) -> Result<(), ClusterError> {
+        for change in reconcile::reconcile(&self.sets, &self.replaced, &self.making, &self.desired) {
+            match change {
+                Change::Create { function, name } => self.begin_creation(function, name),
+                Change::Drain { name } => self.drain(&name, "there are enough others").await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn on_request(&mut self, request: Request) -> Result<(), ClusterError> {
+        match request {
+            Request::Scale { function, desired, at_least, reason, answer } => {
+                let (least, most) = self.bounds(function);
+                let now = self.desired.get(&function).copied().unwrap_or(0);
+                let wanted = if at_least { desired.max(now) } else { desired }.clamp(least, most);
+                if wanted != now {
+                    tracing::info!(%function, from = now, to = wanted, %reason, "scaling a function");
+                    self.set_desired(function, wanted).await?;
+                }
+                let _ = answer.send(wanted);
+            }
+            Request::Create { function, answer } => {
+                let now = self.desired.get(&function).copied().unwrap_or(0);
+                let before: Vec<_> = self.making.keys().cloned().collect();
+                let (_, most) = self.bounds(function);
+                self.set_desired(function, now.saturating_add(1).min(most)).await?;
+                self.apply_desired().await?;
+                let name = self.making.keys().find(|name| !before.contains(name)).cloned();
+                let _ = answer.send(name);
+            }
+            Request::DeleteSet { name, answer } => {
+                let found = self.sets.get(&name).filter(|set| set.state != SetState::Draining);
+                let function = found.map(|set| set.function).filter(|function| !function.keeps_state());
+                if let Some(function) = function {
+                    let now = self.desired.get(&function).copied().unwrap_or(0);
+                    self.set_desired(function, now.saturating_sub(1)).await?;
+                    self.drain(&name, "this was requested").await?;
+                }
+                let _ = answer.send(function.is_some());
+            }
+            Request::DeletePod { name, answer } => {
+                let existed = self.member(&name).is_some();
+                self.backend.stop(&name, Stop::Gently).await?;
+                let _ = answer.send(existed);
+            }
+            Request::Sets { answer } => {
+                let _ = answer.send(self.sets.values().cloned().collect());
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a set accept no more operations, and removes it soon. A module that keeps state has only one set, which is the
+    /// state: this ends it only when nobody needs it any more ([`Cluster::clean`]).
+    async fn drain(&mut self, set: &str, why: &str) -> Result<(), ClusterError> {
+        if self.sets.get(set).is_some_and(|set| set.function.keeps_state()) {
+            return Ok(());
+        }
+        tracing::info!(%set, "draining a worker set, because {why}");
+        self.update(set, |set| set.state = SetState::Draining).await
+    }
+
+    /// Whether replicas agree on the results of a function. Without them, a state would be lost with its worker.
+    fn replication_of(&self, function: Function) -> Replication {
+        match self.config.functions.of(function).replication {
+            Replication::None if function.keeps_state() => Replication::Byzantine { f: 1 },
+            replication => replication,
+        }
+    }
+
+    /// The fewest and the most sets that the configuration allows.
+    fn bounds(&self, function: Function) -> (u32, u32) {
+        if function.keeps_state() {
+            return (u32::from(self.sets.values().any(|set| set.function == function)), 1);
+        }
+        let function = self.config.functions.of(function);
+        (function.sets_min, function.sets_max.max(function.sets_min))
+    }
+
+    async fn set_desired(&mut self, function: Function, count: u32) -> Result<(), ClusterError> {
+        let key = format!("{DESIRED}{}", function.name());
+        self.engine.store().put(&key, count.to_string().into(), None).await?;
+        self.desired.insert(function, count);
+        Ok(())
+    }
+
+    async fn on_fault_message(&mut self, bus: &Arc<dyn Queue>, message: Message) -> Result<(), ClusterError> {
+        match serde_json::from_slice::<Fault>(&message.body) {
+            Ok(fault) => self.on_fault(fault).await?,
+            Err(error) => tracing::error!(%error, "dropped a malformed event"),
+        }
+        bus.delete(&[message.handle]).await?;
+        Ok(())
+    }
+
+    /// How long a set may stay in its state.
+    fn limit_of(&self, set: &SetRecord) -> Option<Duration> {
+        match set.state {
+            // It can't be replaced, so its members are started again as often as necessary.
+            SetState::Starting | SetState::Paused if set.function.keeps_state() => None,
+            SetState::Starting => Some(self.config.timeouts.pod_start),
+            SetState::Ready => None,
+            SetState::Paused => Some(self.config.timeouts.fault_pause),
+            SetState::Draining => Some(DRAIN),
+        }
+    }
+
+    /// Searches for what removed functions have left behind, after other changes have been collected.
+    fn clean_soon(&mut self) {
+        self.clean_at.get_or_insert_with(|| Instant::now() + leftovers::COLLECTED);
+    }
+
+    /// When the next time limit ends, or other work is due.
+    fn wake_at(&self) -> Instant {
+        let now = Instant::now();
+        let sets = self.sets.values().filter_map(|set| {
+            let limit = self.limit_of(set)?;
+            let since = self.since.get(&set.name).filter(|(state, _)| *state == set.state);
+            Some(since.map_or(now, |(_, since)| *since + limit))
+        });
+        let successions = self.sets.values().filter(|set| set.succession.is_some());
+        let successions = successions.filter(|set| !self.succeeding.contains_key(&set.name)).map(|_| now);
+        let patience = self.config.timeouts.pod_start;
+        sets.chain(successions)
+            .chain(self.succeeding.values().map(|since| *since + patience))
+            .chain(self.due.iter().map(|(at, _)| *at))
+            .chain(self.stock_after.map(|made| made + QUIET))
+            .chain(self.clean_at)
+            .chain([self.gateways_at])
+            .chain([self.compared.map_or(now, |compared| compared + COMPARE)])
+            .min()
+            .unwrap_or(now)
+    }
+
+    async fn on_tick(&mut self) -> Result<(), ClusterError> {
+        let now = Instant::now();
+        let due: Vec<_> = self.due.extract_if(.., |(at, _)| *at <= now).map(|(_, fault)| fault).collect();
+        for fault in due {
+            self.start_again(&fault.pod, fault.incarnation).await?;
+        }
+        self.since.retain(|name, _| self.sets.contains_key(name));
+        self.forget_restarts(now);
+        for (name, set) in &self.sets {
+            let since = self.since.entry(name.clone()).or_insert((set.state, now));
+            if since.0 != set.state {
+                *since = (set.state, now);
+            }
+        }
+        let lasting: Vec<_> =
+            self.since.iter().map(|(name, (state, since))| (name.clone(), *state, now - *since)).collect();
+        for (name, state, lasted) in lasting {
+            let limit = self.sets.get(&name).and_then(|set| self.limit_of(set));
+            if limit.is_none_or(|limit| lasted < limit) {
+                continue;
+            }
+            match state {
+                SetState::Ready => {}
+                SetState::Draining => self.remove(&name).await?,
+                SetState::Paused => self.drain(&name, "it did not recover from a fault in time").await?,
+                SetState::Starting => self.drain(&name, "it did not start in time").await?,
+            }
+        }
+        self.end_successions().await?;
+        self.stock_identities();
+        if self.clean_at.is_some_and(|at| at <= now) {
+            self.clean().await?;
+            self.clean_at = None;
+        }
+        if self.gateways_at <= now {
+            self.remove_gateways().await?;
+        }
+        // Events may be lost if this process does not read fast enough.
+        if self.compared.is_none_or(|compared| compared.elapsed() >= COMPARE) {
+            self.compared = Some(now);
+            self.compare(false).await?;
+        }
+        Ok(())
+    }
+
+    /// Changes a set's record by compare-and-swap and retries after concurrent changes. Removed sets are not
+    /// created again.
+    async fn update(&mut self, name: &str, change: impl Fn(&mut SetRecord)) -> Result<(), ClusterError> {
+        let key = format!("{SETS}{name}");
+        loop {
+            let Some(entry) = self.engine.store().get(&key).await? else {
+                self.sets.remove(name);
+                return Ok(());
+            };
+            let before: SetRecord = serde_json::from_slice(&entry.value)
+                .map_err(|source| ClusterError::Record { name: name.into(), source })?;
+            let mut after = before.clone();
+            change(&mut after);
+            if after != before {
+                match self.write(&key, &after, Some(entry.revision)).await {
+                    Ok(_) => {}
+                    Err(StoreError::Conflict { .. }) => continue,
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            self.sets.insert(name.into(), after);
+            return Ok(());
+        }
+    }
+
+    async fn write(
+        &self,
+        key: &str,
+        set: &SetRecord,
+        seen: Option<Revision>,
+    ) -> Result<Revision, StoreError> {
+        let value = serde_json::to_vec(set).expect("a record is plain data");
+        self.engine.store().compare_and_swap(key, seen, Some(value.into()), None).await
+    }
+
+    /// Generates keys in advance some time after the start or the last creation of a set, so that the first call of a
+    /// function does not wait for them. Temporary platforms that evaluate a single expression don't waste CPU time on
+    /// this.
+    fn stock_identities(&mut self) {
+        if self.stock_after.is_none_or(|made| made.elapsed() < QUIET) || !self.making.is_empty() {
+            return;
+        }
+        self.stock_after = None;
+        let identities = self.identities.clone();
+        std::thread::spawn(move || {
+            if let Err(error) = identities.stock(SPARE_IDENTITIES) {
+                tracing::warn!(%error, "can't create keys in advance");
+            }
+        });
+    }
+}
+
+/// Receives faults from the event bus.
+async fn receive_faults(bus: Arc<dyn Queue>, faults: mpsc::Sender<Message>, lease: Duration) {
+    loop {
+        match bus.receive(10, lease, Duration::from_secs(20)).await {
+            Ok(messages) => {
+                for message in messages {
+                    if faults.send(message).await.is_err() {
+                        return;
+                    }
+                }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "can't receive events; retrying");
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        }
+    }
+}
+
+/// A task that is aborted when this is dropped.
+struct AbortOnDrop(tokio::task::JoinHandle<()>);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
