@@ -1,6 +1,6 @@
 //! Shows the line of a text that has an error, with a caret under the wrong part.
 
-use std::{fmt, ops::Range};
+use std::{borrow::Cow, fmt, ops::Range};
 use unicode_width::UnicodeWidthChar;
 
 /// The number of columns that are shown, because an expression may be a single line of a megabyte.
@@ -89,6 +89,17 @@ pub fn visible(character: char) -> char {
         _ if character.is_control() || is_turning(character) => char::REPLACEMENT_CHARACTER,
         _ => character,
     }
+}
+
+/// Replaces control characters, which a terminal would obey: parts of the text come from files and other
+/// machines.
+#[must_use]
+pub fn tame(text: &str) -> Cow<'_, str> {
+    let is_plain = |character: char| character == '\n' || visible(character) == character;
+    if text.chars().all(is_plain) {
+        return text.into();
+    }
+    text.chars().map(|character| if character == '\n' { character } else { visible(character) }).collect()
 }
 
 /// Whether the character changes the direction of the text, which can disguise a line.

@@ -19,6 +19,8 @@ mod inject;
 mod input;
 mod keys;
 mod logs;
+mod options;
+mod output;
 mod plan;
 mod platform;
 mod run;
@@ -34,43 +36,19 @@ mod up;
 mod variables;
 mod verify;
 
+pub use failure::Exit;
+pub use platform::Up;
+
 use crate::{
     control::{self, Daemon},
-    log::{self, LogFormat},
+    log,
     process::open_many_files,
 };
-use clap::{Args, Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use failure::Failure;
-use input::file;
-pub use platform::Up;
-use quorate_cluster::backend::process::Program;
-use quorate_core::{
-    config::{LoadedConfig, Sources},
-    excerpt,
-    text::{bare, utf8},
-};
-use std::{
-    borrow::Cow,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
-use zeroize::Zeroizing;
-
-/// How a command ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    /// The command succeeded.
-    Answer = 0,
-    /// The expression, receipt or proof is invalid.
-    Expression = 1,
-    /// Invalid arguments or configuration.
-    Usage = 2,
-    /// No platform is reachable.
-    Unavailable = 3,
-    /// The command timed out or was interrupted.
-    TimedOut = 4,
-}
+use options::GlobalOptions;
+use quorate_core::text::bare;
+use std::{process::ExitCode, time::Duration};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -98,97 +76,6 @@ pub struct Cli {
     global: GlobalOptions,
     #[command(subcommand)]
     command: Command,
-}
-
-/// Options of every command.
-#[derive(Args, Debug)]
-pub(crate) struct GlobalOptions {
-    /// Prints results and errors as JSON.
-    #[arg(long, global = true, help_heading = "Output")]
-    pub(crate) json: bool,
-    /// Log level (error, warn, info, debug, trace) or filter, such as quorate::gateway=debug; logs go to
-    /// standard error.
-    #[arg(long, global = true, value_name = "FILTER", env = "QUORATE_LOG", help_heading = "Output")]
-    #[arg(hide_env_values = true)]
-    log: Option<String>,
-    /// Format of log lines.
-    #[arg(long, global = true, value_enum, value_name = "text|json", default_value = "text")]
-    #[arg(help_heading = "Output", hide_possible_values = true)]
-    log_format: LogFormat,
-    /// Lets administrators make pods fail. `quorate up --play` starts its processes with it.
-    #[arg(long, global = true, hide = true)]
-    accept_faults: bool,
-}
-
-/// Options that select and override the configuration.
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Configuration")]
-pub(crate) struct ConfigOptions {
-    /// Configuration file; without it, ./quorate.toml is read if it exists.
-    #[arg(long, value_name = "FILE", env = "QUORATE_CONFIG", hide_env_values = true, value_parser = file())]
-    config: Option<PathBuf>,
-    /// Data folder: keys, the database and journals.
-    #[arg(long, value_name = "DIR")]
-    data: Option<PathBuf>,
-    /// Overrides a configuration key, such as limits.nodes=1000; `quorate config check` lists all keys.
-    #[arg(long, value_name = "KEY=VALUE")]
-    set: Vec<String>,
-}
-
-/// Options that select the platform and authenticate with it.
-#[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Platform")]
-pub(crate) struct PlatformOptions {
-    /// URL of the platform's gateway; without it, the platform that `quorate up` runs on the same data
-    /// folder.
-    #[arg(long, value_name = "URL", env = "QUORATE_URL", hide_env_values = true)]
-    url: Option<String>,
-    /// CA certificates to trust for an https:// gateway (PEM); without it, those of the system.
-    #[arg(long, value_name = "FILE", env = "QUORATE_CA", hide_env_values = true, value_parser = file())]
-    ca: Option<PathBuf>,
-    /// File with the access token for the gateway; without it, the token in QUORATE_TOKEN.
-    #[arg(long, value_name = "FILE", env = "QUORATE_TOKEN_FILE", hide_env_values = true, value_parser = file())]
-    token_file: Option<PathBuf>,
-}
-
-/// The path, unless it is empty: variables that are declared but not set reach a program as empty texts.
-fn given(path: &Option<PathBuf>) -> Option<&Path> {
-    path.as_deref().filter(|path| !path.as_os_str().is_empty())
-}
-
-impl PlatformOptions {
-    /// The gateway's URL.
-    pub(crate) fn url(&self) -> Option<&str> {
-        self.url.as_deref().map(bare).filter(|url| !url.is_empty())
-    }
-
-    /// The file of trusted CA certificates.
-    pub(crate) fn ca(&self) -> Option<&Path> {
-        given(&self.ca)
-    }
-
-    /// The access token. It can't be given as an argument, because every user of a machine sees the arguments
-    /// of its processes.
-    fn token(&self) -> Result<Option<Zeroizing<String>>, Failure> {
-        let (place, text) = match given(&self.token_file) {
-            Some(path) => {
-                let bytes = std::fs::read(path)
-                    .map(Zeroizing::new)
-                    .map_err(|source| Failure::Read { path: path.to_owned(), source })?;
-                (path.display().to_string(), String::from_utf8_lossy(&utf8(&bytes)).into_owned())
-            }
-            None => {
-                let text = std::env::var_os("QUORATE_TOKEN").unwrap_or_default();
-                ("QUORATE_TOKEN".to_owned(), text.to_string_lossy().into_owned())
-            }
-        };
-        let text = Zeroizing::new(text);
-        let token = Zeroizing::new(bare(&text).to_owned());
-        if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Failure::NotAToken { place });
-        }
-        Ok(Some(token).filter(|token| !token.is_empty()))
-    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -325,8 +212,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Scale(scale) => wait_for(scale.run(&global)),
         Command::Simulate(simulate) => simulate.run(&global),
         Command::Config(config) => config.run(&global),
-        Command::Completions(completions) => completions.run(),
-        Command::Man(man) => man.run(),
+        Command::Completions(completions) => completions.run(Cli::command()),
+        Command::Man(man) => man.run(Cli::command()),
         Command::Verify(verify) => verify.run(&global),
         Command::Audit(audit) => audit.run(&global),
         Command::Keys(keys) => wait_for(keys.run(&global)),
@@ -370,58 +257,4 @@ fn run_on(
     // for that, because its supervisor restarts it only after it has exited.
     runtime.shutdown_timeout(REMAINS);
     outcome
-}
-
-impl GlobalOptions {
-    /// This binary as a child process runs it, with the same log options.
-    pub(crate) fn program(&self) -> Result<Program, Failure> {
-        let binary = std::env::current_exe().map_err(Failure::Runtime)?;
-        let log = self.log.iter().flat_map(|filter| ["--log".to_owned(), filter.clone()]);
-        let format = ["--log-format".to_owned(), self.log_format.to_string()];
-        Ok(Program { binary, arguments: log.chain(format).collect() })
-    }
-}
-
-impl ConfigOptions {
-    /// Loads the configuration. `flags` (flag, key, value) override everything else.
-    pub(crate) fn load(&self, flags: &[(&str, &str, String)]) -> Result<LoadedConfig, Failure> {
-        let mut all = Vec::new();
-        for set in &self.set {
-            let (key, value) = set.split_once('=').ok_or_else(|| Failure::Set { given: set.clone() })?;
-            all.push((format!("--set {key}"), key.trim().to_owned(), value.trim().to_owned()));
-        }
-        if let Some(data) = &self.data {
-            all.push(("--data".to_owned(), "data".to_owned(), data.display().to_string()));
-        }
-        all.extend(flags.iter().map(|(flag, key, value)| ((*flag).into(), (*key).into(), value.clone())));
-        Ok(Sources::of_process(given(&self.config).map(Path::to_owned), all).load()?)
-    }
-}
-
-/// Prints a result.
-pub(crate) fn print(text: &str) -> Result<(), Failure> {
-    use std::io::Write;
-    let text = tame(text);
-    let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes())
-        .and_then(|()| if text.ends_with('\n') { Ok(()) } else { out.write_all(b"\n") })
-        .and_then(|()| out.flush())
-        .map_err(Failure::Output)
-}
-
-/// Replaces control characters, which a terminal would obey: parts of the text come from files and other
-/// machines.
-fn tame(text: &str) -> Cow<'_, str> {
-    let is_plain = |character: char| character == '\n' || excerpt::visible(character) == character;
-    if text.chars().all(is_plain) {
-        return text.into();
-    }
-    text.chars()
-        .map(|character| if character == '\n' { character } else { excerpt::visible(character) })
-        .collect()
-}
-
-/// Prints a result as JSON.
-pub(crate) fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
-    print(&serde_json::to_string_pretty(value).expect("results are plain data"))
 }

@@ -5,6 +5,7 @@
 //! supervisor over standard input and output: it receives the [`ControlSetup`] and then reports about pods, and it
 //! sends orders for pods and the gateway's address. When its input ends, it ends, too.
 
+mod daemon;
 mod life;
 mod pods;
 
@@ -12,6 +13,8 @@ use crate::{
     process::tell_service_manager,
     supervisor::{ControlSetup, FromControl, ToControl},
 };
+pub use daemon::{Daemon, Failure};
+use daemon::{LEASE, instance, listen};
 pub(crate) use life::PLACE;
 use pods::PodManager;
 use quorate_admin as admin;
@@ -23,7 +26,6 @@ use quorate_cluster::{
 use quorate_core::{
     config::{Config, PodBackend},
     fault::{self, FailureMode, Fault},
-    hex, identity,
     network::Network,
     pod,
     retry::Retries,
@@ -42,20 +44,16 @@ use quorate_scheduler as scheduler;
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::Duration,
 };
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines, Stdin},
-    net::TcpListener,
     sync::{mpsc, watch},
     task::JoinSet,
 };
 
-/// The time to live of a daemon's announcement and leadership after its last renewal.
-const LEASE: Duration = Duration::from_secs(3);
-
-/// The same if all daemons are in this process. Its next start removes them in any case, and each renewal would be
+/// The [`LEASE`] if all daemons are in this process. Its next start removes them in any case, and each renewal would be
 /// synced to disk.
 const LEASE_ALONE: Duration = Duration::from_secs(3600);
 
@@ -64,41 +62,6 @@ const ALIVE_EVERY: Duration = Duration::from_secs(5);
 
 /// The time limit for a graceful shutdown of the daemons.
 const GRACE: Duration = Duration::from_secs(2);
-
-/// Why a daemon can't run, in one line.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
-
-/// A daemon of the control plane.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Daemon {
-    /// Serves the HTTP API.
-    Gateway,
-    /// Runs expressions.
-    Scheduler,
-    /// Creates and repairs worker sets.
-    Cluster,
-    /// Detects faults.
-    Admin,
-    /// Decides how many worker sets each function has.
-    Autoscaler,
-}
-
-impl Daemon {
-    /// All of them, in the order in which they start.
-    pub const ALL: [Self; 5] = [Self::Cluster, Self::Scheduler, Self::Gateway, Self::Admin, Self::Autoscaler];
-
-    /// The subcommand's name.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Gateway => "gateway",
-            Self::Scheduler => "scheduler",
-            Self::Cluster => "cluster",
-            Self::Admin => "admin",
-            Self::Autoscaler => "autoscaler",
-        }
-    }
-}
 
 /// The folder for the state of a persistent platform.
 #[must_use]
@@ -518,26 +481,6 @@ where
         leadership.resign().await;
         return outcome.map_err(Into::into);
     }
-}
-
-async fn listen(key: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
-    TcpListener::bind(address).await.map_err(|error| {
-        format!("can't listen on {address}: {error}; choose another address with `{key}`").into()
-    })
-}
-
-/// A name for this instance that is unique among all machines. The host's name and the process ID don't
-/// suffice: in containers all daemons may have the same process ID, and a restarted container keeps its host
-/// name.
-fn instance() -> String {
-    static INSTANCE: OnceLock<String> = OnceLock::new();
-    let make = || {
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        // Without random numbers, no other part of the platform could start either.
-        let life = identity::seed().map(|seed| hex::encode(&seed[..3])).unwrap_or_default();
-        format!("{host}-{}-{life}", std::process::id())
-    };
-    INSTANCE.get_or_init(make).clone()
 }
 
 async fn write_lines(mut lines: mpsc::UnboundedReceiver<FromControl>) {

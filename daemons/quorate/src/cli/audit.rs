@@ -1,7 +1,9 @@
 //! `quorate audit`: compares two receipts.
 
 use super::{
-    Failure, GlobalOptions, print, print_json,
+    failure::Failure,
+    options::GlobalOptions,
+    output::{print, print_json},
     verify::{keys_in, read, say_trust},
 };
 use clap::Args;

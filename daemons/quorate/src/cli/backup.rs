@@ -1,6 +1,10 @@
 //! `quorate backup`: creates a backup of a platform's data, from which another platform can start.
 
-use super::{ConfigOptions, Failure, GlobalOptions, print, print_json};
+use super::{
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions},
+    output::{print, print_json},
+};
 use crate::{
     control::{PLACE, state_folder},
     process::keep_private,

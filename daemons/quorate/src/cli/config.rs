@@ -1,6 +1,10 @@
 //! `quorate config check`: prints every setting with its value and source.
 
-use super::{ConfigOptions, Failure, GlobalOptions, print, print_json};
+use super::{
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions},
+    output::{print, print_json},
+};
 use clap::{Args, Subcommand};
 use quorate_core::config::{LoadedConfig, ValueSource};
 use std::fmt::Write as _;

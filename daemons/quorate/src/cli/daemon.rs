@@ -1,6 +1,9 @@
 //! The subcommands that run daemons and pods.
 
-use super::{ConfigOptions, Failure, GlobalOptions};
+use super::{
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions},
+};
 use crate::{
     control::{self, Daemon},
     data_lock::DataLock,

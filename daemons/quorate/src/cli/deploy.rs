@@ -1,10 +1,11 @@
 //! `quorate deploy` and `quorate functions`: deploy and manage functions.
 
 use super::{
-    ConfigOptions, Failure, GlobalOptions, PlatformOptions,
+    failure::Failure,
     input::size,
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::{print, print_json},
     platform::Platform,
-    print, print_json,
     table::table,
     variables::{Variables, warn_unless_read},
     verify::read,

@@ -1,7 +1,10 @@
 //! `quorate dlq`: dead letters, which are messages that were received too often without success.
 
 use super::{
-    ConfigOptions, Failure, GlobalOptions, PlatformOptions, platform::Platform, print, print_json,
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::{print, print_json},
+    platform::Platform,
     table::table,
 };
 use clap::{Args, Subcommand};

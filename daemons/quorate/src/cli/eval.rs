@@ -1,10 +1,12 @@
 //! `quorate eval`: computes an expression.
 
 use super::{
-    ConfigOptions, Failure, GlobalOptions, PlatformOptions, explain,
+    explain,
+    failure::Failure,
     input::{text, time},
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::{print, print_json},
     platform::{self, Platform},
-    print, print_json,
 };
 use clap::Args;
 use quorate_core::{expression, function::Function, shutdown::asked_to_end};

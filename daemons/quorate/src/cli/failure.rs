@@ -1,11 +1,11 @@
 //! Errors of commands: their messages and exit codes.
 
-use super::{Exit, env_file::EnvFileError, simulate::SimulateError, tame};
+use super::env_file::EnvFileError;
 use crate::{control, data_lock::DataLockError, log::FilterError, supervisor::SupervisorError};
 use quorate_core::{
     config::ConfigErrors,
     environment::EnvironmentError,
-    excerpt::Excerpt,
+    excerpt::{Excerpt, tame},
     fault::FaultProofError,
     identity::IdentityError,
     receipt::{AuditError, ReceiptError},
@@ -14,7 +14,23 @@ use quorate_core::{
 };
 use quorate_dag::ExpressionError;
 use quorate_gateway::{api::Problem, client::ClientError};
+use quorate_scaler::sim::{TraceError, WorkloadError};
 use std::{io, path::PathBuf};
+
+/// How a command ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// The command succeeded.
+    Answer = 0,
+    /// The expression, receipt or proof is invalid.
+    Expression = 1,
+    /// Invalid arguments or configuration.
+    Usage = 2,
+    /// No platform is reachable.
+    Unavailable = 3,
+    /// The command timed out or was interrupted.
+    TimedOut = 4,
+}
 
 /// An error that ends a command.
 #[derive(Debug, thiserror::Error)]
@@ -109,6 +125,38 @@ pub(crate) enum Failure {
     /// The control plane failed. It has told its supervisor, or written it to the log.
     #[error("the control plane failed")]
     Control,
+}
+
+/// Why the loads can't be replayed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SimulateError {
+    /// The file is not a trace.
+    #[error("{}: {source}", path.display())]
+    Trace { path: PathBuf, source: TraceError },
+    /// The file is binary: a spreadsheet or a compressed file.
+    #[error("{} is not a text file: save it as CSV, or decompress it", path.display())]
+    Binary { path: PathBuf },
+    /// The file is larger than the limit.
+    #[error("{} is larger than {} MiB, the limit for a trace", path.display(), limit >> 20)]
+    Large { path: PathBuf, limit: u64 },
+    /// Two traces would have the same column and chart.
+    #[error("two traces are named {name:?}, after their files; rename {}", path.display())]
+    SameName { name: String, path: PathBuf },
+    /// More lines than a chart has colours.
+    #[error("a chart shows at most {most} policies, not {given}; name fewer with --policy")]
+    Crowded { given: usize, most: usize },
+    /// The trace has too few points for a line.
+    #[error(
+        "{} covers {seconds} s, and a chart needs at least {least} s; omit --chart, or use a longer trace",
+        path.display()
+    )]
+    Short { path: PathBuf, seconds: u64, least: u64 },
+    /// The trace yields no requests.
+    #[error("{}: {source}", path.display())]
+    Workload { path: PathBuf, source: WorkloadError },
+    /// The chart could not be drawn.
+    #[error("can't draw {}: {detail}", path.display())]
+    Chart { path: PathBuf, detail: String },
 }
 
 impl Failure {

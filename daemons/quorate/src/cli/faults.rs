@@ -1,7 +1,10 @@
 //! `quorate faults`: processes that failed or lied, with the evidence and the repair.
 
 use super::{
-    ConfigOptions, Failure, GlobalOptions, PlatformOptions, platform::Platform, print, print_json,
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::{print, print_json},
+    platform::Platform,
     table::table,
 };
 use clap::Args;

@@ -1,7 +1,7 @@
 //! Completion scripts and manual pages, generated from the definitions of the commands.
 
-use super::{Cli, Failure, print};
-use clap::{Args, CommandFactory};
+use super::{failure::Failure, output::print};
+use clap::{Args, Command};
 use clap_complete::Shell;
 use std::path::PathBuf;
 
@@ -12,9 +12,9 @@ pub(crate) struct Completions {
 }
 
 impl Completions {
-    pub(super) fn run(&self) -> Result<(), Failure> {
+    pub(super) fn run(&self, mut command: Command) -> Result<(), Failure> {
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut Cli::command(), "quorate", &mut script);
+        clap_complete::generate(self.shell, &mut command, "quorate", &mut script);
         print(&String::from_utf8_lossy(&script))
     }
 }
@@ -27,8 +27,7 @@ pub(crate) struct Man {
 }
 
 impl Man {
-    pub(super) fn run(&self) -> Result<(), Failure> {
-        let command = Cli::command();
+    pub(super) fn run(&self, command: Command) -> Result<(), Failure> {
         match &self.to {
             Some(folder) => std::fs::create_dir_all(folder)
                 .and_then(|()| clap_mangen::generate_to(command, folder))

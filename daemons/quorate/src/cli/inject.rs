@@ -1,6 +1,11 @@
 //! `quorate inject`: makes a pod of a platform fail that was started for this.
 
-use super::{ConfigOptions, Failure, GlobalOptions, PlatformOptions, platform::Platform, print, print_json};
+use super::{
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::{print, print_json},
+    platform::Platform,
+};
 use clap::{Args, ValueEnum};
 use quorate_gateway::api::{InjectedFault, Injection};
 

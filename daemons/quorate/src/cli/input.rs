@@ -1,6 +1,6 @@
 //! Parsers of arguments that several commands share.
 
-use super::Failure;
+use super::failure::Failure;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use quorate_core::{
     config::{parse_time, quantity},

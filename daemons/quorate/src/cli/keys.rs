@@ -1,6 +1,12 @@
 //! `quorate keys`: the signing keys of workers and replicas.
 
-use super::{ConfigOptions, Failure, GlobalOptions, platform::progress, print, print_json, table::table};
+use super::{
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions},
+    output::{print, print_json},
+    platform::progress,
+    table::table,
+};
 use clap::{Args, Subcommand};
 use quorate_core::{config::Replication, hex, identity::Identities, receipt::ReplicaKeys};
 use quorate_dag::BuiltIn;

@@ -1,7 +1,13 @@
 //! `quorate logs`: what a deployed function wrote to its log.
 
-use super::{ConfigOptions, Failure, GlobalOptions, PlatformOptions, platform::Platform, print, tame};
+use super::{
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::print,
+    platform::Platform,
+};
 use clap::Args;
+use quorate_core::excerpt::tame;
 use quorate_gateway::api::{LogEntry, LogPart};
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,10 +1,11 @@
 //! `quorate plan`: shows an expression's operations and their order without running them.
 
 use super::{
-    ConfigOptions, Failure, GlobalOptions,
     explain::label,
+    failure::Failure,
     input::{text, time},
-    print, print_json,
+    options::{ConfigOptions, GlobalOptions},
+    output::{print, print_json},
 };
 use clap::Args;
 use quorate_core::expression;

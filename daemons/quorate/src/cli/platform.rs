@@ -1,7 +1,7 @@
 //! Connects a command to a platform: the one at --url, the one that runs on the same data folder, or a
 //! temporary one.
 
-use super::{Failure, PlatformOptions};
+use super::{failure::Failure, options::PlatformOptions};
 use crate::{
     data_lock::{self, DataLock},
     supervisor,

@@ -1,9 +1,11 @@
 //! `quorate run`: runs a function of a WebAssembly module on this machine without a platform.
 
 use super::{
-    Failure, GlobalOptions,
+    failure::Failure,
     input::size,
-    print, print_json, state,
+    options::GlobalOptions,
+    output::{print, print_json},
+    state,
     variables::{Variables, warn_unless_read},
 };
 use clap::Args;

@@ -1,8 +1,12 @@
 //! `quorate scale`: sets a function's number of worker sets, or shows how it came about.
 
 use super::{
-    ConfigOptions, Failure, GlobalOptions, PlatformOptions, faults::time, platform::Platform, print,
-    print_json, table::table,
+    failure::Failure,
+    faults::time,
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::{print, print_json},
+    platform::Platform,
+    table::table,
 };
 use clap::Args;
 use quorate_gateway::api::ScalingStatus;

@@ -4,7 +4,11 @@ mod chart;
 mod runs;
 mod tables;
 
-use super::{Failure, GlobalOptions, print, print_json};
+use super::{
+    failure::{Failure, SimulateError},
+    options::GlobalOptions,
+    output::{print, print_json},
+};
 use clap::{
     Args, ValueEnum,
     builder::{PossibleValuesParser, TypedValueParser},
@@ -12,9 +16,9 @@ use clap::{
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use quorate_scaler::{
     policy::Name,
-    sim::{Recording, Service, TraceError, Workload, WorkloadError},
+    sim::{Recording, Service, Workload},
 };
-use runs::Plan;
+use runs::{Plan, Subject};
 use std::{
     borrow::Cow, collections::HashSet, fs::File, hash::Hash, io::Read, num::NonZeroUsize, path::PathBuf,
 };
@@ -80,26 +84,6 @@ pub(crate) struct Simulate {
     threads: Option<NonZeroUsize>,
 }
 
-/// What scales the pods in a replay: a policy, or the reference that knows the future rate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Subject {
-    Policy(Name),
-    Forecast,
-}
-
-impl Subject {
-    fn all() -> impl Iterator<Item = Self> {
-        Name::ALL.iter().copied().map(Self::Policy).chain([Self::Forecast])
-    }
-
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Policy(name) => name.as_str(),
-            Self::Forecast => "forecast",
-        }
-    }
-}
-
 /// Parses a name; clap suggests the nearest one for a wrong name.
 fn subjects() -> impl TypedValueParser<Value = Subject> {
     PossibleValuesParser::new(Subject::all().map(Subject::name))
@@ -110,38 +94,6 @@ fn subjects() -> impl TypedValueParser<Value = Subject> {
 enum ServiceTimes {
     Exponential,
     Deterministic,
-}
-
-/// Why the loads can't be replayed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SimulateError {
-    /// The file is not a trace.
-    #[error("{}: {source}", path.display())]
-    Trace { path: PathBuf, source: TraceError },
-    /// The file is binary: a spreadsheet or a compressed file.
-    #[error("{} is not a text file: save it as CSV, or decompress it", path.display())]
-    Binary { path: PathBuf },
-    /// The file is larger than the limit.
-    #[error("{} is larger than {} MiB, the limit for a trace", path.display(), TRACE_BYTES_MAX >> 20)]
-    Large { path: PathBuf },
-    /// Two traces would have the same column and chart.
-    #[error("two traces are named {name:?}, after their files; rename {}", path.display())]
-    SameName { name: String, path: PathBuf },
-    /// More lines than a chart has colours.
-    #[error("a chart shows at most {} policies, not {given}; name fewer with --policy", chart::POLICIES_MAX)]
-    Crowded { given: usize },
-    /// The trace has too few points for a line.
-    #[error(
-        "{} covers {seconds} s, and a chart needs at least {} s; omit --chart, or use a longer trace",
-        path.display(), chart::SECONDS_MIN
-    )]
-    Short { path: PathBuf, seconds: u64 },
-    /// The trace yields no requests.
-    #[error("{}: {source}", path.display())]
-    Workload { path: PathBuf, source: WorkloadError },
-    /// The chart could not be drawn.
-    #[error("can't draw {}: {detail}", path.display())]
-    Chart { path: PathBuf, detail: String },
 }
 
 impl Simulate {
@@ -164,7 +116,7 @@ impl Simulate {
         };
         let charted = if self.policy.is_empty() { &CHARTED[..] } else { &self.policy };
         if self.chart.is_some() && charted.len() > chart::POLICIES_MAX {
-            return Err(SimulateError::Crowded { given: charted.len() }.into());
+            return Err(SimulateError::Crowded { given: charted.len(), most: chart::POLICIES_MAX }.into());
         }
         // All traces are read before the first replay, so that an error does not appear only after minutes.
         let traces: Vec<_> = self.traces.iter().map(trace).collect::<Result<_, _>>()?;
@@ -176,9 +128,8 @@ impl Simulate {
             let short =
                 traces.iter().find(|(_, recording, _)| recording.trace.seconds() < chart::SECONDS_MIN);
             if let Some((_, recording, path)) = short {
-                return Err(
-                    SimulateError::Short { path: path.clone(), seconds: recording.trace.seconds() }.into()
-                );
+                let (seconds, least) = (recording.trace.seconds(), chart::SECONDS_MIN);
+                return Err(SimulateError::Short { path: path.clone(), seconds, least }.into());
             }
             std::fs::create_dir_all(folder)
                 .map_err(|source| Failure::Write { path: folder.clone(), source })?;
@@ -227,7 +178,7 @@ fn trace(path: &PathBuf) -> Result<(String, Recording, PathBuf), Failure> {
         .and_then(|file| file.take(TRACE_BYTES_MAX + 1).read_to_end(&mut bytes))
         .map_err(|source| Failure::Read { path: path.clone(), source })?;
     if bytes.len() as u64 > TRACE_BYTES_MAX {
-        return Err(SimulateError::Large { path: path.clone() }.into());
+        return Err(SimulateError::Large { path: path.clone(), limit: TRACE_BYTES_MAX }.into());
     }
     let text = text(&bytes).ok_or_else(|| SimulateError::Binary { path: path.clone() })?;
     let recording =

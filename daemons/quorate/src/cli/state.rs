@@ -1,7 +1,11 @@
 //! `quorate state`: the entries of a module that keeps state, and the file in which `quorate run` keeps them.
 
 use super::{
-    ConfigOptions, Failure, GlobalOptions, PlatformOptions, platform::Platform, print, table::table,
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::print,
+    platform::Platform,
+    table::table,
 };
 use clap::Args;
 use quorate_core::hex;

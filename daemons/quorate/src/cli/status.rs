@@ -1,9 +1,10 @@
 //! `quorate status`: a platform's processes and queues.
 
 use super::{
-    ConfigOptions, Failure, GlobalOptions, PlatformOptions,
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::{print, print_json},
     platform::Platform,
-    print, print_json,
     table::{columns, table},
 };
 use clap::Args;

@@ -1,6 +1,10 @@
 //! `quorate tls`: certificates for mutual TLS inside a platform on several machines.
 
-use super::{Failure, GlobalOptions, print, print_json};
+use super::{
+    failure::Failure,
+    options::GlobalOptions,
+    output::{print, print_json},
+};
 use clap::{Args, Subcommand};
 use quorate_core::tls::{Authority, NAMES, Role, TlsError};
 use serde_json::json;

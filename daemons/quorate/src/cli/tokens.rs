@@ -1,6 +1,11 @@
 //! `quorate tokens`: access tokens for the gateway.
 
-use super::{ConfigOptions, Failure, GlobalOptions, print, print_json, table::table};
+use super::{
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions},
+    output::{print, print_json},
+    table::table,
+};
 use clap::{Args, Subcommand};
 use quorate_core::token::{Scope, Tokens as Known};
 use serde_json::json;

@@ -3,15 +3,16 @@
 mod screen;
 mod terminal;
 
-use super::{ConfigOptions, Failure, GlobalOptions, PlatformOptions, platform::Platform, print};
+use super::{
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    output::print,
+    platform::Platform,
+};
 use clap::Args;
 use quorate_core::config::parse_time;
-use quorate_gateway::{
-    api::{FaultStatus, ProcessStatus, QueueStatus, ScalingStatus},
-    client::{Client, ClientError},
-};
-use screen::Screen;
-use serde::Serialize;
+use quorate_gateway::client::{Client, ClientError};
+use screen::{PlatformState, Screen};
 use std::{
     io::IsTerminal,
     time::{Duration, Instant},
@@ -58,15 +59,6 @@ fn every(text: &str) -> Result<Duration, String> {
     let time = parse_time(text).ok_or("expected a time such as 250ms, 1s or 1m")?;
     let bounds = Duration::from_millis(100)..=Duration::from_secs(3600);
     if bounds.contains(&time) { Ok(time) } else { Err("must be between 100ms and 1h".into()) }
-}
-
-/// The state of a platform at one moment.
-#[derive(Debug, Default, Serialize)]
-struct PlatformState {
-    processes: Vec<ProcessStatus>,
-    scaling: Vec<ScalingStatus>,
-    queues: Vec<QueueStatus>,
-    faults: Vec<FaultStatus>,
 }
 
 impl PlatformState {

@@ -1,6 +1,11 @@
 //! `quorate up`: runs a whole platform on this machine until Ctrl-C.
 
-use super::{ConfigOptions, Failure, GlobalOptions, platform::Up, print, print_json};
+use super::{
+    failure::Failure,
+    options::{ConfigOptions, GlobalOptions},
+    output::{print, print_json},
+    platform::Up,
+};
 use crate::{
     control::state_folder,
     data_lock::DataLock,

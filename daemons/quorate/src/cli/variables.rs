@@ -1,6 +1,6 @@
 //! The options with which commands set a function's environment variables.
 
-use super::{Failure, env_file};
+use super::{env_file, failure::Failure};
 use clap::Args;
 use quorate_core::{
     environment::{ENVIRONMENT_BYTES_MAX, VariableChanges},

@@ -1,6 +1,10 @@
 //! `quorate verify`: verifies a receipt, or the proof that a replica lied.
 
-use super::{Failure, GlobalOptions, print, print_json};
+use super::{
+    failure::Failure,
+    options::GlobalOptions,
+    output::{print, print_json},
+};
 use clap::Args;
 use quorate_core::{
     deployed,

@@ -7,7 +7,7 @@
 //! state, so nothing is lost. Those that keep state continue with the journals in the copy, because nothing else has it.
 //! A backup has no journals. There, new sets begin with the states that it contains.
 
-use super::Failure;
+use super::daemon::Failure;
 use quorate_core::{
     config::Config,
     set::{CONDEMNED, DAEMONS, SETS, SetRecord, SetState, keeps_state},

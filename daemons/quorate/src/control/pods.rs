@@ -1,7 +1,7 @@
 //! Starts the cluster service with its backend for pods: as part of a platform on one machine, or as a
 //! separate daemon.
 
-use super::{Daemon, Failure, LEASE, instance, listen};
+use super::daemon::{Daemon, Failure, LEASE, instance, listen};
 use quorate_cluster::{
     self as cluster,
     backend::{

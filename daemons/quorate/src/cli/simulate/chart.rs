@@ -1,10 +1,10 @@
 //! Charts of a replay: the load, each policy's pods, and how long the oldest request in the queue has waited.
 
 use super::{
-    Failure, SimulateError, Subject,
-    runs::{Plan, Recorded},
+    runs::{Plan, Recorded, Subject},
     tables::significant,
 };
+use crate::cli::failure::{Failure, SimulateError};
 use plotters::{
     coord::{
         Shift,

@@ -1,10 +1,9 @@
 //! Runs the replays on all cores.
 
-use super::Subject;
 use indicatif::ProgressBar;
 use quorate_scaler::{
     Seconds,
-    policy::AnyPolicy,
+    policy::{AnyPolicy, Name},
     sim::{Oracle, Outcome, Replay, Service, Workload, forecast},
 };
 use serde::Serialize;
@@ -16,6 +15,26 @@ use std::{
     },
     thread,
 };
+
+/// What scales the pods in a replay: a policy, or the reference that knows the future rate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Subject {
+    Policy(Name),
+    Forecast,
+}
+
+impl Subject {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        Name::ALL.iter().copied().map(Self::Policy).chain([Self::Forecast])
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Policy(name) => name.as_str(),
+            Self::Forecast => "forecast",
+        }
+    }
+}
 
 /// The combinations that every workload is replayed with.
 pub(super) struct Plan {

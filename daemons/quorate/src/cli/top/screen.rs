@@ -2,10 +2,10 @@
 
 use super::{
     super::{faults::time, status::size_of},
-    PlatformState,
     terminal::{Line, Span, Style, cut},
 };
 use quorate_gateway::api::{FaultStatus, ProcessStatus, QueueStatus, ScalingStatus};
+use serde::Serialize;
 use std::{
     collections::{BTreeMap, VecDeque},
     time::{Duration, Instant},
@@ -16,6 +16,15 @@ const HISTORY: usize = 60;
 
 /// Number of faults on the screen.
 const FAULTS: usize = 6;
+
+/// The state of a platform at one moment.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct PlatformState {
+    pub(super) processes: Vec<ProcessStatus>,
+    pub(super) scaling: Vec<ScalingStatus>,
+    pub(super) queues: Vec<QueueStatus>,
+    pub(super) faults: Vec<FaultStatus>,
+}
 
 /// The state that the screen shows.
 pub(super) struct Screen {
