@@ -8,6 +8,8 @@ mod prompt;
 mod scaled;
 mod totals;
 
+pub use scaled::AutoscalerError;
+
 use quorate_core::{
     config::Config,
     function::Function,
@@ -25,7 +27,7 @@ use quorate_engines::{
     queue::{Depth, QueueName},
     store::{Entry, StoreError},
 };
-use quorate_scaler::{Expected, InvalidLimits, Observation, Seconds};
+use quorate_scaler::{Expected, Observation, Seconds};
 use scaled::ScaledFunction;
 use std::{
     collections::{BTreeMap, HashMap, btree_map},
@@ -33,10 +35,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tonic::transport::Channel;
-use totals::{Sample, Totals};
-
-/// The interval between two samples.
-const TICK: Duration = Duration::from_secs(1);
+use totals::{Sample, TICK, Totals};
 
 /// The interval at which the policies' states are stored for the next leader.
 const KEEP: Duration = Duration::from_secs(60);
@@ -44,19 +43,6 @@ const KEEP: Duration = Duration::from_secs(60);
 /// The time limit for answers of schedulers and the cluster service. A sample with a missing answer is
 /// invalid.
 const PATIENCE: Duration = Duration::from_millis(500);
-
-/// Why the autoscaler ended.
-#[derive(Debug, thiserror::Error)]
-pub enum AutoscalerError {
-    /// The limits of a function contradict each other.
-    #[error("invalid scaling limits for function {function}: {source}")]
-    Limits {
-        /// The function.
-        function: Function,
-        /// Why.
-        source: InvalidLimits,
-    },
-}
 
 /// Runs until shutdown.
 ///

@@ -3,7 +3,7 @@
 //! The policies `lean`, `balanced` and `strict` assume that an operation takes some milliseconds until they have seen
 //! many of them. A function whose calls take a second would get its second worker late or never.
 
-use super::TICK;
+use super::totals::TICK;
 use quorate_scaler::{
     Decision, Observation, Reason, Seconds,
     policy::{AnyPolicy, AnyState, Policy},

@@ -1,6 +1,9 @@
 //! The scaling of one function: its policy, its state between ticks, and the publication of decisions.
 
-use super::{AutoscalerError, TICK, prompt::Prompt, totals::Sample};
+use super::{
+    prompt::Prompt,
+    totals::{Sample, TICK},
+};
 use metrics::{Counter, counter};
 use quorate_core::{
     config::{FunctionConfig, Scaling},
@@ -10,7 +13,7 @@ use quorate_core::{
     telemetry,
 };
 use quorate_scaler::{
-    Fallback, Limited, LimitedState, Limits, Observation, Policy, Reason, Ruling, Seconds,
+    Fallback, InvalidLimits, Limited, LimitedState, Limits, Observation, Policy, Reason, Ruling, Seconds,
     policy::{AnyPolicy, AnyState, Conditions, Name, Threshold, ThresholdSettings},
 };
 use std::{collections::HashSet, num::NonZeroU32, time::Duration};
@@ -29,6 +32,19 @@ const SERVICE_PRIOR: Seconds = Seconds::from_micros(2_000);
 
 /// The number of successive ticks without any operation after which the layer queue is not read until the next one.
 const AT_REST: u32 = 3;
+
+/// Why the autoscaler ended.
+#[derive(Debug, thiserror::Error)]
+pub enum AutoscalerError {
+    /// The limits of a function contradict each other.
+    #[error("invalid scaling limits for function {function}: {source}")]
+    Limits {
+        /// The function.
+        function: Function,
+        /// Why.
+        source: InvalidLimits,
+    },
+}
 
 pub(super) struct ScaledFunction {
     pub(super) function: Function,

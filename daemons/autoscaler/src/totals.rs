@@ -2,7 +2,10 @@
 
 use quorate_core::proto::FunctionSample;
 use quorate_scaler::Expected;
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
+
+/// The interval between two samples.
+pub(super) const TICK: Duration = Duration::from_secs(1);
 
 /// The activity of one function since the last sample and its current state, summed over all schedulers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
