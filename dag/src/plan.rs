@@ -8,6 +8,7 @@ mod table;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::build::{Constants, Nodes, Syntax};
 use crate::expression::{Expression, Name};
 use crate::function::{BuiltIn, ExternalFunctions};
 use crate::graph::{Graph, NodeId};
@@ -186,7 +187,11 @@ impl Expression {
 
     /// Creates a plan.
     pub fn plan_with(&self, options: &PlanOptions) -> Plan {
-        build::plan(self, options)
+        let mut constants = Constants::default();
+        let syntax = Syntax::of(self, options.share, &mut constants);
+        let mut nodes = Nodes::new(constants, &self.others, options, syntax.entries.len());
+        let root = chain::build(&syntax, options.reassociate, &mut nodes);
+        nodes.finish(self, root)
     }
 }
 

@@ -4,7 +4,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::chain;
 use super::table::{Keys, Operation, Table};
 use super::{Call, Divisor, Plan, PlanOptions, Ref, Target};
 use crate::expression::{Expression, ItemKind};
@@ -13,17 +12,9 @@ use crate::graph::{Graph, NodeId};
 use crate::limits::Limits;
 use crate::number::Value;
 
-pub(super) fn plan(expression: &Expression, options: &PlanOptions) -> Plan {
-    let mut constants = Constants::default();
-    let syntax = Syntax::of(expression, options.share, &mut constants);
-    let mut nodes = Nodes::new(constants, &expression.others, options, syntax.entries.len());
-    let root = chain::build(&syntax, options.reassociate, &mut nodes);
-    nodes.finish(expression, root)
-}
-
 /// The distinct constants of a plan.
 #[derive(Default)]
-struct Constants {
+pub(super) struct Constants {
     values: Vec<Value>,
     /// The numbers of the constants below [`Constants::DIRECT`], plus one. Like `numbers`, this is only
     /// created if there are more than [`Constants::FEW`] constants.
@@ -167,7 +158,7 @@ pub(super) struct Syntax {
 }
 
 impl Syntax {
-    fn of(expression: &Expression, share: bool, constants: &mut Constants) -> Self {
+    pub(super) fn of(expression: &Expression, share: bool, constants: &mut Constants) -> Self {
         let mut entries: Vec<Entry> = Vec::with_capacity(expression.items.len() / 2);
         let mut table = Table::with_capacity(if share { expression.items.len() / 2 } else { 0 });
         let mut calls = Calls::new(&expression.others);
@@ -289,7 +280,12 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    fn new(constants: Constants, others: &ExternalFunctions, options: &PlanOptions, capacity: usize) -> Self {
+    pub(super) fn new(
+        constants: Constants,
+        others: &ExternalFunctions,
+        options: &PlanOptions,
+        capacity: usize,
+    ) -> Self {
         Self {
             functions: Vec::with_capacity(capacity),
             operands: Vec::with_capacity(capacity),
@@ -395,7 +391,7 @@ impl Nodes {
         Some(self.constants.insert(value))
     }
 
-    fn finish(self, expression: &Expression, root: Ref) -> Plan {
+    pub(super) fn finish(self, expression: &Expression, root: Ref) -> Plan {
         let (calls, others) = (self.calls, expression.others.clone());
         let id = |(function, operands): (&Option<BuiltIn>, &[Ref; 2])| {
             function.map_or_else(
