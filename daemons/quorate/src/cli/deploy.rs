@@ -3,7 +3,7 @@
 use super::{
     failure::Failure,
     input::size,
-    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::Platform,
     table::table,
@@ -74,14 +74,12 @@ pub(crate) struct Deploy {
     unset: Vec<String>,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 impl Deploy {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let bytes = read(&self.file)?;
-        let mut platform = Platform::find(&self.at, &self.settings.load(&[])?.config).await?;
+        let mut platform = Platform::find(&self.at).await?;
         let mut variables = self.variables.read(false)?;
         let module = Module::new(&bytes).ok();
         module.iter().for_each(|module| warn_unless_read(module, &variables));
@@ -147,7 +145,7 @@ fn variables(version: &FunctionVersion) -> Option<String> {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Functions {
     /// Lists all deployed functions.
-    List(List),
+    List(PlatformOptions),
     /// Shows a function's versions.
     Show(Named),
     /// Makes another version current, for example an earlier one.
@@ -157,21 +155,11 @@ pub(crate) enum Functions {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct List {
-    #[command(flatten)]
-    at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct Named {
     /// The function.
     name: String,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 #[derive(Args, Debug)]
@@ -195,17 +183,11 @@ pub(crate) struct Remove {
     delete_state: bool,
 }
 
-impl Named {
-    async fn platform(&self) -> Result<Platform, Failure> {
-        Platform::find(&self.at, &self.settings.load(&[])?.config).await
-    }
-}
-
 impl Functions {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         match self {
-            Self::List(list) => {
-                let mut platform = Platform::find(&list.at, &list.settings.load(&[])?.config).await?;
+            Self::List(at) => {
+                let mut platform = Platform::find(&at).await?;
                 let functions = platform.client().functions().await?;
                 if global.json {
                     return print_json(&functions);
@@ -226,11 +208,11 @@ impl Functions {
                 print(&table(["FUNCTION", "SIGNATURE", "VERSION", "KEPT"], &rows))
             }
             Self::Show(named) => {
-                let function = named.platform().await?.client().function(&named.name).await?;
+                let function = Platform::find(&named.at).await?.client().function(&named.name).await?;
                 show(&function, global)
             }
             Self::RollBack(RollBack { named, number: version }) => {
-                let mut platform = named.platform().await?;
+                let mut platform = Platform::find(&named.at).await?;
                 let client = platform.client();
                 let version = match version {
                     Some(version) => version,
@@ -247,7 +229,7 @@ impl Functions {
                 show(&client.choose(&named.name, version).await?, global)
             }
             Self::Remove(Remove { named, number: version, delete_state }) => {
-                let mut platform = named.platform().await?;
+                let mut platform = Platform::find(&named.at).await?;
                 if delete_state {
                     platform.client().remove_with_state(&named.name).await?;
                 } else {

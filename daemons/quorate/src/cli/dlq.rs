@@ -2,7 +2,7 @@
 
 use super::{
     failure::Failure,
-    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::Platform,
     table::table,
@@ -23,8 +23,6 @@ pub(crate) struct List {
     queue: Option<String>,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 #[derive(Args, Debug)]
@@ -33,8 +31,6 @@ pub(crate) struct Redrive {
     queue: String,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 impl Dlq {
@@ -48,7 +44,7 @@ impl Dlq {
 
 impl List {
     async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let mut platform = Platform::find(&self.at, &self.settings.load(&[])?.config).await?;
+        let mut platform = Platform::find(&self.at).await?;
         let client = platform.client();
         let queues = match self.queue {
             Some(queue) => vec![queue],
@@ -85,7 +81,7 @@ impl List {
 
 impl Redrive {
     async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let mut platform = Platform::find(&self.at, &self.settings.load(&[])?.config).await?;
+        let mut platform = Platform::find(&self.at).await?;
         let redriven = platform.client().redrive(&self.queue).await?;
         if global.json {
             return print_json(&redriven);

@@ -4,7 +4,7 @@ use super::{
     explain,
     failure::Failure,
     input::{text, time},
-    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::{self, Platform},
 };
@@ -62,8 +62,6 @@ pub(crate) struct Eval {
     none: bool,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 fn parameter(text: &str) -> Result<(String, String), String> {
@@ -86,7 +84,7 @@ fn each_once(given: Vec<(String, String)>) -> Result<BTreeMap<String, Parameter>
 impl Eval {
     pub(super) async fn run(self, global: GlobalOptions) -> Result<(), Failure> {
         let flags = self.none.then(|| ("--none", "functions.default.replication", "none".to_owned()));
-        let loaded = self.settings.load(flags.as_slice())?;
+        let loaded = self.at.settings.load(flags.as_slice())?;
         let text = text(&self.expression, loaded.config.limits.expression_bytes)?;
         // Reports an invalid expression before a platform is started for it.
         let bounds = expression::limits(&loaded.config.limits);

@@ -2,7 +2,7 @@
 
 use super::{
     failure::Failure,
-    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::Platform,
     table::table,
@@ -39,13 +39,11 @@ pub(crate) struct Faults {
     proof: Option<String>,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 impl Faults {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let mut platform = Platform::find(&self.at, &self.settings.load(&[])?.config).await?;
+        let mut platform = Platform::find(&self.at).await?;
         let client = platform.client();
         if let Some(id) = &self.proof {
             let proof = client.proof(id).await?;

@@ -2,7 +2,7 @@
 
 use super::{
     failure::Failure,
-    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::Platform,
 };
@@ -31,8 +31,6 @@ pub(crate) struct Inject {
     target: String,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -47,7 +45,7 @@ enum How {
 
 impl Inject {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let mut platform = Platform::find(&self.at, &self.settings.load(&[])?.config).await?;
+        let mut platform = Platform::find(&self.at).await?;
         let (how, done) = match self.how {
             How::Kill => (InjectedFault::Kill, "killed"),
             How::Stop => (InjectedFault::Stop, "stopped"),

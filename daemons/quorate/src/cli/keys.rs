@@ -7,88 +7,72 @@ use super::{
     platform::progress,
     table::table,
 };
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use quorate_core::{config::Replication, hex, identity::Identities, receipt::ReplicaKeys};
 use quorate_dag::BuiltIn;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {
     /// Shows the replicas' public keys; the output of --json is the file for `quorate verify --keys`.
-    Show(Show),
+    Show(ConfigOptions),
     /// Creates the keys of each function's first worker set now, so that its first start is faster.
-    Make(Make),
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Show {
-    #[command(flatten)]
-    settings: ConfigOptions,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Make {
-    #[command(flatten)]
-    settings: ConfigOptions,
+    Make(ConfigOptions),
 }
 
 impl Keys {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         match self {
-            Self::Show(show) => show.run(global),
-            Self::Make(make) => make.run(global).await,
+            Self::Show(settings) => show(&settings, global),
+            Self::Make(settings) => make(&settings, global).await,
         }
     }
 }
 
-impl Show {
-    fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let sets = Identities::at(&self.settings.load(&[])?.config.data).sets()?;
-        if global.json {
-            let keys = sets.into_iter().map(|set| {
-                let keys = set.replicas.iter().map(|replica| hex::encode(&replica.public.to_der())).collect();
-                (set.set, keys)
+fn show(settings: &ConfigOptions, global: &GlobalOptions) -> Result<(), Failure> {
+    let sets = Identities::at(&settings.load(&[])?.config.data).sets()?;
+    if global.json {
+        let keys = sets.into_iter().map(|set| {
+            let keys = set.replicas.iter().map(|replica| hex::encode(&replica.public.to_der())).collect();
+            (set.set, keys)
+        });
+        return print_json(&ReplicaKeys { sets: keys.collect() });
+    }
+    if sets.is_empty() {
+        return print(
+            "no keys yet; the first start of a worker set creates them, and so does `quorate keys make`",
+        );
+    }
+    let rows: Vec<_> = sets
+        .iter()
+        .flat_map(|set| {
+            let replicas = set.replicas.iter().zip(0..).map(|(replica, index): (_, u32)| {
+                [set.set.clone(), format!("replica {index}"), replica.public.fingerprint()]
             });
-            return print_json(&ReplicaKeys { sets: keys.collect() });
-        }
-        if sets.is_empty() {
-            return print(
-                "no keys yet; the first start of a worker set creates them, and so does `quorate keys make`",
-            );
-        }
-        let rows: Vec<_> = sets
-            .iter()
-            .flat_map(|set| {
-                let replicas = set.replicas.iter().zip(0..).map(|(replica, index): (_, u32)| {
-                    [set.set.clone(), format!("replica {index}"), replica.public.fingerprint()]
-                });
-                std::iter::once([set.set.clone(), "worker".into(), set.worker.public.fingerprint()])
-                    .chain(replicas)
-            })
-            .collect();
-        print(&table(["SET", "MEMBER", "KEY"], &rows))
-    }
+            std::iter::once([set.set.clone(), "worker".into(), set.worker.public.fingerprint()])
+                .chain(replicas)
+        })
+        .collect();
+    print(&table(["SET", "MEMBER", "KEY"], &rows))
 }
 
-impl Make {
-    async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let config = self.settings.load(&[])?.config;
-        let identities = Identities::at(&config.data);
-        let _progress = progress("creating keys");
-        let mut made = Vec::new();
-        for &function in BuiltIn::ALL {
-            let replicas = match config.functions.of(function).replication {
-                Replication::None => continue,
-                replicated => replicated.replicas(),
-            };
-            let (identities, set) = (identities.clone(), format!("{}-0", function.name()));
-            let keys = tokio::task::spawn_blocking(move || identities.obtain(&set, replicas))
-                .await
-                .map_err(|error| Failure::Runtime(error.into()))??;
-            made.push(keys.set);
-        }
-        if global.json {
-            return print_json(&made);
-        }
-        print(&format!("keys exist for {}", made.join(", ")))
+async fn make(settings: &ConfigOptions, global: &GlobalOptions) -> Result<(), Failure> {
+    let config = settings.load(&[])?.config;
+    let identities = Identities::at(&config.data);
+    let _progress = progress("creating keys");
+    let mut made = Vec::new();
+    for &function in BuiltIn::ALL {
+        let replicas = match config.functions.of(function).replication {
+            Replication::None => continue,
+            replicated => replicated.replicas(),
+        };
+        let (identities, set) = (identities.clone(), format!("{}-0", function.name()));
+        let keys = tokio::task::spawn_blocking(move || identities.obtain(&set, replicas))
+            .await
+            .map_err(|error| Failure::Runtime(error.into()))??;
+        made.push(keys.set);
     }
+    if global.json {
+        return print_json(&made);
+    }
+    print(&format!("keys exist for {}", made.join(", ")))
 }

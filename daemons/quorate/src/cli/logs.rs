@@ -2,7 +2,7 @@
 
 use super::{
     failure::Failure,
-    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    options::{GlobalOptions, PlatformOptions},
     output::print,
     platform::Platform,
 };
@@ -36,13 +36,11 @@ pub(crate) struct Logs {
     follow: bool,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 impl Logs {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let mut platform = Platform::find(&self.at, &self.settings.load(&[])?.config).await?;
+        let mut platform = Platform::find(&self.at).await?;
         let client = platform.client();
         let (mut after, mut wait) = (0, SETTLE);
         loop {

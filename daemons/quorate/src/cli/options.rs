@@ -72,7 +72,7 @@ impl ConfigOptions {
     }
 }
 
-/// Options that select the platform and authenticate with it.
+/// Options that select the platform and authenticate with it. The configuration names its data folder.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Platform")]
 pub(crate) struct PlatformOptions {
@@ -86,6 +86,8 @@ pub(crate) struct PlatformOptions {
     /// File with the access token for the gateway; without it, the token in QUORATE_TOKEN.
     #[arg(long, value_name = "FILE", env = "QUORATE_TOKEN_FILE", hide_env_values = true, value_parser = file())]
     token_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) settings: ConfigOptions,
 }
 
 impl PlatformOptions {

@@ -40,7 +40,11 @@ pub(super) struct Platform {
 
 impl Platform {
     /// Connects to the platform at `--url`, or to the one that runs on the same data folder.
-    pub(super) async fn find(at: &PlatformOptions, config: &Config) -> Result<Self, Failure> {
+    pub(super) async fn find(at: &PlatformOptions) -> Result<Self, Failure> {
+        Self::find_with(at, &at.settings.load(&[])?.config).await
+    }
+
+    async fn find_with(at: &PlatformOptions, config: &Config) -> Result<Self, Failure> {
         let token = at.token()?;
         let token = token.as_ref().map(|token| token.as_str());
         if let Some(url) = at.url() {
@@ -59,7 +63,7 @@ impl Platform {
         config: Config,
         program: Program,
     ) -> Result<Self, Failure> {
-        match Self::find(at, &config).await {
+        match Self::find_with(at, &config).await {
             Err(Failure::NoPlatform { .. }) => {}
             found => return found,
         }

@@ -3,7 +3,7 @@
 use super::{
     failure::Failure,
     faults::time,
-    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::Platform,
     table::table,
@@ -20,13 +20,11 @@ pub(crate) struct Scale {
     desired: Option<u32>,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 impl Scale {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let mut platform = Platform::find(&self.at, &self.settings.load(&[])?.config).await?;
+        let mut platform = Platform::find(&self.at).await?;
         let Some(desired) = self.desired else {
             let decisions = platform.client().scaling_history(&self.function).await?;
             return if global.json { print_json(&decisions) } else { print(&decisions_of(&decisions)) };

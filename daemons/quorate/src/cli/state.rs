@@ -2,7 +2,7 @@
 
 use super::{
     failure::Failure,
-    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    options::{GlobalOptions, PlatformOptions},
     output::print,
     platform::Platform,
     table::table,
@@ -43,13 +43,11 @@ pub(crate) struct State {
     key: Option<String>,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 impl State {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let mut platform = Platform::find(&self.at, &self.settings.load(&[])?.config).await?;
+        let mut platform = Platform::find(&self.at).await?;
         let prefix = self.key.as_deref().or(self.prefix.as_deref()).unwrap_or_default();
         let (mut from, mut rows) = (None, Vec::new());
         loop {

@@ -15,7 +15,7 @@ pub(crate) enum Tokens {
     /// Creates a token and prints it; it can't be shown again.
     Make(Make),
     /// Lists all tokens with name, scopes, rate limit and date of creation.
-    List(List),
+    List(ConfigOptions),
     /// Revokes a token; gateways refuse it within a second.
     Revoke(Revoke),
 }
@@ -47,12 +47,6 @@ pub(crate) struct Make {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct List {
-    #[command(flatten)]
-    settings: ConfigOptions,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct Revoke {
     /// The token's name.
     name: String,
@@ -64,7 +58,7 @@ impl Tokens {
     pub(super) fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let settings = match &self {
             Self::Make(make) => &make.settings,
-            Self::List(list) => &list.settings,
+            Self::List(settings) => settings,
             Self::Revoke(revoke) => &revoke.settings,
         };
         let config = settings.load(&[])?.config;

@@ -5,7 +5,7 @@ mod terminal;
 
 use super::{
     failure::Failure,
-    options::{ConfigOptions, GlobalOptions, PlatformOptions},
+    options::{GlobalOptions, PlatformOptions},
     output::print,
     platform::Platform,
 };
@@ -50,8 +50,6 @@ pub(crate) struct Top {
     count: Option<u64>,
     #[command(flatten)]
     at: PlatformOptions,
-    #[command(flatten)]
-    settings: ConfigOptions,
 }
 
 /// Parses the time between refreshes.
@@ -77,7 +75,7 @@ impl Top {
         if !global.json && !std::io::stdout().is_terminal() {
             return Err(Failure::NoTerminal);
         }
-        let mut platform = Platform::find(&self.at, &self.settings.load(&[])?.config).await?;
+        let mut platform = Platform::find(&self.at).await?;
         let client = platform.client();
         if global.json {
             return self.print(client).await;
