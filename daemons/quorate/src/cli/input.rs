@@ -1,4 +1,4 @@
-//! Parsers of arguments that several commands share.
+//! Arguments and files that several commands read.
 
 use super::failure::Failure;
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -7,8 +7,9 @@ use quorate_core::{
     text::{bare, utf8},
 };
 use std::{
+    fs::File,
     io::{self, Read},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -24,6 +25,15 @@ pub(super) fn text(argument: &str, bytes_max: usize) -> Result<String, Failure> 
     let mut text = text.map_err(|error| Failure::Input(io::Error::new(io::ErrorKind::InvalidData, error)))?;
     text.truncate(text.trim_end().len());
     Ok(text)
+}
+
+/// The beginning of a file, up to this number of bytes.
+pub(super) fn read_at_most(path: &Path, bytes_max: u64) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(bytes_max).read_to_end(&mut bytes))
+        .map_err(|source| Failure::Read { path: path.to_owned(), source })?;
+    Ok(bytes)
 }
 
 /// The path of a file. The environment variable that has it may contain quotes or a line end, too.

@@ -2,7 +2,7 @@
 
 use super::{
     failure::Failure,
-    input::size,
+    input::{read_at_most, size},
     options::GlobalOptions,
     output::{print, print_json},
     state,
@@ -17,9 +17,8 @@ use quorate_wasm::{
 };
 use std::{
     collections::BTreeMap,
-    fs::File,
     io::{IsTerminal, Read, Write},
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::Instant,
 };
 
@@ -77,7 +76,8 @@ impl Run {
             input: bytes(self.input),
             output: bytes(self.output),
         };
-        let bytes = read(&self.module)?;
+        // One byte more than the limit is enough to refuse a module.
+        let bytes = read_at_most(&self.module, MODULE_BYTES_MAX as u64 + 1)?;
         let module = Module::new(&bytes)
             .map_err(|error| failure(error.as_str(), format!("{}: {error}", self.module.display())))?;
         let program = module.exports().keys().find(|name| *name == "_start");
@@ -167,15 +167,6 @@ impl Run {
 /// An error of the function, in the form of the platform's errors.
 fn failure(kind: &str, detail: String) -> Failure {
     Failure::Expression { kind: kind.to_owned(), detail, span: None, text: String::new(), log: None }
-}
-
-/// Reads the file, but not more bytes than a module can have.
-fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(MODULE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|source| Failure::Read { path: path.to_owned(), source })?;
-    Ok(bytes)
 }
 
 fn number(text: &str) -> Result<Value, Failure> {

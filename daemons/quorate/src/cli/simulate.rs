@@ -6,6 +6,7 @@ mod tables;
 
 use super::{
     failure::{Failure, SimulateError},
+    input::read_at_most,
     options::GlobalOptions,
     output::{print, print_json},
 };
@@ -14,13 +15,17 @@ use clap::{
     builder::{PossibleValuesParser, TypedValueParser},
 };
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use quorate_core::text::utf8;
 use quorate_scaler::{
     policy::Name,
     sim::{Recording, Service, Workload},
 };
 use runs::{Plan, Subject};
 use std::{
-    borrow::Cow, collections::HashSet, fs::File, hash::Hash, io::Read, num::NonZeroUsize, path::PathBuf,
+    collections::HashSet,
+    hash::Hash,
+    num::NonZeroUsize,
+    path::{Path, PathBuf},
 };
 
 /// The largest trace file that is read. 92 days of one-second bins fit, even with the longest counts.
@@ -119,7 +124,7 @@ impl Simulate {
             return Err(SimulateError::Crowded { given: charted.len(), most: chart::POLICIES_MAX }.into());
         }
         // All traces are read before the first replay, so that an error does not appear only after minutes.
-        let traces: Vec<_> = self.traces.iter().map(trace).collect::<Result<_, _>>()?;
+        let traces: Vec<_> = self.traces.iter().map(|path| trace(path)).collect::<Result<_, _>>()?;
         let mut names = HashSet::new();
         if let Some((name, _, path)) = traces.iter().find(|(name, ..)| !names.insert(name)) {
             return Err(SimulateError::SameName { name: name.clone(), path: path.clone() }.into());
@@ -172,33 +177,20 @@ fn keep_first<T: Copy + Eq + Hash>(given: &mut Vec<T>) {
 }
 
 /// Reads a trace; returns its name, content and path.
-fn trace(path: &PathBuf) -> Result<(String, Recording, PathBuf), Failure> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(TRACE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|source| Failure::Read { path: path.clone(), source })?;
+fn trace(path: &Path) -> Result<(String, Recording, PathBuf), Failure> {
+    let bytes = read_at_most(path, TRACE_BYTES_MAX + 1)?;
     if bytes.len() as u64 > TRACE_BYTES_MAX {
-        return Err(SimulateError::Large { path: path.clone(), limit: TRACE_BYTES_MAX }.into());
+        return Err(SimulateError::Large { path: path.to_owned(), limit: TRACE_BYTES_MAX }.into());
     }
-    let text = text(&bytes).ok_or_else(|| SimulateError::Binary { path: path.clone() })?;
-    let recording =
-        Recording::parse(&text).map_err(|source| SimulateError::Trace { path: path.clone(), source })?;
+    // Spreadsheets save "Unicode text" as UTF-16. Other encodings change only names, because numbers are ASCII in all
+    // of them.
+    if bytes.contains(&0) && !matches!(*bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        return Err(SimulateError::Binary { path: path.to_owned() }.into());
+    }
+    let recording = Recording::parse(&String::from_utf8_lossy(&utf8(&bytes)))
+        .map_err(|source| SimulateError::Trace { path: path.to_owned(), source })?;
     let name = path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
-    Ok((name, recording, path.clone()))
-}
-
-/// A file's text, or `None` for a binary file. Spreadsheets save "Unicode text" as UTF-16. Other encodings
-/// change only names, because numbers are ASCII in all of them.
-fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    let wide = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16_lossy(&units).into()
-    };
-    match bytes {
-        [0xff, 0xfe, ..] => Some(wide(u16::from_le_bytes)),
-        [0xfe, 0xff, ..] => Some(wide(u16::from_be_bytes)),
-        _ => (!bytes.contains(&0)).then(|| String::from_utf8_lossy(bytes)),
-    }
+    Ok((name, recording, path.to_owned()))
 }
 
 /// A progress bar on a terminal; nothing in a pipe.

@@ -2,6 +2,7 @@
 
 use super::{
     failure::Failure,
+    input::read_at_most,
     options::GlobalOptions,
     output::{print, print_json},
 };
@@ -11,11 +12,7 @@ use quorate_core::{
     fault::FaultProof,
     receipt::{ExpressionReceipt, ReplicaKeys, VerifiedReceipt},
 };
-use std::{
-    fs::File,
-    io::Read,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -92,11 +89,7 @@ pub(super) fn say_trust(trusted: bool) {
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes))
-        .map_err(|source| Failure::Read { path: path.to_owned(), source })?;
-    Ok(bytes)
+    read_at_most(path, BYTES_MAX)
 }
 
 /// Longer expressions and values are not printed again, in characters.
