@@ -11,6 +11,7 @@
 //!
 //! Of the sets of a removed function, only the public keys stay, so that receipts can still be verified.
 
+use crate::temporary_file::write_new;
 use quorate_pbft::{
     Configuration, ReplicaId,
     crypto::{Identity, InvalidIdentity, InvalidPublicKey, PublicKey, SeedRng},
@@ -19,8 +20,7 @@ use quorate_pbft::{
 #[cfg(feature = "kubernetes")]
 use std::sync::Mutex;
 use std::{
-    fs,
-    io::{self, Write},
+    fs, io,
     num::NonZeroUsize,
     path::{Path, PathBuf},
     sync::atomic::{AtomicUsize, Ordering},
@@ -376,7 +376,7 @@ fn load_public(path: PathBuf) -> Result<MemberKey, IdentityError> {
             .map_err(|source| IdentityError::Public { path: beside, source })?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let public = load(&path)?.public_key().clone();
-            write_new(&beside, &public.to_der())?;
+            write_new(&beside, &public.to_der()).map_err(file(&beside))?;
             public
         }
         Err(source) => return Err(IdentityError::File { path: beside, source }),
@@ -389,39 +389,12 @@ fn load_public(path: PathBuf) -> Result<MemberKey, IdentityError> {
 fn install(path: &Path, identity: &Identity) -> Result<(), IdentityError> {
     // If the private key was moved away, an existing public key belongs to another pair. If another process
     // has just written it, it is derived again.
-    let _ = fs::remove_file(path.with_extension("pub"));
-    if write_new(path, &identity.to_pkcs8())? {
-        write_new(&path.with_extension("pub"), &identity.public_key().to_der())?;
+    let public = path.with_extension("pub");
+    let _ = fs::remove_file(&public);
+    if write_new(path, &identity.to_pkcs8()).map_err(file(path))? {
+        write_new(&public, &identity.public_key().to_der()).map_err(file(&public))?;
     }
     Ok(())
-}
-
-/// Writes a new file atomically: it is written under another name and linked, so that readers never see a
-/// part of it. Returns false if the file already exists.
-fn write_new(path: &Path, bytes: &[u8]) -> Result<bool, IdentityError> {
-    static UNIQUE: AtomicUsize = AtomicUsize::new(0);
-    let unique = UNIQUE.fetch_add(1, Ordering::Relaxed);
-    let draft = path.with_extension(format!("{}-{unique}.draft", std::process::id()));
-    let written = private_file(&draft)
-        .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))
-        .and_then(|()| fs::hard_link(&draft, path));
-    let _ = fs::remove_file(&draft);
-    match written {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-        Err(source) => Err(IdentityError::File { path: path.into(), source }),
-    }
-}
-
-fn private_file(path: &Path) -> io::Result<fs::File> {
-    let mut options = fs::OpenOptions::new();
-    options.write(true).create(true).truncate(true);
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::OpenOptionsExt;
-        options.mode(0o600);
-    }
-    options.open(path)
 }
 
 fn create_private_folder(path: &Path) -> Result<(), IdentityError> {

@@ -13,3 +13,14 @@ pub(crate) fn temporary_file(path: &Path, bytes: &[u8]) -> io::Result<NamedTempF
     file.write_all(bytes)?;
     Ok(file)
 }
+
+/// Writes a file durably unless it exists, and returns whether it did.
+pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> io::Result<bool> {
+    let draft = temporary_file(path, bytes)?;
+    draft.as_file().sync_all()?;
+    match draft.persist_noclobber(path) {
+        Ok(_) => Ok(true),
+        Err(error) if error.error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        Err(error) => Err(error.error),
+    }
+}

@@ -1,7 +1,10 @@
 //! The certificate authority (CA) of a platform: its own one, or a configured one.
 
 use super::{CertificateFiles, Credentials, NAMES, Name, Role, TlsError, credentials, read};
-use crate::{hex, temporary_file::temporary_file};
+use crate::{
+    hex,
+    temporary_file::{temporary_file, write_new},
+};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
@@ -48,11 +51,13 @@ impl Authority {
         if !key.exists() {
             fs::create_dir_all(folder).map_err(TlsError::file(folder))?;
             // The first process creates the key, and all others use it.
-            write_new(&key, Zeroizing::new(KeyPair::generate()?.serialize_pem()).as_bytes())?;
+            write_new(&key, Zeroizing::new(KeyPair::generate()?.serialize_pem()).as_bytes())
+                .map_err(TlsError::file(&key))?;
         }
         if !cert.exists() {
             let pair = read_pair(&key)?;
-            write_new(&cert, params(&pair).self_signed(&pair)?.pem().as_bytes())?;
+            write_new(&cert, params(&pair).self_signed(&pair)?.pem().as_bytes())
+                .map_err(TlsError::file(&cert))?;
         }
         Self::open(&cert, &key)
     }
@@ -193,17 +198,6 @@ fn named(name: &str) -> DistinguishedName {
     let mut distinguished = DistinguishedName::new();
     distinguished.push(DnType::CommonName, name);
     distinguished
-}
-
-/// Writes a file unless it exists.
-fn write_new(path: &Path, bytes: &[u8]) -> Result<(), TlsError> {
-    let draft = temporary_file(path, bytes).map_err(TlsError::file(path))?;
-    draft.as_file().sync_all().map_err(TlsError::file(path))?;
-    match draft.persist_noclobber(path) {
-        Ok(_) => Ok(()),
-        Err(error) if error.error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(error) => Err(TlsError::file(path)(error.error)),
-    }
 }
 
 fn replace(path: &Path, bytes: &[u8]) -> Result<(), TlsError> {
