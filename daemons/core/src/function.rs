@@ -111,42 +111,20 @@ impl<'a> Call<'a> {
     /// Decodes a call. The operands are only checked when it is executed.
     #[must_use]
     pub fn from_bytes(bytes: &'a [u8]) -> Option<Self> {
-        let (environment, rest) = match bytes.split_first()? {
-            (&CALL, rest) => (None, rest),
-            (&CALL_WITH_ENVIRONMENT, rest) => {
-                let (environment, rest) = rest.split_first_chunk()?;
-                (Some(*environment), rest)
-            }
+        let mut from = Reader(bytes);
+        let environment = match from.array()? {
+            [CALL] => None,
+            [CALL_WITH_ENVIRONMENT] => Some(from.array()?),
             _ => return None,
         };
-        let (head, rest) = rest.split_first_chunk::<33>()?;
-        let [module @ .., length] = head;
-        let (export, rest) = rest.split_at_checked((*length).into())?;
-        let mut rest = rest;
-        let mut number = || {
-            let (number, behind) = rest.split_first_chunk::<4>()?;
-            rest = behind;
-            Some(u32::from_be_bytes(*number))
-        };
-        let digits_max = number()?;
-        let limits =
-            FunctionLimits { fuel: number()?, memory: number()?, input: number()?, output: number()? };
+        let (module, [length]) = (from.array()?, from.array()?);
+        let export = std::str::from_utf8(from.take(length.into())?).ok()?;
+        let (digits_max, limits) = (from.number()?, from.limits()?);
         let mut operands = Vec::new();
-        while !rest.is_empty() {
-            let (length, behind) = rest.split_first_chunk::<4>()?;
-            let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
-            let (operand, behind) = behind.split_at_checked(length)?;
-            operands.push(operand);
-            rest = behind;
+        while !from.0.is_empty() {
+            operands.push(from.bytes()?);
         }
-        Some(Self {
-            module: *module,
-            environment,
-            export: std::str::from_utf8(export).ok()?,
-            digits_max,
-            limits,
-            operands,
-        })
+        Some(Self { module, environment, export, digits_max, limits, operands })
     }
 }
 
@@ -332,6 +310,35 @@ impl FunctionService {
 impl Service for FunctionService {
     fn execute(&self, _: &Context, operation: &[u8], _: &mut State) -> Bytes {
         self.answer(operation)
+    }
+}
+
+/// Takes what it reads from the start of a slice.
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
+        let (taken, rest) = self.0.split_at_checked(length)?;
+        self.0 = rest;
+        Some(taken)
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.take(N)?.try_into().ok()
+    }
+
+    fn number(&mut self) -> Option<u32> {
+        self.array().map(u32::from_be_bytes)
+    }
+
+    fn limits(&mut self) -> Option<FunctionLimits> {
+        let (fuel, memory, input, output) = (self.number()?, self.number()?, self.number()?, self.number()?);
+        Some(FunctionLimits { fuel, memory, input, output })
+    }
+
+    fn bytes(&mut self) -> Option<&'a [u8]> {
+        let length = usize::try_from(self.number()?).ok()?;
+        self.take(length)
     }
 }
 

@@ -435,8 +435,8 @@ impl Attachment {
     #[must_use]
     pub fn new(replicas: u32) -> Self {
         end_with_parent();
-        let (latest, Received { peers, orders, module, environment }) = LatestMessages::new(replicas);
         let (end, ended) = watch::channel(false);
+        let (latest, attachment) = LatestMessages::new(replicas, Box::new(print), ended);
         tokio::spawn(async move {
             let mut lines = BufReader::new(tokio::io::stdin()).lines();
             while let Ok(Some(line)) = lines.next_line().await {
@@ -447,7 +447,7 @@ impl Attachment {
             }
             end.send_replace(true);
         });
-        Self { send: Box::new(print), peers, orders, module, environment, ended }
+        attachment
     }
 }
 
@@ -459,28 +459,17 @@ struct LatestMessages {
     environment: watch::Sender<Option<Environment>>,
 }
 
-/// The receivers of [`LatestMessages`].
-struct Received {
-    peers: watch::Receiver<Vec<Option<String>>>,
-    orders: watch::Receiver<Option<String>>,
-    module: watch::Receiver<Vec<u8>>,
-    environment: watch::Receiver<Option<Environment>>,
-}
-
 impl LatestMessages {
-    fn new(replicas: u32) -> (Self, Received) {
+    /// Returns them with the attachment that receives them.
+    fn new(replicas: u32, send: SendToControl, ended: watch::Receiver<bool>) -> (Self, Attachment) {
         let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
-        let (peers, peers_receiver) = watch::channel(vec![None; replicas]);
-        let (orders, orders_receiver) = watch::channel(None);
-        let (module, module_receiver) = watch::channel(Vec::new());
-        let (environment, environment_receiver) = watch::channel(None);
-        let received = Received {
-            peers: peers_receiver,
-            orders: orders_receiver,
-            module: module_receiver,
-            environment: environment_receiver,
-        };
-        (Self { peers, orders, module, environment }, received)
+        let (to_peers, peers) = watch::channel(vec![None; replicas]);
+        let (to_orders, orders) = watch::channel(None);
+        let (to_module, module) = watch::channel(Vec::new());
+        let (to_environment, environment) = watch::channel(None);
+        let latest =
+            Self { peers: to_peers, orders: to_orders, module: to_module, environment: to_environment };
+        (latest, Attachment { send, peers, orders, module, environment, ended })
     }
 
     fn update(&self, message: ToPod) {

@@ -9,7 +9,7 @@
 //!             for each entry: length of key: u32, key, length of value: u32, value
 //! ```
 
-use super::Call;
+use super::{Call, Reader};
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_request::FunctionLimits;
 
@@ -83,30 +83,6 @@ pub struct StateEntries {
     pub entries: Vec<(Bytes, Bytes)>,
 }
 
-/// Takes what it reads from the start of a slice.
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.take(N)?.try_into().ok()
-    }
-
-    fn number(&mut self) -> Option<u32> {
-        self.array().map(u32::from_be_bytes)
-    }
-
-    fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.number()?).ok()?;
-        self.take(length)
-    }
-}
-
 impl CallId {
     /// The id as a key.
     #[must_use]
@@ -134,9 +110,7 @@ impl InstalledCode {
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let mut from = Reader(bytes);
-        let (version, module) = (from.number()?, from.array()?);
-        let (fuel, memory, input, output) = (from.number()?, from.number()?, from.number()?, from.number()?);
-        let limits = FunctionLimits { fuel, memory, input, output };
+        let (version, module, limits) = (from.number()?, from.array()?, from.limits()?);
         Some((Self { version, module, limits, keep_s: from.number()? }, from.0))
     }
 }

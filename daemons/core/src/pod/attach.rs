@@ -4,7 +4,7 @@
 //! every connection, and the latest one wins. It answers an empty line with an empty line, so that both sides
 //! know that the other one is alive. The pod continues when a connection ends; only SIGTERM ends it.
 
-use super::{Attachment, FromPod, LatestMessages, Received};
+use super::{Attachment, FromPod, LatestMessages};
 use crate::{
     network::{Incoming, Network, Stream},
     shutdown,
@@ -42,11 +42,11 @@ pub async fn listen(address: SocketAddr, replicas: u32, network: &Network) -> st
 }
 
 fn attachment(listener: Incoming, replicas: u32, ended: watch::Receiver<bool>) -> Attachment {
-    let (latest, Received { peers, orders, module, environment }) = LatestMessages::new(replicas);
     let (sender, sent) = watch::channel(Vec::new());
-    tokio::spawn(accept(listener, sent, Arc::new(latest)));
     let send = move |message: &FromPod| sender.send_modify(|sent| sent.push(message.clone()));
-    Attachment { send: Box::new(send), peers, orders, module, environment, ended }
+    let (latest, attachment) = LatestMessages::new(replicas, Box::new(send), ended);
+    tokio::spawn(accept(listener, sent, Arc::new(latest)));
+    attachment
 }
 
 async fn accept(mut listener: Incoming, sent: watch::Receiver<Vec<FromPod>>, latest: Arc<LatestMessages>) {
