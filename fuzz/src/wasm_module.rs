@@ -12,7 +12,6 @@ pub fn check(bytes: &[u8]) {
     };
     let again = Module::new(bytes).expect("it was accepted before");
     for (name, signature) in module.exports() {
-        assert_eq!(signature.to_string().parse().as_ref(), Ok(signature));
         let numbers: Vec<_> = match signature {
             Signature::Numbers { operands, .. } => (1..=operands.len()).map(|n| (n as i64).into()).collect(),
             Signature::Bytes | Signature::Measure { .. } => Vec::new(),

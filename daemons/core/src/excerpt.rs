@@ -10,13 +10,12 @@ const COLUMNS: usize = 96;
 ///
 /// ```
 /// let shown = quorate_core::excerpt::Excerpt::new("1 +\n(2 / 0)", 7..8);
-/// assert_eq!((shown.line(), shown.column()), (2, 4));
+/// assert_eq!(shown.line(), 2);
 /// assert_eq!(shown.to_string(), "2 | (2 / 0)\n  |    ^");
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Excerpt {
     line: usize,
-    column: usize,
     shown: String,
     before: usize,
     marked: usize,
@@ -32,7 +31,6 @@ impl Excerpt {
         let line_start = text[..start].rfind('\n').map_or(0, |newline| newline + 1);
         let line_end = text[start..].find('\n').map_or(text.len(), |newline| start + newline);
         let line = 1 + text[..line_start].bytes().filter(|byte| *byte == b'\n').count();
-        let column = 1 + text[line_start..start].chars().count();
 
         let (head, cut_head) = tail(&text[line_start..start], COLUMNS / 2);
         let marked = &text[start..end.min(line_end)];
@@ -41,7 +39,6 @@ impl Excerpt {
         let ellipsis = if cut_head { "…" } else { "" };
         Self {
             line,
-            column,
             shown: format!("{ellipsis}{head}{rest}{}", if cut_rest { "…" } else { "" })
                 .chars()
                 .map(visible)
@@ -55,12 +52,6 @@ impl Excerpt {
     #[must_use]
     pub fn line(&self) -> usize {
         self.line
-    }
-
-    /// The character within the line at which the marked part begins, from 1.
-    #[must_use]
-    pub fn column(&self) -> usize {
-        self.column
     }
 }
 

@@ -38,7 +38,6 @@ pub use name::{ALL_FUNCTIONS, Function, NAME_MAX, is_free_name, is_of_state, ver
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_dag::{BuiltIn, FunctionId, Limits, NodeError, Portable, Value};
-use quorate_pbft::{Context, Service, State};
 use quorate_request::FunctionLimits;
 
 /// The encoding's version, the first byte of every operation.
@@ -288,29 +287,14 @@ impl Answer {
     }
 }
 
-/// The service that the replicas of a function's set execute. It has no state, because functions are pure.
-#[derive(Clone, Copy, Debug)]
-pub struct FunctionService(
-    /// The function. Operations of other functions are invalid.
-    pub BuiltIn,
-);
-
-impl FunctionService {
-    /// The encoded answer to an encoded operation.
-    #[must_use]
-    pub fn answer(&self, operation: &[u8]) -> Bytes {
-        match Operation::from_bytes(operation) {
-            Ok(operation) if operation.function == self.0 => operation.execute(),
-            _ => Answer::Invalid,
-        }
-        .to_bytes()
+/// The encoded answer to an encoded operation of a built-in function. Operations of other functions are invalid.
+#[must_use]
+pub fn answer_of(function: BuiltIn, operation: &[u8]) -> Bytes {
+    match Operation::from_bytes(operation) {
+        Ok(operation) if operation.function == function => operation.execute(),
+        _ => Answer::Invalid,
     }
-}
-
-impl Service for FunctionService {
-    fn execute(&self, _: &Context, operation: &[u8], _: &mut State) -> Bytes {
-        self.answer(operation)
-    }
+    .to_bytes()
 }
 
 /// Takes what it reads from the start of a slice.
@@ -354,7 +338,7 @@ mod tests {
     fn check(function: BuiltIn, left: &str, right: &str, expected: Answer) {
         let (left, right) = (value(left), value(right));
         let bytes = Operation { function, digits_max: 30, left: &left, right: &right }.to_bytes();
-        let answer = FunctionService(function).answer(&bytes);
+        let answer = answer_of(function, &bytes);
         assert_eq!(Answer::from_bytes(&answer).unwrap(), expected);
     }
 
@@ -393,7 +377,7 @@ mod tests {
     fn a_service_refuses_operations_of_other_functions() {
         let one = value("1");
         let bytes = Operation { function: BuiltIn::Add, digits_max: 30, left: &one, right: &one }.to_bytes();
-        assert_eq!(FunctionService(BuiltIn::Mul).answer(&bytes), Answer::Invalid.to_bytes());
+        assert_eq!(answer_of(BuiltIn::Mul, &bytes), Answer::Invalid.to_bytes());
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::{
 use bytes::Bytes;
 use quorate_core::{
     environment::Environment,
-    function::{Answer, Call, Function, FunctionService, Operation},
+    function::{Answer, Call, Function, Operation, answer_of},
     hex,
     pod::{ModuleFile, PodSpec, SpecError},
     proto,
@@ -138,16 +138,11 @@ impl Program {
         }
     }
 
-    /// The encoded answer to an encoded operation, in a world on which the replicas have agreed.
-    #[must_use]
-    pub fn answer(&self, operation: &[u8], world: &World) -> Bytes {
-        self.answer_and_log(operation, world).0
-    }
-
-    /// The answer, and what the function wrote to its log.
+    /// The encoded answer to an encoded operation, in a world on which the replicas have agreed, and what the function
+    /// wrote to its log.
     fn answer_and_log(&self, operation: &[u8], world: &World) -> (Bytes, Bytes) {
         match &self.code {
-            Code::BuiltIn(function) => (FunctionService(*function).answer(operation), Bytes::new()),
+            Code::BuiltIn(function) => (answer_of(*function, operation), Bytes::new()),
             Code::Deployed(deployed) => {
                 let (answer, log) = match Call::from_bytes(operation) {
                     Some(call) if deployed.is(&call) => deployed.execute(&call, world),

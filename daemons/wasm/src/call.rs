@@ -65,17 +65,11 @@ impl Module {
     /// enough memory, so every answer would be wrong.
     #[must_use]
     pub fn call(&self, export: &str, input: Input<'_>, limits: &CallLimits) -> Call {
-        self.call_in(&World::default(), export, input, limits)
+        self.call_within(&World::default(), export, input, limits, Surroundings::default())
     }
 
-    /// Like [`call`](Self::call), with clocks and random numbers: without them, it is 1970, and all calls have the same
-    /// random numbers.
-    #[must_use]
-    pub fn call_in(&self, world: &World, export: &str, input: Input<'_>, limits: &CallLimits) -> Call {
-        self.call_within(world, export, input, limits, Surroundings::default())
-    }
-
-    /// Like [`call_in`](Self::call_in), with the state that the call can read. [`Call::changes`] has what it changed.
+    /// Like [`call`](Self::call), with clocks and random numbers, and with the state that the call can read. Without a
+    /// world, it is 1970, and all calls have the same random numbers. [`Call::changes`] has what the call changed.
     #[must_use]
     pub fn call_within(
         &self,

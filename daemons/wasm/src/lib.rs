@@ -62,7 +62,7 @@ pub use entries::{CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundin
 pub use error::{CallError, ModuleError, Trap};
 pub use limits::{CallLimits, MODULE_BYTES_MAX};
 pub use module::Module;
-pub use signature::{OPERANDS_MAX, Signature, Type, UnknownSignature};
+pub use signature::{OPERANDS_MAX, Signature, Type};
 pub use world::World;
 
 /// The engine that executes modules. Replicas agree on the used fuel and on the calls that reach a limit only

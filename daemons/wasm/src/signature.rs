@@ -1,7 +1,7 @@
 //! The types of a function's operands and result.
 
 use quorate_dag::Value;
-use std::{fmt, str::FromStr};
+use std::fmt;
 use wasmi::{FuncType, Val, ValType};
 
 /// The largest number of operands.
@@ -39,13 +39,6 @@ pub enum Signature {
         result: Type,
     },
 }
-
-/// The text is not a [`Signature`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "expected a signature such as `(i64, f64) -> i64` or `(bytes) -> bytes`, with at most {OPERANDS_MAX} operands"
-)]
-pub struct UnknownSignature;
 
 impl Type {
     const ALL: [Self; 4] = [Self::I32, Self::I64, Self::F32, Self::F64];
@@ -147,53 +140,9 @@ impl fmt::Display for Signature {
     }
 }
 
-impl FromStr for Type {
-    type Err = UnknownSignature;
-
-    fn from_str(text: &str) -> Result<Self, UnknownSignature> {
-        Self::ALL.into_iter().find(|ty| ty.as_str() == text).ok_or(UnknownSignature)
-    }
-}
-
-impl FromStr for Signature {
-    type Err = UnknownSignature;
-
-    fn from_str(text: &str) -> Result<Self, UnknownSignature> {
-        if text == "(bytes) -> bytes" {
-            return Ok(Self::Bytes);
-        }
-        let (operands, result) =
-            text.strip_prefix('(').and_then(|text| text.split_once(") -> ")).ok_or(UnknownSignature)?;
-        if operands == "bytes" {
-            return Ok(Self::Measure { result: result.parse()? });
-        }
-        let operands = match operands {
-            "" => Vec::new(),
-            operands => operands.split(", ").map(str::parse).collect::<Result<_, _>>()?,
-        };
-        if operands.len() > OPERANDS_MAX {
-            return Err(UnknownSignature);
-        }
-        Ok(Self::Numbers { operands, result: result.parse()? })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn signatures_are_parsed_only_from_their_own_text() {
-        for text in
-            ["(i64, i64) -> i64", "() -> f32", "(f64, i32) -> i32", "(bytes) -> bytes", "(bytes) -> i64"]
-        {
-            assert_eq!(text.parse::<Signature>().unwrap().to_string(), text);
-        }
-        let long = format!("({}i64) -> i64", "i64, ".repeat(OPERANDS_MAX));
-        for text in ["", "i64", "(i64)", "(i64,i64) -> i64", "(v128) -> i64", "(i64) -> bytes", &long] {
-            assert_eq!(text.parse::<Signature>(), Err(UnknownSignature), "{text}");
-        }
-    }
 
     #[track_caller]
     fn takes(ty: Type, value: &str, expected: bool) {

@@ -1,6 +1,6 @@
 //! Tests what programs and functions see through `wasi_snapshot_preview1`.
 
-use quorate_wasm::{Call, CallError, CallLimits, Input, Module, ModuleError, Output, World};
+use quorate_wasm::{Call, CallError, CallLimits, Input, Module, ModuleError, Output, Surroundings, World};
 
 /// A program with these instructions. Its memory has the text from address 100 on, and `$out` and `$log` write a part
 /// of the memory to standard output and to standard error.
@@ -35,7 +35,8 @@ fn program(text: &str, body: &str) -> Module {
 }
 
 fn run(module: &Module, input: &str, world: &World) -> Call {
-    module.call_in(world, "_start", Input::Bytes(input.as_bytes()), &CallLimits::default())
+    let input = Input::Bytes(input.as_bytes());
+    module.call_within(world, "_start", input, &CallLimits::default(), Surroundings::default())
 }
 
 fn output(call: &Call) -> &[u8] {

@@ -245,13 +245,6 @@ impl<S: Service + Clone> Cluster<S> {
         }
     }
 
-    /// What the system's clock of a replica's machine shows, in nanoseconds since the Unix epoch.
-    #[must_use]
-    pub fn system_clock(&self, id: ReplicaId) -> u64 {
-        let node = &self.nodes[id.index()];
-        node.system_clock.read(node.clock.read(self.now))
-    }
-
     /// Sets that clock. If it does not run, it shows this time from now on.
     pub fn set_system_clock(&mut self, id: ReplicaId, unix: u64, runs: bool) {
         for node in self.places(id) {
