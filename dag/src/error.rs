@@ -257,8 +257,8 @@ impl<'a> Excerpt<'a> {
     fn of(text: &'a str, span: &Range<usize>) -> Self {
         // If something is missing at the end of the text, the last line that is not empty is drawn.
         let lines = text.trim_end_matches(['\n', '\r']).len();
-        let start = if span.start == text.len() { lines } else { floor(text, span.start) };
-        let end = floor(text, span.end.max(start));
+        let start = if span.start == text.len() { lines } else { text.floor_char_boundary(span.start) };
+        let end = text.floor_char_boundary(span.end.max(start));
         let line_start = text[..start].rfind('\n').map_or(0, |at| at + 1);
         let line = text[start..].lines().next().unwrap_or_default();
         let line_end = start + line.len();
@@ -299,10 +299,6 @@ impl<'a> Excerpt<'a> {
         let carets = (width(&fault) + usize::from(cut_fault)).max(1);
         write!(out, "\n{:indent$}{:^<carets$}", "", "").expect("writing to a String");
     }
-}
-
-fn floor(text: &str, at: usize) -> usize {
-    (0..=at.min(text.len())).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0)
 }
 
 /// Returns as many characters as fit in `columns`.

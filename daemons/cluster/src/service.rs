@@ -45,6 +45,7 @@ use std::{
 use tokio::{
     net::TcpListener,
     sync::{Notify, mpsc},
+    task::JoinSet,
 };
 
 /// How long the pods of a draining set keep running, so that the worker can finish operations that schedulers
@@ -159,7 +160,8 @@ async fn work(setup: Setup) -> Result<(), ClusterError> {
     let identities = Identities::at(&setup.config.data);
     let serving = api::serve(incoming, ask, engine, (backend, identities.clone()), setup.shutdown.clone());
     // The API must stop when this future is dropped, because the service is no longer the leader then.
-    let _server = AbortOnDrop(tokio::spawn(serving));
+    let mut server = JoinSet::new();
+    server.spawn(serving);
     let events = setup.engine.queue(&QueueName::events()).await?;
     let (made, making_done) = mpsc::unbounded_channel();
     let (made_orders, orders) = mpsc::unbounded_channel();
@@ -369,11 +371,11 @@ impl Cluster {
     ) -> Result<(), ClusterError> {
         tracing::info!(%address, sets = self.sets.len(), "cluster service started");
         let (faults, mut fault_messages) = mpsc::channel(16);
-        let _listening =
-            AbortOnDrop(tokio::spawn(receive_faults(bus.clone(), faults, self.config.timeouts.lease)));
+        // These tasks end when the set is dropped.
+        let mut tasks = JoinSet::new();
+        tasks.spawn(receive_faults(bus.clone(), faults, self.config.timeouts.lease));
         let functions_changed = Arc::new(Notify::new());
-        let watching = leftovers::watch_functions(self.engine.clone(), functions_changed.clone());
-        let _watching = AbortOnDrop(tokio::spawn(watching));
+        tasks.spawn(leftovers::watch_functions(self.engine.clone(), functions_changed.clone()));
         let mut ticked = Instant::now();
         let mut retries = Retries::of("cluster");
         let mut shutdown = self.shutdown.clone();
@@ -665,14 +667,5 @@ async fn receive_faults(bus: Arc<dyn Queue>, faults: mpsc::Sender<Message>, leas
                 tokio::time::sleep(Duration::from_millis(500)).await;
             }
         }
-    }
-}
-
-/// A task that is aborted when this is dropped.
-struct AbortOnDrop(tokio::task::JoinHandle<()>);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }

@@ -26,8 +26,8 @@ impl Excerpt {
     /// character, it is adjusted, because it may come from another process.
     #[must_use]
     pub fn new(text: &str, span: Range<usize>) -> Self {
-        let start = floor(text, span.start);
-        let end = floor(text, span.end).max(start);
+        let start = text.floor_char_boundary(span.start);
+        let end = text.floor_char_boundary(span.end).max(start);
         let line_start = text[..start].rfind('\n').map_or(0, |newline| newline + 1);
         let line_end = text[start..].find('\n').map_or(text.len(), |newline| start + newline);
         let line = 1 + text[..line_start].bytes().filter(|byte| *byte == b'\n').count();
@@ -61,11 +61,6 @@ impl fmt::Display for Excerpt {
         writeln!(to, "{number} | {}", self.shown)?;
         write!(to, "{:1$} | {2:3$}{4:^<5$}", "", number.len(), "", self.before, "", self.marked)
     }
-}
-
-/// The nearest character boundary at or before `at`.
-fn floor(text: &str, at: usize) -> usize {
-    text.floor_char_boundary(at.min(text.len()))
 }
 
 fn width(text: &str) -> usize {
