@@ -6,33 +6,10 @@ use super::{
 };
 use csv::StringRecord;
 
-/// Words in the names of columns with counts.
-const COUNTS: [&str; 22] = [
-    "count",
-    "counts",
-    "requests",
-    "request",
-    "reqs",
-    "req",
-    "hits",
-    "calls",
-    "invocations",
-    "events",
-    "messages",
-    "sum",
-    "total",
-    "samplecount",
-    "value",
-    "values",
-    "rate",
-    "rps",
-    "qps",
-    "anfragen",
-    "aufrufe",
-    "anzahl",
-];
+/// Words in the names of columns with counts that have other meanings, too.
+const AMOUNTS: [&str; 7] = ["sum", "total", "value", "values", "rate", "rps", "qps"];
 
-/// Words in the names of columns with numbers of requests. The other words for counts have other meanings, too.
+/// Words in the names of columns with numbers of requests.
 const REQUESTS: [&str; 15] = [
     "count",
     "counts",
@@ -167,7 +144,10 @@ impl Columns {
         let name = |column: usize| names.and_then(|names| names.get(column)).unwrap_or_default();
         let words = |column: usize| words(name(column));
         let measures = |column: &usize| is_measure(name(*column));
-        let counts = |column: &usize| !measures(column) && has(&words(*column), &COUNTS);
+        let counts = |column: &usize| {
+            let words = words(*column);
+            !measures(column) && (has(&words, &REQUESTS) || has(&words, &AMOUNTS))
+        };
         let named = |column: &usize| !measures(column) && !counts(column) && has(&words(*column), &TIMES);
         let dated =
             |column: &usize| Times::of(&first[*column], &[]).first().is_some_and(|times| times.are_dates());
