@@ -22,6 +22,7 @@ use std::sync::Mutex;
 use std::{
     fs, io,
     num::NonZeroUsize,
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::atomic::{AtomicUsize, Ordering},
     thread,
@@ -398,14 +399,7 @@ fn install(path: &Path, identity: &Identity) -> Result<(), IdentityError> {
 }
 
 fn create_private_folder(path: &Path) -> Result<(), IdentityError> {
-    let mut builder = fs::DirBuilder::new();
-    builder.recursive(true);
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::DirBuilderExt;
-        builder.mode(0o700);
-    }
-    builder.create(path).map_err(file(path))
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(file(path))
 }
 
 fn spares(folder: &Path) -> Vec<PathBuf> {
@@ -535,7 +529,6 @@ mod tests {
         assert_eq!((left(&folder), left(&data.path().join("identities"))), (0, 0));
     }
 
-    #[cfg(unix)]
     #[test]
     fn only_the_owner_can_read_private_keys() {
         use std::os::unix::fs::PermissionsExt;

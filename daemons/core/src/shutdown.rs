@@ -1,7 +1,10 @@
 //! Signals for shutting down daemons.
 
 use std::pin::Pin;
-use tokio::sync::watch;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::watch,
+};
 
 /// Becomes true when a daemon has to finish its work and return.
 pub type Shutdown = watch::Receiver<bool>;
@@ -27,39 +30,29 @@ pub enum EndSignal {
 
 /// Listens for Ctrl-C, SIGTERM and SIGHUP from now on; the future resolves with the first one.
 pub fn asked_to_end() -> impl Future<Output = EndSignal> {
-    #[cfg(unix)]
-    {
-        use tokio::signal::unix::{SignalKind, signal};
-        let listening = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-        let hangup = if hears_hangups() { signal(SignalKind::hangup()).ok() } else { None };
-        async move {
-            let [Ok(mut interrupt), Ok(mut terminate)] = listening else {
-                // Without a handler, the signal ends the process anyway.
-                return std::future::pending().await;
-            };
-            let hung_up = async {
-                match hangup {
-                    Some(mut hangup) => hangup.recv().await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                _ = interrupt.recv() => EndSignal::Stop,
-                _ = terminate.recv() => EndSignal::Stop,
-                _ = hung_up => EndSignal::Hangup,
+    let listening = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
+    let hangup = if hears_hangups() { signal(SignalKind::hangup()).ok() } else { None };
+    async move {
+        let [Ok(mut interrupt), Ok(mut terminate)] = listening else {
+            // Without a handler, the signal ends the process anyway.
+            return std::future::pending().await;
+        };
+        let hung_up = async {
+            match hangup {
+                Some(mut hangup) => hangup.recv().await,
+                None => std::future::pending().await,
             }
+        };
+        tokio::select! {
+            _ = interrupt.recv() => EndSignal::Stop,
+            _ = terminate.recv() => EndSignal::Stop,
+            _ = hung_up => EndSignal::Hangup,
         }
-    }
-    #[cfg(not(unix))]
-    async {
-        let _ = tokio::signal::ctrl_c().await;
-        EndSignal::Stop
     }
 }
 
 /// Whether SIGHUP reaches this process. `nohup` starts programs that ignore it, and a handler would undo that.
 /// Where this is unknown, there is no handler, and the signal ends the process.
-#[cfg(unix)]
 fn hears_hangups() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

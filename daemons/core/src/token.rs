@@ -288,11 +288,8 @@ mod tests {
         for wrong in ["", "quorate_", &text[..text.len() - 1], &text.to_uppercase(), &format!("{} ", *text)] {
             assert!(read.find(wrong).is_none(), "{wrong}");
         }
-        #[cfg(unix)]
-        {
-            use std::os::unix::fs::PermissionsExt;
-            assert_eq!(fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
-        }
+        use std::os::unix::fs::PermissionsExt;
+        assert_eq!(fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
     }
 
     #[test]

@@ -3,24 +3,19 @@
 use std::{io, path::Path};
 
 /// The folders in a data folder.
-#[cfg(unix)]
 const PARTS: [&str; 3] = ["identities", "platform", "tls"];
 
 /// Raises the limit of open files and connections to the most that the system allows. The usual 1024 exist
 /// for programs that use `select`.
 pub(crate) fn open_many_files() {
-    #[cfg(unix)]
-    {
-        use rustix::process::{Resource, getrlimit, setrlimit};
-        let mut limit = getrlimit(Resource::Nofile);
-        limit.current = limit.maximum;
-        let _ = setrlimit(Resource::Nofile, limit); // without permission the limit stays as it is
-    }
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    let _ = setrlimit(Resource::Nofile, limit); // without permission the limit stays as it is
 }
 
 /// Tells systemd that this service is ready, if it is one of the type `notify`.
 pub(crate) fn tell_service_manager() {
-    #[cfg(unix)]
     if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
         tracing::warn!(%error, "can't tell the service manager that the service is ready");
     }
@@ -32,21 +27,15 @@ pub(crate) fn tell_service_manager() {
 /// # Errors
 /// When the folder can't be read.
 pub(crate) fn keep_private(folder: &Path) -> io::Result<()> {
-    #[cfg(unix)]
-    {
-        rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
-        close(&folder.canonicalize()?)?;
-        for part in PARTS.map(|name| folder.join(name)).iter().filter(|part| part.is_symlink()) {
-            close(&part.canonicalize()?)?;
-        }
+    rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
+    close(&folder.canonicalize()?)?;
+    for part in PARTS.map(|name| folder.join(name)).iter().filter(|part| part.is_symlink()) {
+        close(&part.canonicalize()?)?;
     }
-    #[cfg(not(unix))]
-    let _ = folder;
     Ok(())
 }
 
 /// Removes the permissions of group and others from a path, recursively.
-#[cfg(unix)]
 fn close(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt;
     let about = path.symlink_metadata()?;
@@ -79,7 +68,7 @@ fn close(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use std::{fs, os::unix::fs::PermissionsExt};

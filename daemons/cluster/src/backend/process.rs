@@ -239,7 +239,6 @@ impl Program {
         let mut command = Command::new(&self.binary);
         command.args(&self.arguments).arg(subcommand).env(MEMORY_RETURNED_FROM.0, MEMORY_RETURNED_FROM.1);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        #[cfg(unix)]
         command.process_group(0);
         command
     }

@@ -201,7 +201,6 @@ fn the_authority_is_created_once_and_loaded_afterwards() {
     let files = again.issue(Role::Control, None).expect("issued").write(&folder.path().join("control"));
     let files = files.expect("written");
     Credentials::load(&files).expect("an issued certificate matches its CA");
-    #[cfg(unix)]
     for key in [folder.path().join("ca.key"), files.key] {
         use std::os::unix::fs::PermissionsExt;
         assert_eq!(fs::metadata(key).expect("there").permissions().mode() & 0o777, 0o600);

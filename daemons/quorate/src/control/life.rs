@@ -88,10 +88,7 @@ fn is_copy(state: &Path) -> io::Result<bool> {
 fn place(folder: &Path) -> io::Result<String> {
     let about = folder.metadata()?;
     let made = about.created().ok().and_then(|made| made.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
-    #[cfg(unix)]
     let file = std::os::unix::fs::MetadataExt::ino(&about);
-    #[cfg(not(unix))]
-    let file = 0;
     Ok(format!("file {file}, made {} ns after 1970\n", made.as_nanos()))
 }
 
