@@ -125,22 +125,15 @@ impl Set {
         PodSpec {
             data: self.folder.join(&pod),
             pod,
-            set: "add-0".into(),
-            function: "add".into(),
-            module: None,
             index,
             incarnation,
             replication: REPLICATED,
             genesis: Some(hex::encode(&self.genesis.to_bytes())),
-            successions: Vec::new(),
             identity: Some(self.folder.join(format!("{}.der", index.unwrap_or(4)))),
-            listen: "127.0.0.1:0".into(),
             transport: index.map(|_| "127.0.0.1:0".into()),
             resumes: incarnation > 1,
-            backup: None,
-            durability: Durability::Process,
             slots: 256,
-            tls: None,
+            ..PodSpec::plain("add")
         }
     }
 

@@ -336,23 +336,17 @@ mod tests {
         let is_replicated = replication != Replication::None;
         PodSpec {
             pod: index.map_or("add-0-worker".into(), |index| format!("add-0-replica-{index}")),
-            set: "add-0".into(),
-            function: "add".into(),
-            module: None,
             index,
             incarnation: 3,
             replication,
             genesis: is_replicated.then(|| "00ff".into()),
-            successions: Vec::new(),
             identity: is_replicated.then(|| "/data/identities/add-0/x.der".into()),
-            listen: "127.0.0.1:0".into(),
             transport: index.map(|_| "10.0.0.9:1".into()),
             data: "/data/sets/add-0".into(),
-            resumes: false,
-            backup: None,
             durability: Durability::Disk,
             slots: 8,
             tls: Some(files()),
+            ..PodSpec::plain("add")
         }
     }
 
