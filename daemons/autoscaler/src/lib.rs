@@ -1,8 +1,8 @@
-//! The autoscaler: samples all functions once a second, lets their policies decide, and orders pods from
-//! the cluster service.
+//! The autoscaler: samples all functions once a second, lets their policies decide, and orders worker sets
+//! from the cluster service.
 //!
 //! The schedulers provide the numbers of arrived and answered operations, the layer queues those of waiting
-//! ones, and the sets' records the state of the pods. All decisions are made by `quorate_scaler`.
+//! ones, and the store the state of the worker sets. All decisions are made by `quorate_scaler`.
 
 mod prompt;
 mod scaled;
@@ -277,8 +277,8 @@ impl Autoscaler {
         observation
     }
 
-    /// Orders pods. After a failed sample, the number is only ever increased, because the current load is
-    /// unknown.
+    /// Orders worker sets. After a failed sample, the number is only ever increased, because the current load
+    /// is unknown.
     async fn order(
         &mut self,
         function: Function,

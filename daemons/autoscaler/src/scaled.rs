@@ -61,7 +61,7 @@ pub(super) struct ScaledFunction {
     policy: Limited<Prompt>,
     /// Whether the policy's state has changed since it was stored, apart from the time.
     is_stored: bool,
-    /// The last ordered number of pods.
+    /// The last ordered number of sets.
     ordered: Option<u32>,
     /// A larger number that somebody else has ordered, which stays until this time.
     by_hand: (u32, Seconds),
@@ -70,7 +70,7 @@ pub(super) struct ScaledFunction {
     looked: Option<Seconds>,
     /// The average start time of the latest sets, from their order to their first operation.
     start_ms: Option<u64>,
-    /// When the number of pods was last changed, and whether it was increased.
+    /// When the number of sets was last changed, and whether it was increased.
     changed: Option<(Seconds, bool)>,
     changes: Counter,
     flips: Counter,
@@ -157,7 +157,7 @@ impl ScaledFunction {
         Observation {
             valid: false,
             slots_per_pod: self.slots,
-            // Ready and starting pods add up to the last order. Missing pods count as starting, so that they are
+            // Ready and starting sets add up to the last order. Missing sets count as starting, so that they are
             // not ordered twice, and surplus ones count as draining.
             ready: ready.min(desired),
             starting: desired.saturating_sub(ready),
@@ -179,7 +179,7 @@ impl ScaledFunction {
         self.is_stored &= self.quiet > 0;
     }
 
-    /// Records the number of pods that is ordered now.
+    /// Records the number of sets that is ordered now.
     pub(super) fn ordered(&mut self, desired: u32) {
         self.is_stored &= self.ordered == Some(desired);
         self.ordered = Some(desired);
@@ -210,7 +210,7 @@ impl ScaledFunction {
         (ruling, self.published.as_ref().filter(|_| !is_same))
     }
 
-    /// Records an order for another number of pods.
+    /// Records an order for another number of sets.
     pub(super) fn changed(&mut self, now: Seconds, up: bool) {
         let last = self.changed.replace((now, up));
         self.changes.increment(1);
@@ -299,7 +299,7 @@ impl ScaledFunction {
 }
 
 impl Drop for ScaledFunction {
-    /// Removes the metrics of a function that has no pods any more.
+    /// Removes the metrics of a function that has no sets any more.
     fn drop(&mut self) {
         (self.changes, self.flips) = (Counter::noop(), Counter::noop());
         telemetry::metrics().forget("function", self.function.name());

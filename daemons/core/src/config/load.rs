@@ -103,7 +103,7 @@ impl Sources {
     /// # Errors
     /// All errors, each with its place.
     pub fn load(&self) -> Result<LoadedConfig, ConfigErrors> {
-        let mut layers = Loader {
+        let mut loader = Loader {
             loaded: LoadedConfig {
                 config: Config::default(),
                 file: None,
@@ -118,16 +118,16 @@ impl Sources {
             _ => None,
         };
         if let Some(path) = file {
-            layers.loaded.file = Some(path.clone());
-            let settings = layers.read_file(path);
-            layers.apply(settings);
+            loader.loaded.file = Some(path.clone());
+            let settings = loader.read_file(path);
+            loader.apply(settings);
         }
-        let settings = layers.read_environment(&self.environment);
-        layers.apply(settings);
-        let settings = layers.read_flags(&self.flags);
-        layers.apply(settings);
-        layers.check_together();
-        if layers.errors.is_empty() { Ok(layers.loaded) } else { Err(ConfigErrors(layers.errors)) }
+        let settings = loader.read_environment(&self.environment);
+        loader.apply(settings);
+        let settings = loader.read_flags(&self.flags);
+        loader.apply(settings);
+        loader.check_together();
+        if loader.errors.is_empty() { Ok(loader.loaded) } else { Err(ConfigErrors(loader.errors)) }
     }
 }
 

@@ -299,7 +299,7 @@ fn the_environment_overrides_the_file_and_flags_override_both() {
     assert_eq!(
         loaded.config.functions.of(BuiltIn::Add).replication,
         Replication::None,
-        "a later layer's default wins"
+        "a later source's default wins"
     );
     let digits = loaded.in_force().into_iter().find(|value| value.key == "limits.digits").expect("a key");
     assert_eq!(digits.place, ValueSource::Flag { name: "--set".into() });

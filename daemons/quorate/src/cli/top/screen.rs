@@ -87,7 +87,7 @@ impl Screen {
             let loads = self.loads.get(&scaling.function);
             [
                 plain(&scaling.function),
-                vec![marked(scaling.desired != scaling.ready).on(pods(scaling))],
+                vec![marked(scaling.desired != scaling.ready).on(ready_of_ordered(scaling))],
                 vec![marked(scaling.waiting > 0).on(scaling.waiting.to_string())],
                 plain(scaling.in_service.to_string()),
                 plain(short(scaling.observed)),
@@ -110,8 +110,9 @@ impl Screen {
             "START",
             "LOAD HISTORY",
         ];
-        // With two-digit numbers of pods, and short names, all columns up to the reason fit into 80 characters.
-        let pods = self.look.scaling.iter().map(|scaling| pods(scaling).len()).max().unwrap_or(0).max(5);
+        // With two-digit numbers of sets, and short names, all columns up to the reason fit into 80 characters.
+        let sets =
+            self.look.scaling.iter().map(|scaling| ready_of_ordered(scaling).len()).max().unwrap_or(0).max(5);
         let start = if width < 90 { 0 } else { 6 };
         let names = self.look.scaling.iter().map(|scaling| scaling.function.chars().count());
         let name = names.max().unwrap_or(0).clamp(8, 24);
@@ -119,13 +120,13 @@ impl Screen {
             header,
             rows.collect(),
             "no scaling decisions yet",
-            [name, pods, 7, 7, 4, 8, 11, 21, start, HISTORY],
+            [name, sets, 7, 7, 4, 8, 11, 21, start, HISTORY],
         )
     }
 }
 
-/// Ready pods / ordered pods.
-fn pods(scaling: &ScalingStatus) -> String {
+/// Ready sets / ordered sets.
+fn ready_of_ordered(scaling: &ScalingStatus) -> String {
     format!("{}/{}", scaling.ready, scaling.desired)
 }
 
