@@ -100,7 +100,7 @@ fn bytes(entry: &StateEntry) -> Option<(Vec<u8>, Vec<u8>)> {
     Some((bytes(&entry.key, &entry.key_hex)?, bytes(&entry.value, &entry.value_hex)?))
 }
 
-/// The entries in a file that `quorate state --json` or [`write`] has written. A missing file has none.
+/// The entries in a file that `quorate state --json` or [`write()`] has written. A missing file has none.
 pub(super) fn read(path: &Path) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Failure> {
     let text = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
