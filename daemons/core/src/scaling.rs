@@ -13,7 +13,7 @@ pub struct ScalingStatus {
     pub policy: String,
     /// Time of the latest change, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// Whether the load could be observed; if not, no pods are removed.
+    /// Whether the load could be observed; if not, no worker sets are removed.
     pub valid: bool,
     /// Operations that wait for a worker.
     pub waiting: u64,
@@ -23,7 +23,7 @@ pub struct ScalingStatus {
     pub arrivals: u64,
     /// Mean number of busy slots since the previous observation.
     pub observed: f64,
-    /// Expected number of busy slots at the time when a pod ordered now would be ready; absent if the policy
+    /// Expected number of busy slots at the time when a set ordered now would be ready; absent if the policy
     /// makes no forecast.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forecast: Option<f64>,
@@ -31,19 +31,19 @@ pub struct ScalingStatus {
     /// absent if there were none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_ms: Option<f64>,
-    /// Pods (worker sets, or workers without replicas) that accept operations.
+    /// Worker sets that accept operations.
     pub ready: u32,
-    /// Pods that were ordered and are not ready.
+    /// Worker sets that were ordered and are not ready.
     pub starting: u32,
-    /// Pods that finish their work and accept no more.
+    /// Worker sets that finish their work and accept no more.
     pub draining: u32,
-    /// Mean time from ordering a pod to its first operation, over the latest starts; absent before the first
+    /// Mean time from ordering a set to its first operation, over the latest starts; absent before the first
     /// one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_ms: Option<u64>,
-    /// Number of pods that the policy asks for.
+    /// Number of worker sets that the policy asks for.
     pub wanted: u32,
-    /// Number of pods that are ordered: `wanted`, within the function's limits.
+    /// Number of worker sets that are ordered: `wanted`, within the function's limits.
     pub desired: u32,
     /// The rule of the policy or of the limits that decided.
     #[cfg_attr(feature = "openapi", schema(example = "forecast"))]
