@@ -3,7 +3,7 @@
 //! The JSON of these types is a part of the stored data, so a new field needs a default.
 
 use serde::{Deserialize, Serialize};
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 use uuid::Uuid;
 
 /// The request's content.
@@ -12,17 +12,17 @@ pub struct Request {
     /// The expression's text.
     pub expression: String,
     /// Parameters: each name with its number as text.
-    #[serde(default)]
-    pub parameters: std::collections::BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub parameters: BTreeMap<String, String>,
     /// The number of decimal digits, if the result should be a rounded decimal.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digits: Option<u32>,
     /// Whether the client requested a receipt.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub receipt: bool,
     /// The functions that were deployed and that it calls, by name, as they were when it was accepted.
-    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
-    pub functions: std::collections::BTreeMap<String, Callee>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub functions: BTreeMap<String, Callee>,
     /// The name of the token that it came with; empty without tokens.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub caller: String,
@@ -128,6 +128,12 @@ pub struct Outcome {
     /// When and where each node ran, for `--explain`; empty if it would be too large.
     #[serde(default)]
     pub timeline: Vec<NodeRun>,
+}
+
+/// A time as outcomes have it: in milliseconds with at most three decimal places, so that its JSON is short.
+#[must_use]
+pub fn milliseconds(time: Duration) -> f64 {
+    time.as_micros() as f64 / 1e3
 }
 
 /// When and where one node ran.

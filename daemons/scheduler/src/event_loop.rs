@@ -29,7 +29,7 @@ use quorate_core::{
     proto::{self, AHEAD_WIDTH, NodeOutcome, failure::Kind, outcome::Result as FromPod},
 };
 use quorate_dag::{Costs, NodeError, NodeId};
-use quorate_request::{Failure, NodeRun, Outcome};
+use quorate_request::{Failure, NodeRun, Outcome, milliseconds};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
@@ -348,7 +348,7 @@ impl EventLoop {
             let outcome = Outcome {
                 result,
                 nodes: u32::try_from(running.work.nodes()).unwrap_or(u32::MAX),
-                elapsed_ms: elapsed.as_secs_f64() * 1e3,
+                elapsed_ms: milliseconds(elapsed),
                 timeline: running.work.take_timeline(),
             };
             running.progress_writer.end(inbound.engine().store(), running.ticket.id).await;
@@ -436,7 +436,7 @@ impl EventLoop {
         outcome: proto::Outcome,
     ) {
         let Some(running) = self.runs.get_mut(&id) else { return };
-        let since = |at: Instant| at.saturating_duration_since(running.accepted).as_secs_f64() * 1e3;
+        let since = |at: Instant| milliseconds(at.saturating_duration_since(running.accepted));
         let ran =
             NodeRun { node: node.get(), set: set.to_string(), start_ms: since(sent), end_ms: since(now) };
         if let Some((name, callee)) = running.work.callee(node).filter(|_| !running.work.is_done(node)) {

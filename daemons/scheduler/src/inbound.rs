@@ -21,7 +21,7 @@ use quorate_engines::{
     queue::{Handle, Message, QueueError, QueueName},
     records::{Finished, Lookup, RecordsError},
 };
-use quorate_request::{Failure, Outcome, Record};
+use quorate_request::{Failure, Outcome, Record, milliseconds};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::Arc,
@@ -299,7 +299,7 @@ impl Inbound {
         let outcome = Outcome {
             result: Err(failure),
             nodes: 0,
-            elapsed_ms: elapsed.as_secs_f64() * 1e3,
+            elapsed_ms: milliseconds(elapsed),
             timeline: Vec::new(),
         };
         debug_assert_eq!(record.id, ticket.id);

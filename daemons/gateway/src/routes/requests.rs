@@ -140,6 +140,8 @@ pub(super) async fn finished(
     while record.outcome.is_none() && Instant::now() < until {
         let look = Instant::now() + LOOK_EVERY.max(since.elapsed() / 8);
         tokio::select! {
+            // An outcome that has arrived needs no timer.
+            biased;
             outcome = waiter.hint() => if outcome.is_some() {
                 return Ok(Record { outcome, ..record });
             },
