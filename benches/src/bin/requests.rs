@@ -68,7 +68,8 @@ struct Measured {
 #[tokio::main]
 async fn main() {
     let arguments = Arguments::parse();
-    println!("| request | in flight | per second | p50 ms | p99 ms |\n| --- | ---: | ---: | ---: | ---: |");
+    println!("| request | in flight | per second | p50 ms | p99 ms | rate as a multiple of Restate's |");
+    println!("| --- | ---: | ---: | ---: | ---: | ---: |");
     let mut measured: Vec<Vec<[Measured; 2]>> = CASES.iter().map(|_| Vec::new()).collect();
     for _ in 0..arguments.turns {
         for ((_, server, path, body), turns) in CASES.iter().zip(&mut measured) {
@@ -96,17 +97,27 @@ async fn main() {
             });
         }
     }
-    for ((name, ..), turns) in CASES.iter().zip(measured) {
+    for (row, ((name, ..), turns)) in CASES.iter().zip(&measured).enumerate() {
+        // Restate's row follows those of Quorate with the same request.
+        let restate = (row..CASES.len()).find(|row| matches!(CASES[*row].1, Server::Restate));
+        let restate = &measured[restate.expect("the last row is Restate's")];
         for (at, in_flight) in IN_FLIGHT.iter().enumerate().filter(|_| !turns.is_empty()) {
-            let median = |of: fn(&Measured) -> f64| {
-                let mut values: Vec<_> = turns.iter().map(|turn| of(&turn[at])).collect();
-                values.sort_by(f64::total_cmp);
-                values[values.len() / 2]
+            let of = |figure: fn(&Measured) -> f64, places| {
+                median(turns.iter().map(|turn| figure(&turn[at])), places)
             };
-            let (rate, p50, p99) = (median(|m| m.rate), median(|m| m.p50_ms), median(|m| m.p99_ms));
-            println!("| {name} | {in_flight} | {rate:.0} | {p50:.1} | {p99:.1} |");
+            let (rate, p50, p99) = (of(|m| m.rate, 0), of(|m| m.p50_ms, 2), of(|m| m.p99_ms, 1));
+            // The machine's speed changes over minutes, so only rates of the same turn are compared.
+            let ratios = turns.iter().zip(restate).map(|(ours, theirs)| ours[at].rate / theirs[at].rate);
+            println!("| {name} | {in_flight} | {rate} | {p50} | {p99} | {} |", median(ratios, 1));
         }
     }
+}
+
+/// The median with so many decimal places, or a dash if there are no values.
+fn median(values: impl Iterator<Item = f64>, places: usize) -> String {
+    let mut values: Vec<_> = values.collect();
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).map_or("–".into(), |median| format!("{median:.places$}"))
 }
 
 async fn open_accounts(platform: &Platform) {
