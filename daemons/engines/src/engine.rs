@@ -112,7 +112,7 @@ impl Engine {
         if let Some(transactions) = &self.transactions {
             return transactions.conclude(end).await;
         }
-        let finished = self.records.finish(end.id, end.outcome, end.receipt).await?;
+        let finished = self.records.finish(end.id, end.outcome.clone(), end.receipt).await?;
         end.outbound.send(vec![end.announcement]).await?;
         end.inbound.delete(std::slice::from_ref(end.handle)).await?;
         Ok(finished)
@@ -122,7 +122,7 @@ impl Engine {
 /// A gateway that waits for requests. See [`Transactions::listen`].
 pub trait Listener: Send + Sync {
     /// A request has ended with this outcome, which is durable or [repeatable](Conclusion::is_repeatable).
-    fn ended(&self, id: Uuid, outcome: Outcome);
+    fn ended(&self, id: Uuid, outcome: &Outcome);
 }
 
 /// The arguments of [`Engine::conclude`].
@@ -130,7 +130,7 @@ pub struct Conclusion<'a> {
     /// The request.
     pub id: Uuid,
     /// How it ended.
-    pub outcome: Outcome,
+    pub outcome: &'a Outcome,
     /// Its receipt, if the client requested one.
     pub receipt: Option<Bytes>,
     /// Whether the request would end in the same way if it were executed again. Then nobody has to wait until the outcome

@@ -187,12 +187,14 @@ impl Transactions for Database {
     }
 
     async fn conclude(&self, end: Conclusion<'_>) -> Result<Finished, StepError> {
-        let inbound = self.queue_of(end.inbound.name()).await?;
-        let outbound = self.queue_of(end.outbound.name()).await?;
-        let ending = self.records.prepare_end(end.id, &end.outcome, end.receipt)?;
+        let inbound = self.queue_of(end.inbound.name()).await?.id;
+        let ending = self.records.prepare_end(end.id, end.outcome, end.receipt)?;
         let (announcement, handle) = (end.announcement, end.handle.clone());
         let listener = self.core.at_hand.listener(end.outbound.name());
-        let (inbound, outbound) = (inbound.id, listener.is_none().then_some(outbound.id));
+        let outbound = match listener {
+            None => Some(self.queue_of(end.outbound.name()).await?.id),
+            Some(_) => None,
+        };
         let step = self.core.write_as(!end.is_repeatable, ending.bytes() + announcement.len(), move |tx| {
             let finished = finish_record(tx, &ending)?;
             if let Some(outbound) = outbound {
@@ -205,7 +207,7 @@ impl Transactions for Database {
         if let Some(listener) = listener {
             match &finished {
                 Finished::First => listener.ended(end.id, end.outcome),
-                Finished::Before(outcome) => listener.ended(end.id, outcome.clone()),
+                Finished::Before(outcome) => listener.ended(end.id, outcome),
                 Finished::Unknown => {}
             }
         }

@@ -4,7 +4,6 @@
 use crate::sqlite::{LEASE, outcome, queue, record, soon};
 use quorate_engines::{
     Conclusion, Durability, Engine, StepError,
-    queue::{Handle, Queue},
     records::{Created, Finished, RecordsError},
     sqlite::{self, Options},
 };
@@ -61,16 +60,6 @@ async fn is_open(mut write: impl Future + Unpin) {
     }
 }
 
-fn conclusion<'a>(
-    id: Uuid,
-    (inbound, outbound): (&'a dyn Queue, &'a dyn Queue),
-    handle: &'a Handle,
-    is_repeatable: bool,
-) -> Conclusion<'a> {
-    let (outcome, announcement) = (outcome("8"), "done".into());
-    Conclusion { id, outcome, receipt: None, is_repeatable, outbound, announcement, inbound, handle }
-}
-
 #[tokio::test]
 async fn requests_are_received_before_their_sync_and_acknowledged_after_it() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -93,7 +82,16 @@ async fn requests_are_received_before_their_sync_and_acknowledged_after_it() {
         allow(1);
         assert_eq!(soon(accepting).await.expect("accepted"), Created::New);
 
-        let end = conclusion(id, (&*inbound, &*outbound), &received[0].handle, is_repeatable);
+        let end = Conclusion {
+            id,
+            outcome: &outcome("8"),
+            receipt: None,
+            is_repeatable,
+            outbound: &*outbound,
+            announcement: "done".into(),
+            inbound: &*inbound,
+            handle: &received[0].handle,
+        };
         let mut ending = pin!(engine.conclude(end));
         if !is_repeatable {
             is_open(&mut ending).await;

@@ -490,9 +490,10 @@ async fn with_a_full_disk_operations_fail_without_partial_changes() {
     assert_eq!(engine.records().accepted().await.unwrap(), 1);
 
     // The outcome fits but its announcement does not, so the record is unchanged.
+    let outcome = &outcome("8");
     let conclusion = |announcement: Vec<u8>| Conclusion {
         id: last,
-        outcome: outcome("8"),
+        outcome,
         receipt: None,
         is_repeatable: false,
         outbound: &*outbound,

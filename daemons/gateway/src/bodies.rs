@@ -23,7 +23,7 @@ use tokio::{
 };
 
 /// The size limit for bodies other than submissions.
-pub(super) const SMALL_BODY_BYTES: usize = 4096;
+const SMALL_BODY_BYTES: usize = 4096;
 
 /// Time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -74,6 +74,11 @@ impl Bodies {
         timeout(BODY_TIMEOUT, self.receive(body, fits))
             .await
             .map_err(|_| SLOW_BODY.with(format!("the body did not arrive within {BODY_TIMEOUT:?}")))?
+    }
+
+    /// Reads a body that has only a few short fields.
+    pub(super) async fn read_small(&self, headers: &HeaderMap, body: Body) -> Result<Bytes, Problem> {
+        self.read(headers, body, (SMALL_BODY_BYTES, "what this takes")).await
     }
 
     /// The room of a body of which nothing has arrived.

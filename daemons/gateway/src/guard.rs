@@ -1,9 +1,9 @@
 //! The middleware that every request passes on its way to its route.
 
-use crate::{access::scopes, api::Problem, bodies::SMALL_BODY_BYTES, gateway::Gateway, origins};
+use crate::{access::scopes, api::Problem, gateway::Gateway, origins};
 use axum::{
     RequestExt,
-    extract::{DefaultBodyLimit, MatchedPath, Path as Captures, Request, State},
+    extract::{MatchedPath, Path as Captures, Request, State},
     http::Method,
     middleware::Next,
     response::{IntoResponse, Response},
@@ -44,7 +44,6 @@ async fn guarded(gateway: &Gateway, mut request: Request, next: Next) -> Respons
     if let Err(problem) = authorise(gateway, &mut request).await {
         return problem.into_response();
     }
-    DefaultBodyLimit::max(SMALL_BODY_BYTES).apply(&mut request);
     next.run(request).await
 }
 
@@ -66,6 +65,7 @@ async fn authorise(gateway: &Gateway, request: &mut Request) -> Result<(), Probl
     let route = route.filter(|route| !matches!(*route, "/" | "/page/{file}"));
     let Some(scopes) = route.and_then(|route| scopes(request.method(), route)) else { return Ok(()) };
     match gateway.access.check(request.headers(), scopes, Instant::now()) {
+        Ok(caller) if caller.0.is_empty() => {}
         Ok(caller) => _ = request.extensions_mut().insert(caller),
         Err(problem) if !Box::pin(calls_public_program(gateway, request)).await => return Err(problem),
         Err(_) => {}

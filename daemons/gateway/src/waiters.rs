@@ -45,9 +45,9 @@ impl Waiters {
         Waiter { id, hints, all: Arc::clone(self) }
     }
 
-    fn wake(&self, id: Uuid, outcome: Option<Outcome>) {
+    fn wake(&self, id: Uuid, outcome: Option<&Outcome>) {
         if let Some(waiting) = self.lock().get(&id) {
-            waiting.send_modify(|known| *known = outcome.or(known.take()));
+            waiting.send_modify(|known| *known = outcome.cloned().or(known.take()));
         }
     }
 
@@ -59,7 +59,7 @@ impl Waiters {
 }
 
 impl Listener for Waiters {
-    fn ended(&self, id: Uuid, outcome: Outcome) {
+    fn ended(&self, id: Uuid, outcome: &Outcome) {
         self.wake(id, Some(outcome));
     }
 }

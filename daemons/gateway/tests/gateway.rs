@@ -176,7 +176,7 @@ async fn conclude(engine: &Engine, message: &Message) {
     let receipt = record.request.receipt.then(|| Bytes::from_static(b"{\"a\": \"receipt\"}"));
     let end = Conclusion {
         id,
-        outcome: outcome(&record.request),
+        outcome: &outcome(&record.request),
         receipt,
         is_repeatable: false,
         outbound: &*outbound,

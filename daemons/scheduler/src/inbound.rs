@@ -351,9 +351,9 @@ impl Inbound {
         is_repeatable: bool,
     ) -> Result<Finished, StepError> {
         let is_repeatable = is_repeatable && outcome.result.is_ok() && receipt.is_none();
-        let (id, outcome, receipt) = (ticket.id, outcome.clone(), receipt.cloned());
+        let (id, receipt) = (ticket.id, receipt.cloned());
         let Some(reply_to) = &ticket.reply_to else {
-            let finished = self.engine.records().finish(id, outcome, receipt).await?;
+            let finished = self.engine.records().finish(id, outcome.clone(), receipt).await?;
             self.leases.queue().delete(std::slice::from_ref(&ticket.handle)).await?;
             return Ok(finished);
         };

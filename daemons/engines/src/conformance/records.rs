@@ -353,7 +353,7 @@ async fn conclude(subject: &EngineUnderTest, id: Uuid, handle: &Handle, announce
     let (inbound, outbound) = (subject.queue("inbound").await, subject.queue("outbound").await);
     let end = Conclusion {
         id,
-        outcome: outcome("16"),
+        outcome: &outcome("16"),
         receipt: Some("receipt".into()),
         is_repeatable: false,
         outbound: &*outbound,
@@ -400,7 +400,7 @@ pub async fn a_message_is_received_again_if_its_conclusion_fails(subject: &Engin
     // message has to be received again in any case.
     let end = Conclusion {
         id,
-        outcome: outcome("16"),
+        outcome: &outcome("16"),
         receipt: None,
         is_repeatable: false,
         outbound: &*outbound,

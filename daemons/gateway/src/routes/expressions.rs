@@ -15,7 +15,7 @@ use axum::{
     Json,
     body::{Body, Bytes},
     extract::State,
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
     response::{
         IntoResponse, Response,
         sse::{Event, KeepAlive, Sse},
@@ -78,10 +78,11 @@ pub(super) async fn calculate_expression(
     State(gateway): State<Arc<Gateway>>,
     Query(options): Query<Options>,
     Caller(caller): Caller,
-    headers: HeaderMap,
-    body: Body,
+    received: axum::extract::Request,
 ) -> Result<Response, Problem> {
     let arrived = Instant::now();
+    // An extractor would copy the headers.
+    let (Parts { headers, .. }, body) = received.into_parts();
     let wait = waiting(options.wait, gateway.config.timeouts.wait)?;
     let id = request_id(&headers)?;
     let mut request = read_request(&gateway, &headers, body).await?;

@@ -6,7 +6,6 @@ use crate::api::{
     ModuleFunction, Problem,
 };
 use crate::{
-    bodies::SMALL_BODY_BYTES,
     extract::{Path, Query},
     gateway::Gateway,
     problem::{self, INTERNAL, KEEPS_STATE, MALFORMED_BODY, NOT_DEPLOYABLE, UNKNOWN_VERSION, VERSION_IN_USE},
@@ -316,7 +315,7 @@ pub(super) async fn choose(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<DeployedFunction>, Problem> {
-    let body = gateway.bodies.read(&headers, body, (SMALL_BODY_BYTES, "what this takes")).await?;
+    let body = gateway.bodies.read_small(&headers, body).await?;
     let Chosen { version } = serde_json::from_slice(&body)
         .map_err(|error| MALFORMED_BODY.with(format!("{error}; expected {{\"version\": 1}}")))?;
     let store = gateway.engine.store();

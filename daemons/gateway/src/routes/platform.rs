@@ -8,15 +8,9 @@ use crate::{
     entries::parsed,
     extract::Path,
     gateway::Gateway,
-    problem::{BODY_TOO_LARGE, MALFORMED_BODY, UNAVAILABLE, UNKNOWN_FUNCTION, UNKNOWN_QUEUE},
+    problem::{MALFORMED_BODY, UNAVAILABLE, UNKNOWN_FUNCTION, UNKNOWN_QUEUE},
 };
-use axum::{
-    Json,
-    body::Bytes,
-    extract::{State, rejection::BytesRejection},
-    http::StatusCode,
-    response::Response,
-};
+use axum::{Json, body::Body, extract::State, http::HeaderMap, response::Response};
 use futures::future::join_all;
 use quorate_core::{
     deployed,
@@ -232,12 +226,10 @@ pub(super) async fn redrive(
 pub(super) async fn scale(
     State(gateway): State<Arc<Gateway>>,
     Path(function): Path<String>,
-    body: Result<Bytes, BytesRejection>,
+    headers: HeaderMap,
+    body: Body,
 ) -> Result<Json<Scale>, Problem> {
-    let body = body.map_err(|refused| match refused.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => BODY_TOO_LARGE.with(refused.body_text()),
-        _ => MALFORMED_BODY.with(refused.body_text()),
-    })?;
+    let body = gateway.bodies.read_small(&headers, body).await?;
     let function = gateway.callable(&function).await?;
     let wanted: Scale = serde_json::from_slice(&body)
         .map_err(|error| MALFORMED_BODY.with(format!("{error}; expected {{\"desired\": 2}}")))?;

@@ -8,7 +8,7 @@ use crate::{
     gateway::Gateway,
     problem::{MALFORMED_BODY, UNKNOWN_POD, WORKERS_DO_NOT_LIE},
 };
-use axum::{Json, body::Bytes, extract::State};
+use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use futures::future::join_all;
 use quorate_core::set::{SETS, SetRecord};
 use std::sync::Arc;
@@ -19,8 +19,10 @@ const PRIMARY: &str = "-primary";
 /// Makes a worker or a replica fail, and returns which one.
 pub(super) async fn inject(
     State(gateway): State<Arc<Gateway>>,
-    body: Bytes,
+    headers: HeaderMap,
+    body: Body,
 ) -> Result<Json<Injection>, Problem> {
+    let body = gateway.bodies.read_small(&headers, body).await?;
     let Injection { how, target } = serde_json::from_slice(&body).map_err(|error| {
         MALFORMED_BODY.with(format!("{error}; expected {{\"how\": \"kill\", \"target\": \"add-0-primary\"}}"))
     })?;

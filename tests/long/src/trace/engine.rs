@@ -69,7 +69,7 @@ impl Transactions for Traced {
     }
 
     async fn conclude(&self, end: Conclusion<'_>) -> Result<Finished, StepError> {
-        self.concludes(end.id, &end.outcome);
+        self.concludes(end.id, end.outcome);
         self.engine.conclude(end).await
     }
 }
