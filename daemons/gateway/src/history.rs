@@ -17,11 +17,11 @@ use std::{
 /// How long a decision is kept, in milliseconds.
 const KEPT_MS: u64 = 3_600_000;
 
-/// The least time between two entries with the same number of pods. Of those in between, the last one is kept, with the
+/// The least time between two entries with the same number of sets. Of those in between, the last one is kept, with the
 /// longest waiting time of them all.
 const STEP_MS: u64 = 10_000;
 
-/// The most entries of a function: one for each step, and as many changes of the number of pods.
+/// The most entries of a function: one for each step, and as many changes of the number of sets.
 const ENTRIES_MAX: usize = 720;
 
 /// The decisions of the last hour.

@@ -100,7 +100,7 @@ impl Layers {
             match self.leases(function).await {
                 Ok(leases) => break leases,
                 Err(error) => {
-                    tracing::warn!(%function, %error, "a layer can't be opened");
+                    tracing::warn!(%function, %error, "can't open a layer queue");
                     tokio::time::sleep(REST).await;
                 }
             }

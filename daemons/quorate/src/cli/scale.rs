@@ -61,5 +61,5 @@ fn decisions_of(decisions: &[ScalingStatus]) -> String {
             ]
         })
         .collect();
-    table(["TIME", "PODS", "LOAD", "FORECAST", "WAITING", "WAIT MS", "REASON"], &rows)
+    table(["TIME", "SETS", "LOAD", "FORECAST", "WAITING", "WAIT MS", "REASON"], &rows)
 }

@@ -299,7 +299,7 @@ struct World {
     offered: u32,
     answered: BTreeSet<u32>,
     given_up: BTreeSet<u32>,
-    layer: Vec<Item<u32>>,
+    spilled: Vec<Item<u32>>,
 }
 
 impl World {
@@ -322,7 +322,7 @@ impl World {
                     assert!(self.workers.iter().any(|(id, _)| *id == worker), "{worker:?} is gone");
                     assert!(!tags.is_empty());
                 }
-                Action::Spill { items, .. } => self.layer.extend(items),
+                Action::Spill { items, .. } => self.spilled.extend(items),
                 Action::GiveUp(item) => assert!(self.given_up.insert(item.payload)),
             }
         }
@@ -335,7 +335,7 @@ impl World {
         let spillable = lane.waiting.iter().filter(|(_, item)| item.spillable).map(|(place, _)| *place);
         assert_eq!(lane.spillable, spillable.collect());
         // Each operation is in exactly one state.
-        let waiting = lane.waiting.len() + self.bench.dispatch.in_flight.len() + self.layer.len();
+        let waiting = lane.waiting.len() + self.bench.dispatch.in_flight.len() + self.spilled.len();
         let ended = self.answered.len() + self.given_up.len();
         assert_eq!(waiting + ended, usize::try_from(self.offered).unwrap());
     }
@@ -396,7 +396,7 @@ proptest! {
             offered: 0,
             answered: BTreeSet::new(),
             given_up: BTreeSet::new(),
-            layer: Vec::new(),
+            spilled: Vec::new(),
         };
         for step in steps {
             world.apply(step);
@@ -405,7 +405,7 @@ proptest! {
         world.up(16);
         let fresh = world.workers.last().unwrap().0;
         for _ in 0..10_000 {
-            for mut item in std::mem::take(&mut world.layer) {
+            for mut item in std::mem::take(&mut world.spilled) {
                 item.spillable = false;
                 world.bench.dispatch.offer(item);
             }

@@ -100,7 +100,7 @@ impl Screen {
         });
         let header = [
             "FUNCTION",
-            "PODS",
+            "SETS",
             "WAITING",
             "RUNNING",
             "LOAD",

@@ -90,7 +90,7 @@ fn eighty_columns_contain_the_whole_reason() {
     screen.see(PlatformState { scaling: vec![last], ..PlatformState::default() }, start);
     let lines = drawn_in(80, &screen, start);
     let expected = "\
-FUNCTION PODS  WAITING RUNNING LOAD FORECAST POLICY      REASON
+FUNCTION SETS  WAITING RUNNING LOAD FORECAST POLICY      REASON
 add      10/12 12      8       123  12       threshold>4 scaled to zero (of 1)
 ";
     assert!(lines.contains(expected), "{lines}");
@@ -143,7 +143,7 @@ fn a_busy_platform_is_shown_with_the_reasons_for_scaling() {
         "\
 quorate http://127.0.0.1:7400   q quits   last answer 4 s ago: the gateway does not answer
 
-FUNCTION PODS  WAITING RUNNING LOAD FORECAST POLICY      REASON                START  LOAD HISTORY
+FUNCTION SETS  WAITING RUNNING LOAD FORECAST POLICY      REASON                START  LOAD HISTORY
 add      1/3   12      8       8.00 12       balanced    pods max (of 5)       0.85 s ▁▅█
 div      1/3   0       8       0.00          balanced    first request                ▁▁▁
 
