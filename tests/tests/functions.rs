@@ -1,6 +1,6 @@
 //! Functions besides the four operators, both built-in and deployed. Each has its own worker sets.
 
-use quorate_tests::{BYZANTINE, Data, NONE, PATIENCE, Platform, eventually, eventually_within};
+use quorate_tests::{BYZANTINE, Data, Method, NONE, PATIENCE, Platform, eventually, eventually_within};
 use std::fs;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -447,6 +447,39 @@ async fn a_program_answers_http_requests() {
     ] {
         let refused = platform.get(path).await;
         assert_eq!((refused.status, refused.json()["kind"].as_str()), (status, Some(kind)), "{path}");
+    }
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn method_path_query_body_and_cookies_make_a_request_to_a_program_the_same() {
+    let platform = Platform::up(NONE).await;
+    let hello = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/functions/rust/hello.wasm");
+    platform.data.answer(&["deploy", hello]).await;
+    let send = async |method, path, headers: &[(&str, &str)], body| {
+        let headers = [&[("idempotency-key", "once")], headers].concat();
+        platform.try_send(method, path, &headers, body).await.expect("the gateway answers")
+    };
+    let (path, cookie) = ("/f/hello/a?name=Ada", ("cookie", "session=1"));
+    let first = send(Method::POST, path, &[("x-trace", "1"), cookie], "body").await;
+    assert_eq!((first.status, &*first.text), (200, "Hello, Ada!\n"));
+    let others =
+        [cookie, ("x-trace", "2"), ("host", "localhost"), ("content-type", "a/b"), ("prefer", "wait=9")];
+    let repeat = send(Method::POST, path, &others, "body").await;
+    assert_eq!((repeat.status, &repeat.text), (200, &first.text));
+    assert_eq!(repeat.header("content-location"), first.header("content-location"));
+    for (method, path, headers, body, difference) in [
+        (Method::PUT, path, &[cookie][..], "body", "another method"),
+        (Method::POST, "/f/hello/b?name=Ada", &[cookie], "body", "another path"),
+        (Method::POST, "/f/hello/a?name=Bob", &[cookie], "body", "another query"),
+        (Method::POST, path, &[cookie], "BODY", "another body"),
+        (Method::POST, path, &[("cookie", "session=2")], "body", "other cookies"),
+        (Method::POST, path, &[], "body", "other cookies"),
+        (Method::POST, "/v1/functions/hello", &[cookie], "body", "another body"),
+    ] {
+        let refused = send(method, path, headers, body).await;
+        let detail = format!("this key was used before with {difference}");
+        assert_eq!((refused.status, refused.json()["detail"].as_str()), (422, Some(&*detail)));
     }
     platform.stop().await;
 }

@@ -10,6 +10,7 @@ mod page;
 pub(crate) mod platform;
 mod play;
 mod programs;
+mod repeats;
 mod requests;
 pub(crate) mod scaling;
 pub(crate) mod state;

@@ -4,6 +4,7 @@
 //! A request is one like any other. Its expression calls the program with two texts: the environment variables that
 //! describe the request, and the body.
 
+use super::repeats::VARIABLES;
 use super::requests::{accepted, location, request_id, submit, take_result, text_of, unknown};
 use crate::api::Problem;
 use crate::{
@@ -55,8 +56,8 @@ pub(super) async fn run(
     let variables = variables(&name, path, &caller, &head, body.len())?;
     let text = |bytes: &[u8]| Value::from_text(bytes).to_string();
     let request = quorate_request::Request {
-        expression: format!("{name}(request, body)"),
-        parameters: [("request".into(), text(variables.as_bytes())), ("body".into(), text(&body))].into(),
+        expression: format!("{name}({VARIABLES}, body)"),
+        parameters: [(VARIABLES.into(), text(variables.as_bytes())), ("body".into(), text(&body))].into(),
         digits: None,
         receipt: false,
         functions: [(name, quorate_request::Callee { operands: 2, ..callee })].into(),

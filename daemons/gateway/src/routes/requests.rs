@@ -1,5 +1,6 @@
 //! What all routes that make requests have in common: accepting one, waiting for its end, and its result.
 
+use super::repeats::difference;
 use crate::api::{Answer, Problem};
 use crate::{
     access::bearer,
@@ -70,9 +71,8 @@ pub(super) async fn submit(
     let record = match created {
         Created::New => Record { id, request, accepted_ms, deadline_ms, expires_ms, outcome: None },
         Created::Existing(record) => {
-            // The record contains the versions of its functions. Later deployments don't make it another request.
-            if record.request != (Request { functions: record.request.functions.clone(), ..request }) {
-                return Err(KEY_REUSED.with("this key was used before with another body"));
+            if let Some(difference) = difference(&record.request, &request) {
+                return Err(KEY_REUSED.with(format!("this key was used before with {difference}")));
             }
             gateway.send_again_if_stuck(&record).await?;
             record
