@@ -189,6 +189,7 @@ fn text_files_end_with_one_line_feed_and_have_no_carriage_returns() {
     let ours = |path: &str| {
         [".rs", ".toml", ".md", ".proto", ".txt", ".json"].iter().any(|end| path.ends_with(end))
             && !is_generated(path)
+            && path != "tests/compat/b0e3725/shout.txt" // the exact bytes of an answer
     };
     let wrong = |text: &str| text.contains('\r') || !text.ends_with('\n') || text.ends_with("\n\n");
     none(

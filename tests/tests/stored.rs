@@ -1,64 +1,248 @@
-//! Data of earlier versions must stay usable: data folder, tokens, keys and receipts in `tests/compat/`.
+//! Data of earlier versions must stay usable: data folders, backups, tokens, keys and receipts in `tests/compat/`.
 
+use quorate_core::hex;
 use quorate_tests::{Data, Method, Platform};
 use serde_json::{Value, json};
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{fs, process::Command};
 
-/// The expressions that were sent with the keys `order-1` to `order-6`.
-const ORDERS: [&str; 6] = ["((3+5)*(4/2))", "1/3+1/6", "2-7", "1/(2-2)", "0.1+0.2", "2*3*4*5*6*7"];
+/// A released version, by the name of its folder.
+#[derive(Clone, Copy)]
+struct Release(&'static str);
 
-fn file(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/4933eaf").join(name)
+/// It has the four operators.
+const ARITHMETIC: Release = Release("4933eaf");
+/// It has more built-in functions, and deployed ones: `price` of numbers, and `shout` of bytes.
+const FUNCTIONS: Release = Release("b0e3725");
+/// It has functions with state (`account`, `dice` and `burn`), and the program `env`.
+const STATE: Release = Release("12a21e8");
+
+/// How the data of a release reaches this version.
+#[derive(Clone, Copy, PartialEq)]
+enum Way {
+    /// The folder stays where it is, so all worker sets continue with their journals.
+    Upgrade,
+    /// The folder is copied, so the platform replaces all worker sets without state.
+    Copy,
+    /// The release has made a backup.
+    Backup,
 }
 
-fn text(name: &str) -> String {
-    fs::read_to_string(file(name)).expect("it is checked in").trim_end().to_owned()
+impl Release {
+    fn file(self, name: &str) -> String {
+        format!("{}/compat/{}/{name}", env!("CARGO_MANIFEST_DIR"), self.0)
+    }
+
+    fn text(self, name: &str) -> String {
+        fs::read_to_string(self.file(name)).expect("it is checked in").trim_end().to_owned()
+    }
+
+    fn lines(self, name: &str) -> Vec<Value> {
+        self.text(name).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+    }
+
+    /// Unpacks the data, and starts a platform on it.
+    async fn open(self, way: Way) -> Stored {
+        let archive = if way == Way::Backup { "backup.tar.gz" } else { "data.tar.gz" };
+        let data = Data::empty();
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf").arg(self.file(archive)).arg("--strip-components=1").arg("-C").arg(data.path());
+        assert!(tar.status().expect("tar is there").success());
+        let place = data.path().join("platform/place");
+        if way == Way::Upgrade && place.exists() {
+            fs::remove_file(place).expect("the folder is ours");
+        }
+        // The records would expire a year after their creation.
+        let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
+        database.execute("UPDATE records SET expires_ms = ?1", [i64::MAX]).expect("it can be written");
+        drop(database);
+        self.up_on(data).await
+    }
+
+    async fn up_on(self, data: Data) -> Stored {
+        Stored { release: self, platform: Platform::up_on(data, &self.text("quorate.toml")).await }
+    }
+
+    /// What `quorate verify` says about the receipt.
+    async fn verify(self, module: Option<&str>) -> String {
+        let (receipt, keys) = (self.file("receipt.json"), self.file("keys.json"));
+        let module = module.map(|module| self.file(module));
+        let mut arguments = vec!["verify", &receipt, "--keys", &keys];
+        arguments.extend(module.iter().flat_map(|module| ["--module", module]));
+        Data::empty().answer(&arguments).await
+    }
 }
 
-/// A copy of the stored data folder.
-fn stored() -> Data {
-    let data = Data::empty();
-    let mut tar = Command::new("tar");
-    tar.arg("-xzf").arg(file("data.tar.gz")).arg("--strip-components=1").arg("-C").arg(data.path());
-    assert!(tar.status().expect("tar is there").success());
-    // Records are kept for a year after their creation, so the dates are moved to the present.
-    let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
-    database.execute("UPDATE records SET expires_ms = ?1", [i64::MAX]).expect("it can be written");
-    data
+/// A platform on the data of a release. It is asked with the tokens of that release.
+struct Stored {
+    release: Release,
+    platform: Platform,
+}
+
+impl Stored {
+    /// The status and body of the answer to a POST request with an `Idempotency-Key`.
+    async fn post(&self, key: &str, path: &str, body: &str) -> (u16, Vec<u8>) {
+        let token = format!("Bearer {}", self.release.text("token-submit.txt"));
+        let request = self.platform.http.post(&format!("{}{path}", self.platform.url));
+        let request = request.header("authorization", &token).header("idempotency-key", key);
+        let answer = request.body(body.to_owned()).send().await.expect("the gateway answers");
+        (answer.status.as_u16(), answer.body.to_vec())
+    }
+
+    async fn expression(&self, key: &str, expression: &str) -> Value {
+        let body = json!({ "expression": expression }).to_string();
+        serde_json::from_slice(&self.post(key, "/v1/expressions?wait=60", &body).await.1).expect("JSON")
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        let token = format!("Bearer {}", self.release.text("token-admin.txt"));
+        let answer = self.platform.try_send(Method::GET, path, &[("authorization", &token)], "").await;
+        let answer = answer.expect("the gateway answers");
+        assert_eq!(answer.status, 200, "{path}: {answer:?}");
+        answer.json()
+    }
+
+    /// Repeats the expressions that were sent with the keys `order-1`, `order-2` and so on.
+    async fn repeat_orders(&self, orders: &[&str]) {
+        let answers = self.release.lines("answers.jsonl");
+        assert_eq!(answers.len(), orders.len());
+        for ((order, before), nth) in orders.iter().zip(answers).zip(1..) {
+            assert_eq!(self.expression(&format!("order-{nth}"), order).await, before);
+        }
+    }
+
+    /// Has the replicas of `add` order an operation after those in their journals, and sign it with their former keys.
+    async fn sign_with_former_keys(&self) {
+        let body = r#"{"expression": "3+5", "receipt": true}"#;
+        let (_, answer) = self.post("signed", "/v1/expressions?wait=60", body).await;
+        let answer: Value = serde_json::from_slice(&answer).expect("JSON");
+        let receipt = self.get(&format!("/v1/receipts/{}", answer["id"].as_str().expect("an id"))).await;
+        let data = &self.platform.data;
+        data.file("receipt.json", &receipt.to_string());
+        let said = data.answer(&["verify", "receipt.json", "--keys", &self.release.file("keys.json")]).await;
+        assert!(said.starts_with("3+5 = 8") && said.contains("add-0"), "{said}");
+    }
+
+    /// The entries of all functions with state, in the form of `state.jsonl`.
+    async fn state(&self) -> Vec<Value> {
+        let mut all = Vec::new();
+        for function in ["account", "dice", "burn"] {
+            let part = self.get(&format!("/v1/functions/{function}/state")).await;
+            let entries = part["entries"].as_array().expect("a list");
+            assert_eq!(part["count"], entries.len());
+            for mut entry in entries.iter().cloned() {
+                entry["function"] = function.into();
+                all.push(entry);
+            }
+        }
+        all
+    }
+
+    /// Stops the platform, and checks that no replica was taken for a liar. Returns the data and the faults.
+    async fn stop(self) -> (Data, Vec<Value>) {
+        let faults: Vec<Value> = serde_json::from_value(self.get("/v1/faults").await).expect("a list");
+        assert!(faults.iter().all(|fault| fault["how"] != "lying"), "{faults:?}");
+        (self.platform.stop().await, faults)
+    }
+}
+
+#[track_caller]
+fn assert_killed(faults: &[Value], id: &str, pod: &str) {
+    let fault = faults.iter().find(|fault| fault["id"] == id).unwrap_or_else(|| panic!("{faults:?}"));
+    assert_eq!((&fault["pod"], &fault["how"]), (&json!(pod), &json!("killed")));
 }
 
 #[tokio::test]
 async fn a_platform_continues_with_the_data_of_an_earlier_version() {
-    let platform = Platform::up_on(stored(), &text("quorate.toml")).await;
-    let submit = format!("Bearer {}", text("token-submit.txt"));
-    let admin = format!("Bearer {}", text("token-admin.txt"));
-    let ask = async |key: &str, expression: &str| {
-        let headers = [("authorization", submit.as_str()), ("idempotency-key", key)];
-        let body = json!({ "expression": expression }).to_string();
-        platform.post_with("/v1/expressions?wait=60", &headers, &body).await.json()
-    };
-    for (nth, answer) in text("answers.jsonl").lines().enumerate() {
-        let before: Value = serde_json::from_str(answer).expect("JSON");
-        assert_eq!(ask(&format!("order-{}", nth + 1), ORDERS[nth]).await, before);
-    }
+    let stored = ARITHMETIC.open(Way::Upgrade).await;
+    stored.repeat_orders(&["((3+5)*(4/2))", "1/3+1/6", "2-7", "1/(2-2)", "0.1+0.2", "2*3*4*5*6*7"]).await;
     // All four operators work with the former identities and journals.
-    assert_eq!(ask("new", "(7-3)*(9/3)+1/2").await["result"], "12.5");
-    let headers = [("authorization", admin.as_str())];
-    let faults = platform.try_send(Method::GET, "/v1/faults", &headers, "").await.expect("an answer");
-    let faults: Vec<Value> = serde_json::from_str(&faults.text).expect("JSON");
-    let lied = faults.iter().any(|fault| fault["how"] == "lying");
-    assert!(!faults.is_empty() && !lied, "{faults:?}");
-    platform.stop().await;
+    assert_eq!(stored.expression("new", "(7-3)*(9/3)+1/2").await["result"], "12.5");
+    stored.sign_with_former_keys().await;
+    assert_killed(&stored.stop().await.1, "01a29496-f7b5-72c8-a29e-9f2c187eed7a", "add-0-replica-0");
+}
+
+#[tokio::test]
+async fn a_platform_continues_with_the_functions_of_an_earlier_version() {
+    continues_with_functions(Way::Upgrade).await;
+}
+
+#[tokio::test]
+async fn a_platform_continues_with_a_copy_of_the_functions_of_an_earlier_version() {
+    continues_with_functions(Way::Copy).await;
+}
+
+async fn continues_with_functions(way: Way) {
+    let stored = FUNCTIONS.open(way).await;
+    let orders =
+        ["((3+5)*(4/2))", "2^10 - max(3, 7)", "price(120, 250) * 1.19", "1/(2-2)", "round(10/3) + abs(-2)"];
+    stored.repeat_orders(&orders).await;
+    let shout = async |key, body| stored.post(key, "/v1/functions/shout?wait=60", body).await;
+    let shouted = (200, FUNCTIONS.text("shout.txt").into_bytes());
+    assert_eq!(shout("call-1", "gruß").await, shouted);
+    assert_eq!(shout("call-1", "other").await.0, 422);
+    assert_eq!(shout("new-call", "gruß").await, shouted);
+    let all = "price(2, 250) + 2^3 * max(1, 2) - round(abs(-10) / 3)";
+    assert_eq!(stored.expression("new", all).await["result"], "513");
+    if way == Way::Upgrade {
+        stored.sign_with_former_keys().await;
+    }
+    assert_killed(&stored.stop().await.1, "01a29cfd-d3d3-710e-9ad6-dcc7ae7bd248", "add-0-replica-2");
+}
+
+/// The journals have to replay to the same state. It depends on the times and random numbers of `dice`, and on how fuel is
+/// counted: one call of `burn` used exactly what it may, and another one ran out.
+#[tokio::test]
+async fn functions_have_the_state_that_an_earlier_version_had_when_it_was_killed() {
+    continues_with_state(Way::Upgrade).await;
+}
+
+#[tokio::test]
+async fn functions_have_the_state_in_a_copied_folder_of_an_earlier_version() {
+    continues_with_state(Way::Copy).await;
+}
+
+#[tokio::test]
+async fn functions_have_the_state_in_a_backup_of_an_earlier_version() {
+    continues_with_state(Way::Backup).await;
+}
+
+async fn continues_with_state(way: Way) {
+    let stored = STATE.open(way).await;
+    for call in STATE.lines("calls.jsonl") {
+        let [key, path, body] = ["key", "path", "body"].map(|field| call[field].as_str().expect("a text"));
+        let (status, answer) = stored.post(key, path, body).await;
+        let shown = String::from_utf8_lossy(&answer);
+        assert!(call["status"] == status && call["answer_hex"] == hex::encode(&answer), "{key}: {shown}");
+    }
+    assert_eq!(stored.post("call-11", "/f/env/c", "").await.0, 422, "it was sent to another path");
+    let mut state = STATE.lines("state.jsonl");
+    assert_eq!(stored.state().await, state);
+    assert_eq!(stored.get("/v1/functions/account").await["current"], 2);
+    // It has one word from a variable, and one from a secret.
+    assert_eq!(stored.post("new-request", "/f/env/c", "").await, (200, b"live hunter2 /c\n".into()));
+
+    if way == Way::Upgrade {
+        stored.sign_with_former_keys().await;
+    }
+
+    // What this version adds to the data survives a restart, too.
+    let transfer = r#"{"from":"ada","to":"bob","amount":25}"#;
+    let answer = stored.post("new-call", "/v1/functions/account.transfer?wait=60", transfer).await;
+    assert_eq!(answer, (200, br#"{"balance":50}"#.into()));
+    (state[0]["value"], state[1]["value"]) = ("50".into(), "150".into());
+    let stored = STATE.up_on(stored.stop().await.0).await;
+    assert_eq!(stored.state().await, state);
+    stored.stop().await;
 }
 
 #[tokio::test]
 async fn receipts_of_an_earlier_version_are_valid() {
-    let (receipt, keys) = (file("receipt.json"), file("keys.json"));
-    let [receipt, keys] = [&receipt, &keys].map(|path| path.to_str().expect("is UTF-8"));
-    let said = Data::empty().answer(&["verify", receipt, "--keys", keys]).await;
-    assert!(said.starts_with("a*(b+1)+c = 29/3 with a = 2, b = 1/3, c = 7"), "{said}");
+    for (release, module, proven) in [
+        (ARITHMETIC, None, "a*(b+1)+c = 29/3 with a = 2, b = 1/3, c = 7"),
+        (FUNCTIONS, Some("price.wasm"), "price(a, 250)+1 = 501 with a = 2"),
+        (STATE, Some("account.wasm"), r#"account.balance("ada") + account.balance("bob") = 200"#),
+    ] {
+        let said = release.verify(module).await;
+        assert!(said.starts_with(proven), "{said}");
+    }
 }
