@@ -5,6 +5,7 @@
 //! roles that may connect, and limits the time and the number of unfinished handshakes ([`Incoming`]). A
 //! client names the process that it wants to reach.
 
+mod handshakes;
 mod incoming;
 mod refusals;
 mod session;

@@ -1,13 +1,16 @@
 //! Accepts connections and checks their certificates.
 
-use super::{Stream, refusals::Refusals};
+use super::{
+    Stream,
+    handshakes::{HANDSHAKES_MAX, Handshakes},
+    refusals::Refusals,
+};
 use crate::{
     shutdown::{self, Shutdown},
     tls::{Credentials, HandshakeError, Role},
 };
 use futures::Stream as Items;
 use std::{
-    collections::VecDeque,
     io,
     net::SocketAddr,
     pin::Pin,
@@ -17,16 +20,12 @@ use std::{
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,
-    task::{AbortHandle, JoinHandle, JoinSet},
+    task::JoinHandle,
 };
 use tonic::{
     service::Routes,
     transport::{self, Server},
 };
-
-/// The most unfinished handshakes. A further one ends the oldest. Real clients finish within milliseconds, so
-/// idle connections can't block others.
-const HANDSHAKES_MAX: usize = 64;
 
 /// The flow-control windows of a stream and of a connection. Batches of operations are larger than HTTP/2's
 /// default window.
@@ -62,8 +61,7 @@ impl Incoming {
         checked: Authentication,
     ) -> io::Result<Self> {
         let (tell, ready) = mpsc::channel(READY_MAX);
-        let door =
-            Acceptor { listener, port, checked, tell, handshakes: JoinSet::new(), oldest: VecDeque::new() };
+        let door = Acceptor { listener, port, checked, tell, handshakes: Handshakes::new() };
         Ok(Self { ready, listening: tokio::spawn(door.keep()) })
     }
 
@@ -107,9 +105,7 @@ struct Acceptor {
     port: &'static str,
     checked: Authentication,
     tell: mpsc::Sender<Stream>,
-    handshakes: JoinSet<Result<Stream, (SocketAddr, HandshakeError)>>,
-    /// The handshakes, oldest first. Some of them may have ended.
-    oldest: VecDeque<AbortHandle>,
+    handshakes: Handshakes<Result<Stream, (SocketAddr, HandshakeError)>>,
 }
 
 impl Acceptor {
@@ -118,7 +114,7 @@ impl Acceptor {
         let port = self.port;
         loop {
             tokio::select! {
-                accepted = self.listener.accept() => match accepted {
+                accepted = self.listener.accept(), if self.handshakes.has_room() => match accepted {
                     Ok((stream, peer)) => {
                         // Writes are already buffered, so Nagle's algorithm would only delay them.
                         let _ = stream.set_nodelay(true);
@@ -133,7 +129,7 @@ impl Acceptor {
                         tokio::time::sleep(REST).await;
                     }
                 },
-                Some(ended) = self.handshakes.join_next() => match ended {
+                ended = self.handshakes.next() => match ended {
                     Ok(Ok(stream)) => {
                         if self.tell.send(stream).await.is_err() {
                             return;
@@ -149,7 +145,7 @@ impl Acceptor {
                     Err(_) => refusals.note(|unsaid| {
                         tracing::warn!(
                             port, unsaid,
-                            "more than {HANDSHAKES_MAX} connections have unfinished handshakes; closed the oldest"
+                            "{HANDSHAKES_MAX} connections have unfinished handshakes; closed one that stalls"
                         );
                     }),
                 },
@@ -161,21 +157,10 @@ impl Acceptor {
         let Some((credentials, roles)) = self.checked.clone() else {
             return self.tell.send(Stream::Plain(stream)).await.map_err(drop);
         };
-        while self.oldest.front().is_some_and(AbortHandle::is_finished) {
-            self.oldest.pop_front();
-        }
-        if self.oldest.len() >= HANDSHAKES_MAX {
-            self.oldest.retain(|handshake| !handshake.is_finished());
-        }
-        if self.oldest.len() >= HANDSHAKES_MAX
-            && let Some(handshake) = self.oldest.pop_front()
-        {
-            handshake.abort();
-        }
-        self.oldest.push_back(self.handshakes.spawn(async move {
+        self.handshakes.begin(stream, move |stream| async move {
             let stream = credentials.accept(stream, roles).await.map_err(|refused| (peer, refused))?;
             Ok(Stream::Protected(Box::new(stream.into())))
-        }));
+        });
         Ok(())
     }
 }
