@@ -10,6 +10,8 @@
 //! second thread writes the journal, with one sync for everything that arrived during the previous one. The
 //! clients of a [`Link`] share one thread and one connection to each replica.
 //!
+//! The default time limits hold from loopback to a round trip of 300 ms.
+//!
 //! Nothing here reads the environment, installs a signal handler, or outlives its handle.
 //!
 //! ```
@@ -88,10 +90,10 @@ pub struct TransportSettings {
     /// retransmission replaces them. Default: 32 MiB.
     pub queue_bytes_max: usize,
     /// The most incoming connections. Beyond this, only replicas are accepted. In addition, there is room for as many
-    /// connections that have not identified themselves yet, but for 256 at most; the oldest makes room for the next
-    /// one. Default: 1024.
+    /// connections that have not identified themselves yet, but for 256 at most. One of them makes room for the next
+    /// one if it has been silent for 100 ms, or has left a step of its greeting unanswered for 600 ms. Default: 1024.
     pub connections_max: usize,
-    /// Time limit for the greeting on a new connection. Default: 5 s.
+    /// Time limit for the greeting on a new connection, which takes one round trip, or two with TLS. Default: 5 s.
     pub greeting_timeout: Duration,
     /// The pause after a failed connection. It doubles with each failure, with jitter. Default: 10 ms.
     pub redial_min: Duration,

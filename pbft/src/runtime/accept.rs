@@ -1,4 +1,9 @@
 //! Incoming connections.
+//!
+//! There is room for a limited number of *strangers*: connections that have not joined. When it is used up, a new
+//! connection waits until one of them is overdue, and takes its place. A dialer's first bytes travel with the end of TCP's
+//! handshake, so they are due almost at once, however far away it is. Only an answer of this replica earns it the
+//! time of a round trip. So silent connections make room quickly, and never at the cost of a distant peer.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -29,8 +34,10 @@ use crate::{
 /// The most connections that have not joined. Anybody can open them, and a process often may have only 1024 open
 /// files, of which the journal needs some.
 const STRANGERS_MAX: usize = 256;
-/// How long the oldest of them may take to join when another one needs its place.
-const JOINING_TIME: Duration = Duration::from_millis(100);
+/// The time after which a stranger that has said nothing to answer is overdue.
+const FIRST_BYTES_TIME: Duration = Duration::from_millis(100);
+/// The time after which a stranger that has not responded to an answer is overdue: twice a round trip of 300 ms.
+const RESPONSE_TIME: Duration = Duration::from_millis(600);
 
 /// The incoming connections.
 #[derive(Default)]
@@ -47,13 +54,17 @@ impl Incoming {
     /// Makes room for a connection, unless it has to wait until the returned time, or until another one has left.
     fn make_room(&mut self, connections_max: usize) -> Option<Instant> {
         let is_full = self.strangers.len() >= STRANGERS_MAX.min(connections_max);
-        let (since, oldest) = self.strangers.front().filter(|_| is_full)?;
-        let due = *since + JOINING_TIME;
+        if !is_full {
+            return None;
+        }
+        let dues = self.strangers.iter().map(|(since, stranger)| {
+            stranger.awaits_response().map_or(*since + FIRST_BYTES_TIME, |since| since + RESPONSE_TIME)
+        });
+        let (due, place) = dues.zip(0..).min()?;
         if due > Instant::now() {
             return Some(due);
         }
-        oldest.close();
-        self.strangers.pop_front();
+        self.strangers.remove(place)?.1.close();
         None
     }
 
@@ -150,6 +161,7 @@ impl<S: Service> IncomingConnection<'_, S> {
         let new_key = inner.replica.keychain().announcement();
         self.outgoing.put_bytes(&frame::hello(inner.replica.configuration(), &nonce, new_key));
         self.outgoing.flush();
+        self.outgoing.await_response();
         (self.nonce, self.epoch) = (Some(nonce), new_key.map_or(0, |new_key| new_key.epoch));
         Ok(())
     }
@@ -202,6 +214,7 @@ impl<S: Service> IncomingConnection<'_, S> {
         let shown = inner.replica.way_from(theirs.number);
         self.outgoing.put(|out| frame::put_message(out, &shown));
         self.outgoing.flush();
+        self.outgoing.await_response();
         Ok(())
     }
 }

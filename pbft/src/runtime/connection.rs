@@ -41,6 +41,8 @@ pub(super) struct ConnectionWriter {
     wake: Notify,
     /// The most waiting bytes. Beyond this, the oldest whole piece is dropped.
     bytes_max: usize,
+    /// When this end took its last step of the session's handshake or of the greeting.
+    stepped: Cell<Option<Instant>>,
 }
 
 #[derive(Default)]
@@ -67,9 +69,9 @@ impl ConnectionWriter {
     ) -> (Rc<Self>, OwnedReadHalf) {
         let _ = stream.set_nodelay(true); // optional: flushed bytes are already collected
         let (incoming, stream) = stream.into_split();
-        let (state, noted, wake) = Default::default();
+        let (state, noted, wake, stepped) = Default::default();
         let session = session.map(RefCell::new);
-        (Rc::new(Self { stream, session, state, noted, wake, bytes_max }), incoming)
+        (Rc::new(Self { stream, session, state, noted, wake, bytes_max, stepped }), incoming)
     }
 
     /// Adds this connection to `dirty`, unless it is already there.
@@ -137,10 +139,24 @@ impl ConnectionWriter {
     /// the session's answers.
     fn open(&self, wire: &mut BytesMut, plain: &mut BytesMut) -> Result<(), Broken> {
         let Some(session) = &self.session else { return Ok(()) };
+        let (was_ready, before) = (session.borrow().is_ready(), self.state.borrow().sealed.len());
         let opened = session.borrow_mut().open(wire, plain, &mut self.state.borrow_mut().sealed);
+        if !was_ready && self.state.borrow().sealed.len() > before {
+            self.await_response();
+        }
         // When the handshake ends, the waiting frames can be sent.
         self.flush();
         opened
+    }
+
+    /// Notes that the greeting can't continue before a round trip has passed.
+    pub(super) fn await_response(&self) {
+        self.stepped.set(Some(Instant::now()));
+    }
+
+    /// When the last such round trip began, if there was one.
+    pub(super) fn awaits_response(&self) -> Option<Instant> {
+        self.stepped.get()
     }
 
     /// Ends the connection and discards the waiting frames.

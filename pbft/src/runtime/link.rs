@@ -31,7 +31,8 @@ use crate::{
     time::Instant,
 };
 
-/// How long the first operation waits for the remaining replicas after a quorum is connected.
+/// How long the first operation waits for the remaining replicas after a quorum is connected. This only spares
+/// replicas that are equally near a retransmission, which is how the operation reaches a more distant one.
 const STRAGGLERS: Duration = Duration::from_millis(20);
 /// The shortest interval between updates of the status. Each update wakes the link, which is noticeable if many links
 /// have an operation from time to time.

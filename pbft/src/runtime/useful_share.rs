@@ -3,7 +3,8 @@
 //! Even an ignored message costs its receiver reading, decoding and checking. A peer that sends only useless
 //! messages could occupy a replica's processor. So, if most messages of a connection are useless, the replica
 //! reads it at a limited rate, and TCP slows the sender down. Correct peers stay far below the limit, because
-//! only a small part of their messages is repeated or late.
+//! only a small part of their messages is repeated. Late messages are not useless, so the limit does not depend on
+//! a peer's distance.
 
 use std::time::Duration;
 
