@@ -9,6 +9,9 @@ use super::{
 };
 use crate::ids::{ClientId, ReplicaId};
 
+#[cfg(feature = "runtime")]
+mod former;
+
 /// The common part of all statements of a group in one configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Scope {
@@ -224,6 +227,8 @@ struct Sessions {
 
 /// The keys and sessions of a peer.
 struct Peer {
+    /// Its latest NEW-KEY.
+    announcement: Box<NewKey>,
     /// Its announced keys, the latest first; at most two.
     announced: Vec<PeerKey>,
     /// The session of the latest epochs; `None` before this principal's first epoch. It is stored here and
@@ -340,7 +345,10 @@ impl Keychain {
         let mut announced = slot.take().map_or_else(Vec::new, |peer| peer.announced);
         announced.insert(0, theirs);
         announced.truncate(EPOCHS_KEPT);
-        let peer = Peer::derive(&scope, (me, &sessions.own), sender, announced);
+        // The signature is copied, so that the received frame can be freed.
+        let signature = Signature(bytes::Bytes::copy_from_slice(&new_key.signature.0));
+        let announcement = Box::new(NewKey { signature, ..*new_key });
+        let peer = Peer::derive(&scope, (me, &sessions.own), announcement, announced);
         *sessions.slot_mut(sender).expect("found above") = peer;
         if sessions.get(sender).is_some() { Ok(true) } else { Err(KeyRefused::LowOrder(sender)) }
     }
@@ -590,16 +598,10 @@ impl Sessions {
     }
 
     fn rederive_all(&mut self, scope: &Scope, me: Principal) {
-        let rederive = |principal: Principal, slot: &mut Option<Peer>| {
+        for slot in self.replicas.iter_mut().chain(&mut self.clients) {
             if let Some(peer) = slot.take() {
-                *slot = Peer::derive(scope, (me, &self.own), principal, peer.announced);
+                *slot = Peer::derive(scope, (me, &self.own), peer.announcement, peer.announced);
             }
-        };
-        for (index, slot) in (0..).zip(&mut self.replicas) {
-            rederive(Principal::Replica(ReplicaId(index)), slot);
-        }
-        for (index, slot) in (0..).zip(&mut self.clients) {
-            rederive(Principal::Client(ClientId(index)), slot);
         }
     }
 }
@@ -609,20 +611,20 @@ impl Peer {
     fn derive(
         scope: &Scope,
         (me, own): (Principal, &[OwnKey]),
-        peer: Principal,
+        announcement: Box<NewKey>,
         announced: Vec<PeerKey>,
     ) -> Option<Self> {
         let (mut latest, mut former) = (None, Vec::new());
         for ours in own {
             for theirs in &announced {
-                let pair = PairKeys::derive(scope, (me, ours), (peer, theirs))?;
+                let pair = PairKeys::derive(scope, (me, ours), (announcement.sender, theirs))?;
                 match latest {
                     None => latest = Some(pair),
                     Some(_) => former.push(pair.receive),
                 }
             }
         }
-        Some(Self { announced, latest, former })
+        Some(Self { announcement, announced, latest, former })
     }
 }
 

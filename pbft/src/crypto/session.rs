@@ -61,7 +61,7 @@ impl fmt::Debug for Authenticator {
 /// epochs, so nobody can combine them with values that their owner did not sign.
 ///
 /// The epochs of a principal always increase, even after a restart. The runtime uses the clock's
-/// microseconds.
+/// microseconds, and continues after an earlier life's key if a peer shows it one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewKey {
     /// Whose key it is.
@@ -81,6 +81,12 @@ impl NewKey {
         bytes[..8].copy_from_slice(&epoch.to_be_bytes());
         bytes[8..].copy_from_slice(public);
         bytes
+    }
+
+    /// Whether a peer that knows this key refuses `other`, a key of the same principal.
+    #[cfg(feature = "runtime")]
+    pub(super) fn excludes(&self, other: &Self) -> bool {
+        self.epoch > other.epoch || self.epoch == other.epoch && self.public != other.public
     }
 }
 

@@ -26,7 +26,7 @@ use super::{
     useful_share::UsefulShare,
 };
 use crate::{
-    crypto::Principal,
+    crypto::{NewKey, Principal},
     message::{Message, Proof, Unverified},
     service::Service,
 };
@@ -110,6 +110,7 @@ async fn came_in<S: Service>(shared: Rc<Shared<S>>, outgoing: Rc<ConnectionWrite
         epoch: 0,
         other_genesis: false,
         principals: BTreeSet::new(),
+        outdated: BTreeSet::new(),
         useful_share: UsefulShare::new(Instant::now()),
         shown: None,
         due: Instant::now() + shared.transport.greeting_timeout,
@@ -138,6 +139,9 @@ struct IncomingConnection<'a, S> {
     other_genesis: bool,
     /// The principals on this connection: one replica, or any number of clients.
     principals: BTreeSet<Principal>,
+    /// The clients that were shown a key of an earlier life, and have not joined since. What they send is ignored, so
+    /// that the other clients of their link keep the connection.
+    outdated: BTreeSet<Principal>,
     useful_share: UsefulShare,
     /// The configuration whose successor was sent last.
     shown: Option<u64>,
@@ -154,7 +158,8 @@ impl<S: Service> IncomingConnection<'_, S> {
             return Err(Refusal::Full);
         }
         self.other_genesis = genesis.is_some_and(|genesis| genesis != self.shared.genesis);
-        if let Some(later) = hello.new_key.as_ref().and_then(|claimed| inner.later_key(claimed)) {
+        let keychain = inner.replica.keychain();
+        if let Some(later) = hello.new_key.as_ref().and_then(|claimed| keychain.later_key(claimed)) {
             self.outgoing.put_bytes(&frame::new_key(later));
         }
         let nonce = inner.rng.next_seed();
@@ -169,6 +174,19 @@ impl<S: Service> IncomingConnection<'_, S> {
     fn on_join(&mut self, join: &frame::Join, nonce: &[u8; 32]) -> Result<(), Refusal> {
         let inner = &mut *self.shared.inner.borrow_mut();
         let principal = join.new_key.sender;
+        let keychain = inner.replica.keychain();
+        if !keychain.is_held(&join.new_key, frame::JOINING, nonce, join.tag) {
+            return Err(Refusal::Unproven);
+        }
+        if let Some(later) = keychain.later_key(&join.new_key) {
+            if matches!(principal, Principal::Replica(_)) || !self.outdated.insert(principal) {
+                return Err(Refusal::Unproven);
+            }
+            self.outgoing.put_bytes(&frame::new_key(later));
+            self.outgoing.flush();
+            self.outgoing.await_response();
+            return Ok(());
+        }
         let news = inner.accept_key(&join.new_key)?;
         let keychain = inner.replica.keychain();
         keychain.check_tag(principal, frame::JOINING, nonce, join.tag).map_err(|_| Refusal::Unproven)?;
@@ -196,6 +214,7 @@ impl<S: Service> IncomingConnection<'_, S> {
             self.outgoing.put_bytes(&frame::new_key(renewed));
             self.outgoing.flush();
         }
+        self.outdated.remove(&principal);
         self.principals.insert(principal);
         inner.routes.join(principal, self.outgoing);
         Ok(())
@@ -232,6 +251,12 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
             Frame::NewKey(new_key) if self.principals.contains(&new_key.sender) => {
                 self.shared.on_new_key(new_key)
             }
+            Frame::NewKey(NewKey { sender, .. }) | Frame::Message(Unverified { sender, .. })
+                if self.outdated.contains(&sender) =>
+            {
+                self.useful_share.put_aside(0);
+                Ok(())
+            }
             Frame::Message(message) if self.nonce.is_some() && self.principals.is_empty() => {
                 self.show_the_way(&message)
             }
@@ -253,7 +278,11 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
             }
             Frame::Hello(_) => Err(Refusal::Greeting),
             Frame::Unknown(_) => Err(Refusal::Kind),
-            Frame::NewKey(_) => Err(Refusal::Unproven),
+            Frame::NewKey(former) => {
+                // A client may know a key of this replica's earlier life. It comes back for the next one.
+                self.shared.on_former_key(None, &former);
+                Err(Refusal::Unproven)
+            }
         }
     }
 

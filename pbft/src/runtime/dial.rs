@@ -40,8 +40,9 @@ pub(super) trait Dialler {
 
     fn on_new_key(&self, new_key: NewKey) -> Result<(), Refusal>;
 
-    /// Handles a key that this replica may have announced in an earlier life.
-    fn on_former_key(&self, _: &NewKey) {}
+    /// Handles a key that may belong to an earlier life of one of this dialler's principals. `peer` is the replica
+    /// that knows it; `None` for a client.
+    fn on_former_key(&self, peer: Option<ReplicaId>, former: &NewKey);
 
     /// Handles a message; returns whether it was useful.
     fn on_message(&self, message: Unverified<Message>) -> bool;
@@ -177,9 +178,9 @@ impl<D: Dialler> Reader for DialledConnection<'_, D> {
                 let new_key = hello.new_key.filter(|new_key| new_key.sender == peer);
                 self.greet(hello.nonce, new_key.ok_or(Refusal::Greeting)?)
             }
-            Frame::NewKey(former) if !self.greeted && self.held.is_none() => {
-                self.patience.put_aside(0);
-                self.dialler.on_former_key(&former);
+            Frame::NewKey(former) if former.sender != peer && self.held.is_none() => {
+                self.patience.put_aside_signed();
+                self.dialler.on_former_key(Some(self.peer), &former);
                 Ok(())
             }
             Frame::NewKey(new_key) if self.greeted && new_key.sender == peer => {

@@ -1,11 +1,20 @@
 //! The frames of a connection, and its greeting.
 //!
 //! A frame consists of its length (u32, little-endian, without the length itself), a kind (u8) and a body.
-//! The dialer begins with HELLO. If it is a replica, that contains the digest of its genesis and its NEW-KEY. If
-//! the acceptor knows a later key, because the dialer's clock was set back before it restarted, it sends that first,
-//! and the dialer makes another one that follows it. The acceptor's HELLO contains its NEW-KEY and a nonce. The dialer answers with a JOIN for each of its principals, with a
+//! The dialer begins with HELLO. If it is a replica, that contains the digest of its genesis and its NEW-KEY. The
+//! acceptor's HELLO contains its NEW-KEY and a nonce. The dialer answers with a JOIN for each of its principals, with a
 //! NEW-KEY and a MAC over the nonce, which prevents replays. A replica with another genesis is refused then.
 //! Protocol messages follow, and a NEW-KEY whenever keys are renewed.
+//!
+//! **Clocks that were set back.** Whoever knows a later key of a peer than the one that it presents sends it that
+//! NEW-KEY, and the peer makes another one that follows it:
+//!
+//! * An acceptor sends it to a replica before its HELLO.
+//! * An acceptor sends it to a client in answer to its JOIN. The client joins again on the same connection, unless this
+//!   replica has answered it before: then the later key belongs to its successor.
+//! * A client sends it to a replica in place of its JOIN, and dials again.
+//!
+//! In the last two cases, earlier builds close the connection, as they would have because of the key.
 //!
 //! A dialer that does not know the acceptor's key may be in an earlier configuration, in which another
 //! replica had this index. Before it joins, it sends its configuration (CONFIGURED), and the acceptor answers

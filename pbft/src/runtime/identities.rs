@@ -1,7 +1,10 @@
 //! What a program needs when it starts: randomness, an incarnation, and key pairs.
 
 use std::{
+    fs::{self, File},
+    io::{self, Write as _},
     num::NonZero,
+    path::Path,
     thread,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -27,12 +30,39 @@ impl SeedRng {
 }
 
 impl Incarnation {
-    /// The incarnation of a client that starts now: microseconds since 1970. If the clock may have been set back since the
-    /// client's last start, count the starts yourself instead.
+    /// The incarnation of a client that starts now: microseconds since 1970. If the clock was set back to before
+    /// the client's last start, the replicas take it for an earlier process and ignore its requests.
+    /// [`from_file`](Self::from_file) prevents that.
     #[must_use]
     pub fn from_clock() -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
+    }
+
+    /// The incarnation of a client that starts now, whatever happened to the clock: the later of
+    /// [`from_clock`](Self::from_clock) and the one after the number in the file. It is durable in the file when this
+    /// returns. A missing file is created. Each client needs its own.
+    ///
+    /// # Errors
+    /// When the file can't be read or written, or contains something else.
+    pub fn from_file(path: impl AsRef<Path>) -> io::Result<Self> {
+        let path = std::path::absolute(path)?;
+        let after_last = match fs::read_to_string(&path) {
+            Ok(text) => text.trim().parse().ok().and_then(|last: u64| last.checked_add(1)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Some(0),
+            Err(error) => return Err(error),
+        };
+        let invalid = || format!("{} does not contain an incarnation", path.display());
+        let after_last = after_last.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, invalid()))?;
+        let next = Self::from_clock().max(Self(after_last));
+        let mut unfinished = path.clone().into_os_string();
+        unfinished.push(".new");
+        let mut file = File::create(&unfinished)?;
+        writeln!(file, "{}", next.0)?;
+        file.sync_all()?;
+        fs::rename(&unfinished, &path)?;
+        path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())?;
+        Ok(next)
     }
 }
 
@@ -65,6 +95,23 @@ pub fn generate_identities(count: usize, rng: &mut SeedRng) -> Result<Vec<Identi
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn incarnations_from_a_file_increase_whatever_the_clock_shows() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("incarnation");
+        let first = Incarnation::from_file(&path).unwrap();
+        assert!(Incarnation::from_file(&path).unwrap() > first);
+        let future = u64::MAX - 3;
+        fs::write(&path, future.to_string()).unwrap();
+        for later in 1..=3 {
+            assert_eq!(Incarnation::from_file(&path).unwrap(), Incarnation(future + later));
+        }
+        assert_eq!(Incarnation::from_file(&path).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        fs::write(&path, "a key").unwrap();
+        assert_eq!(Incarnation::from_file(&path).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert_eq!(fs::read_to_string(&path).unwrap(), "a key");
+    }
 
     #[test]
     fn identities_depend_on_the_stream_only() {

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     client::{self, ClientAction, ClientSettings, RequestId, SubmitRefused},
     crypto::{Identity, Keychain, NewKey, Principal, SeedRng},
-    group::{ClientId, Configuration, Group, Incarnation, ReplicaId},
+    group::{ClientId, Configuration, Group, Incarnation, ReplicaId, Voters},
     membership::Succession,
     message::{Message, Unverified},
     time::Instant,
@@ -117,6 +117,9 @@ struct LinkClient {
     /// When the client is woken, which may be earlier than its next timer.
     due: Option<Instant>,
     touched: bool,
+    /// The replicas that have answered, and so had no later session key of this client. If they have one now, it belongs
+    /// to a process that started after this one, and must not be locked out.
+    answered: Voters,
 }
 
 struct ConnectedReplica {
@@ -177,8 +180,8 @@ impl Shared {
             }
         }
         client.gather_answers(is_alone);
-        let (queue, waiting) = Default::default();
-        *slot = Some(Box::new(LinkClient { client, queue, waiting, due: None, touched: false }));
+        let (queue, waiting, answered) = Default::default();
+        *slot = Some(Box::new(LinkClient { client, queue, waiting, due: None, touched: false, answered }));
     }
 }
 
@@ -277,6 +280,17 @@ impl Inner {
             && !std::mem::replace(&mut member.touched, true)
         {
             self.touched.push(id);
+        }
+    }
+
+    /// Replaces a client's session key, and announces the next one on all connections.
+    fn renew_key(&mut self, id: ClientId, epoch: u64) {
+        let Some(member) = self.clients.get_mut(id.index()).and_then(Option::as_mut) else { return };
+        let keychain = member.client.keychain_mut();
+        let new_key = frame::new_key(keychain.renew(keychain.next_epoch(epoch), self.rng.next_seed()));
+        for connected in self.replicas.iter().flatten() {
+            connected.outgoing.put_bytes(&new_key);
+            connected.outgoing.note(&mut self.dirty);
         }
     }
 
@@ -489,6 +503,13 @@ impl Dialler for Shared {
         nonce: [u8; 32],
         new_key: NewKey,
     ) -> Result<(), Refusal> {
+        let later = |member: &LinkClient| member.client.keychain().later_key(&new_key).map(frame::new_key);
+        if let Some(later) = self.inner.borrow().clients.iter().flatten().find_map(|member| later(member)) {
+            // The replica's clock was set back. It greets the next connection with a key that follows this one.
+            outgoing.put_bytes(&later);
+            outgoing.flush();
+            return Err(Refusal::Greeting);
+        }
         self.on_new_key(new_key.clone())?;
         let inner = &mut *self.inner.borrow_mut();
         for member in inner.clients.iter().flatten() {
@@ -517,6 +538,25 @@ impl Dialler for Shared {
         Ok(())
     }
 
+    fn on_former_key(&self, peer: Option<ReplicaId>, former: &NewKey) {
+        let (Some(peer), Principal::Client(id)) = (peer, former.sender) else { return };
+        let inner = &mut *self.inner.borrow_mut();
+        let member = inner.clients.get(id.index()).and_then(Option::as_ref);
+        let Some(member) = member.filter(|member| !member.answered.has(peer)) else { return };
+        if let Some(epoch) = member.client.keychain().epoch_after(former) {
+            tracing::warn!(
+                client = %id,
+                "the clock was set back since an earlier start; replicas ignore a client with an earlier incarnation"
+            );
+            inner.renew_key(id, epoch);
+            self.fed.notify_one();
+        }
+        // Another replica may have shown the key before, but this one still waits for a JOIN.
+        if let (Some(member), Some(connected)) = (&inner.clients[id.index()], &inner.replicas[peer.index()]) {
+            join(&member.client, peer, &connected.outgoing, &connected.nonce);
+        }
+    }
+
     fn on_message(&self, message: Unverified<Message>) -> bool {
         let client = match &message.body {
             Message::Reply(reply) => reply.client,
@@ -532,6 +572,13 @@ impl Dialler for Shared {
         if let Some(Some(member)) = inner.clients.get_mut(client.index()) {
             let now = self.read_at.get().unwrap_or_else(|| self.clock.now());
             self.read_at.set(Some(now));
+            if let Principal::Replica(from) = message.sender
+                && self.group.has(from)
+                && !member.answered.has(from)
+                && message.clone().verify(member.client.keychain()).is_ok()
+            {
+                member.answered.insert(from);
+            }
             member.client.handle_message(now, message);
             if member.client.has_actions() || member.next_due().is_some() {
                 inner.touch(client);
@@ -575,16 +622,8 @@ impl Dialler for Shared {
 async fn renew_keys(shared: Rc<Shared>) {
     loop {
         sleep(shared.transport.key_period).await;
-        {
-            let inner = &mut *shared.inner.borrow_mut();
-            for member in inner.clients.iter_mut().flatten() {
-                let (epoch, secret) = (shared.clock.epoch(), inner.rng.next_seed());
-                let new_key = frame::new_key(member.client.keychain_mut().renew(epoch, secret));
-                for connected in inner.replicas.iter().flatten() {
-                    connected.outgoing.put_bytes(&new_key);
-                    connected.outgoing.note(&mut inner.dirty);
-                }
-            }
+        for id in (0..).map(ClientId).take(shared.configuration.clients.len()) {
+            shared.inner.borrow_mut().renew_key(id, shared.clock.epoch());
         }
         shared.fed.notify_one();
         sleep(shared.transport.key_grace).await;

@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     backup::Backup,
-    crypto::{Digest, Domain, Identity, Keychain, Kind, NewKey, Principal, SeedRng},
+    crypto::{Digest, Identity, Keychain, NewKey, Principal, SeedRng},
     evidence::Evidence,
     group::{Configuration, InvalidConfiguration, ReplicaId, Sequence},
     journal::{Journal, JournalFailed, JournalSetup, Owner},
@@ -370,8 +370,6 @@ pub(super) struct Inner<S> {
     replay: Replay,
     /// Records that were not passed to the journal's thread yet.
     records: Vec<(JournalPosition, Record)>,
-    /// The latest session key of each other replica.
-    announced: BTreeMap<ReplicaId, NewKey>,
     pub(super) incoming: Incoming,
     refused: BTreeMap<&'static str, u64>,
     dropped: u64,
@@ -452,7 +450,6 @@ impl<S: Service> Shared<S> {
             disk,
             replay: Replay::new(setup.replay_max, replayed),
             records: Vec::new(),
-            announced: BTreeMap::new(),
             incoming: Incoming::default(),
             refused: BTreeMap::new(),
             dropped: 0,
@@ -538,24 +535,13 @@ impl<S: Service> Inner<S> {
 
     /// Accepts a peer's session key; returns whether it was new.
     pub(super) fn accept_key(&mut self, new_key: &NewKey) -> Result<bool, Refusal> {
-        let news = accept_key(self.replica.keychain_mut(), new_key)?;
-        if let (true, Principal::Replica(peer)) = (news, new_key.sender) {
-            self.announced.insert(peer, new_key.clone());
-        }
-        Ok(news)
-    }
-
-    /// A later session key of the same replica, if there is one.
-    pub(super) fn later_key(&self, claimed: &NewKey) -> Option<&NewKey> {
-        let Principal::Replica(peer) = claimed.sender else { return None };
-        self.announced.get(&peer).filter(|known| known.epoch > claimed.epoch)
+        accept_key(self.replica.keychain_mut(), new_key)
     }
 
     /// Replaces this replica's session key, and announces the next one on all connections.
     fn renew_key(&mut self, epoch: u64) {
-        let last = self.replica.keychain().announcement().map_or(0, |last| last.epoch);
-        let secret = self.rng.next_seed();
-        let new_key = frame::new_key(self.replica.keychain_mut().renew(epoch.max(last + 1), secret));
+        let (epoch, secret) = (self.replica.keychain().next_epoch(epoch), self.rng.next_seed());
+        let new_key = frame::new_key(self.replica.keychain_mut().renew(epoch, secret));
         for outgoing in self.routes.replicas.iter().chain(&self.routes.clients).flat_map(Route::all) {
             outgoing.put_bytes(&new_key);
             outgoing.flush();
@@ -684,14 +670,11 @@ impl<S: Service> Dialler for Shared<S> {
         self.inner.borrow_mut().accept_key(&new_key).map(drop)
     }
 
-    fn on_former_key(&self, former: &NewKey) {
+    fn on_former_key(&self, _: Option<ReplicaId>, former: &NewKey) {
         let inner = &mut *self.inner.borrow_mut();
-        let (keychain, domain) = (inner.replica.keychain(), Domain::new(Kind::NewKey, 0));
-        let signed = NewKey::signed_bytes(former.epoch, &former.public);
-        let is_later = keychain.announcement().is_some_and(|now| now.epoch < former.epoch);
-        if is_later && keychain.verify(keychain.me(), domain, &signed, &former.signature).is_ok() {
+        if let Some(epoch) = inner.replica.keychain().epoch_after(former) {
             tracing::warn!(replica = %inner.replica.id(), "the clock was set back since an earlier start");
-            inner.renew_key(former.epoch + 1);
+            inner.renew_key(epoch);
         }
     }
 

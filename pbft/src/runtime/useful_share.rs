@@ -53,6 +53,11 @@ impl UsefulShare {
         self.note(1 + (bytes / UNIT_BYTES) as u64, false);
     }
 
+    /// Counts a frame with a signature that correct peers rarely send.
+    pub(super) fn put_aside_signed(&mut self) {
+        self.note(SIGNATURE_UNITS, false);
+    }
+
     /// The cost of handling a message, in units.
     fn weigh(message: &Unverified<Message>) -> u64 {
         let signature = if matches!(message.proof, Proof::Signature(_)) { SIGNATURE_UNITS } else { 0 };

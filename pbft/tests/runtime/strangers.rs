@@ -75,14 +75,14 @@ async fn a_replica_with_another_genesis_is_refused_and_named() {
 }
 
 /// A connection that was greeted, but has not joined.
-struct Greeted {
-    stream: TcpStream,
+pub(super) struct Greeted {
+    pub(super) stream: TcpStream,
     keychain: Keychain,
     nonce: Vec<u8>,
 }
 
 impl Greeted {
-    async fn new(address: SocketAddr, me: Principal, identity: &Identity) -> Self {
+    pub(super) async fn new(address: SocketAddr, me: Principal, identity: &Identity) -> Self {
         let configuration = configuration();
         let mut stream = TcpStream::connect(address).await.unwrap();
         let hello = [b"\x01QPBF\x03\x03", &configuration.group.0[..], &[0; 32]].concat();
@@ -95,7 +95,7 @@ impl Greeted {
         Self { stream, keychain, nonce: start[7 + 16..].to_vec() }
     }
 
-    async fn join(mut self, acceptor: u32, epoch: u64) -> TcpStream {
+    pub(super) async fn join(mut self, acceptor: u32, epoch: u64) -> TcpStream {
         let new_key = wire::encode_new_key(self.keychain.renew(epoch, [9; 32]));
         let (acceptor, joining) = (Principal::Replica(ReplicaId(acceptor)), Domain::new(Kind::NewKey, 0));
         let tag = self.keychain.tag(acceptor, joining, &self.nonce);
@@ -104,12 +104,12 @@ impl Greeted {
     }
 }
 
-async fn send(stream: &mut TcpStream, frame: &[u8]) {
+pub(super) async fn send(stream: &mut TcpStream, frame: &[u8]) {
     stream.write_all(&u32::try_from(frame.len()).unwrap().to_le_bytes()).await.unwrap();
     stream.write_all(frame).await.unwrap();
 }
 
-async fn receive(stream: &mut TcpStream) -> Vec<u8> {
+pub(super) async fn receive(stream: &mut TcpStream) -> Vec<u8> {
     let length = timeout(PATIENCE, stream.read_u32_le()).await.expect("in time").unwrap();
     let mut frame = vec![0; length as usize];
     stream.read_exact(&mut frame).await.unwrap();
@@ -117,7 +117,7 @@ async fn receive(stream: &mut TcpStream) -> Vec<u8> {
 }
 
 /// The epoch of a session key that is made in a day.
-fn tomorrow() -> u64 {
+pub(super) fn tomorrow() -> u64 {
     Incarnation::from_clock().0 + 86_400_000_000
 }
 
