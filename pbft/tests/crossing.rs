@@ -520,3 +520,22 @@ fn forged_hints_do_not_prevent_the_proof() {
     }
     assert_eq!(cluster.replica(ReplicaId(1)).unwrap().configuration().number, 2);
 }
+
+/// Replica 2 misses the batches after some point, and enters the next configuration without its state.
+#[test]
+fn a_driver_can_ask_for_a_copy_of_the_state_at_any_time() {
+    for last in (0..=BOUNDARY.0).map(Sequence) {
+        let mut net = ordered(true, move |_, to, message| match message {
+            Message::Commit(commit) if to == 2 => commit.sequence <= last,
+            _ => true,
+        });
+        let end = net.now + 5 * SECOND;
+        while net.now < end && (number(&net, 2) == 0 || net.replicas[2].is_joining()) {
+            net.replicas[2].copy_state_now();
+            net.run_for(crate::net::DELAY);
+        }
+        net.run_for(SECOND);
+        net.restart(2, Ledger);
+        assert_eq!((number(&net, 2), net.replicas[2].executed()), (1, BOUNDARY), "after batch {last}");
+    }
+}

@@ -86,10 +86,13 @@ impl<S: Service> Replica<S> {
         self.copies.asked = true;
     }
 
-    /// Begins a copy of the last stable checkpoint at once, unless another copy is being written.
+    /// Begins a copy of the last stable checkpoint at once, unless another copy is being written, or the
+    /// replica no longer has that state.
     pub fn copy_state_now(&mut self) {
         let may = self.outbox.has_journal() && self.copies.running.is_none();
-        if may && self.checkpoints.stable().is_some() {
+        // A replica that has entered a configuration without reaching its beginning has discarded its checkpoints.
+        let stable = self.checkpoints.stable().and_then(|stable| self.checkpoints.image(stable.sequence));
+        if may && stable.is_some() {
             self.begin_copy();
             self.copy_on();
         }
