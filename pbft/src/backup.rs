@@ -11,9 +11,13 @@
 //! All numbers are big-endian. The proof covers the whole state. A backup contains the service's pages. Of
 //! the protocol's pages, which have the client table and the history, it contains only their digest and the
 //! first one, the [summary](crate::summary), with the branches that lead from the digest to it: a new group
-//! has other clients and its own history, but begins with the version of the service.
+//! has other clients and its own history, but begins with the version of the service and the agreed time.
 //!
-//! Format 1 has neither summary nor branches.
+//! Format 1 has neither summary nor branches. Anyone can turn a later backup into it without a key, so a group never
+//! guesses the version of such a state.
+//!
+//! The pages ascend. Only all of them together prove to be the signed ones, so a reader checks the signatures before the
+//! first page, and limits the memory for the pages.
 
 use std::io::{self, BufReader, Read, Write};
 
@@ -24,7 +28,7 @@ use crate::crypto::{Digest, Kind, Scope};
 use crate::group::Sequence;
 use crate::membership::Chain;
 use crate::message::{Certificate, Message, state_digest, wire};
-use crate::service::{Branch, LEVELS, PAGE_BYTES_MAX, Snapshot, State, page_digest};
+use crate::service::{Branch, FAN_OUT, LEVELS, PAGE_BYTES_MAX, Snapshot, State, page_digest};
 use crate::summary::Summary;
 
 const MAGIC: &[u8; 4] = b"QRTB";
@@ -32,6 +36,10 @@ const MAGIC: &[u8; 4] = b"QRTB";
 const FORMAT: u8 = 2;
 /// Backups are written in parts of about this many bytes. Everything before the pages fits into one.
 const PART_BYTES: usize = 1 << 20;
+/// The most memory for the pages in [`Backup::read_from`].
+const READ_BYTES_MAX: u64 = 4 << 30;
+/// About the memory that a partition of pages needs besides their bytes.
+const PARTITION_BYTES: u64 = 2048;
 
 /// The service's state after a batch, signed by 2f+1 replicas.
 #[derive(Clone, Debug)]
@@ -82,9 +90,18 @@ pub enum BackupFailed {
     /// The file or stream can't be read.
     #[error("backup can't be read: {0}")]
     Io(#[from] io::Error),
+    /// The pages need more memory than the caller allows.
+    #[error("backup needs more than {bytes_max} bytes of memory")]
+    TooLarge {
+        /// The limit.
+        bytes_max: u64,
+    },
 }
 
 impl Backup {
+    /// The version that a replica reports as missing if its initial state comes from a backup without a version.
+    pub const UNKNOWN_VERSION: u32 = u32::MAX;
+
     /// `configuration` is the number of the one whose members signed the certificate.
     pub(crate) fn new(
         configuration: u64,
@@ -107,15 +124,30 @@ impl Backup {
     /// `None` if the backup was made by a build that did not store it.
     #[must_use]
     pub fn version(&self) -> Option<u32> {
-        Some(Summary::from_bytes(&self.summary.as_ref()?.page)?.version)
+        Some(self.summary()?.version)
     }
 
-    /// The service's state, with which a new group can begin. It includes the version.
+    fn summary(&self) -> Option<Summary> {
+        Summary::from_bytes(&self.summary.as_ref()?.page)
+    }
+
+    /// The service's state, with which a new group can begin. It includes the version and the agreed time, so the
+    /// service's time never goes back.
+    ///
+    /// A backup without a [version](Self::version) has neither, and only a build that supports a single version accepts
+    /// its state. A faulty replica can leave them out, so do not accept such a backup from a running group.
     #[must_use]
     pub fn into_state(self) -> State {
-        let version = self.version();
+        self.into_state_of(Self::UNKNOWN_VERSION)
+    }
+
+    /// As [`Backup::into_state`], with the version that counts if the backup tells none.
+    #[must_use]
+    pub fn into_state_of(self, version: u32) -> State {
+        let (version, time) = self.summary().map_or((version, 0), |summary| (summary.version, summary.time));
         let mut state = State::from(self.service);
-        state.version = version;
+        state.version = Some(version);
+        state.time = time;
         state
     }
 
@@ -176,18 +208,27 @@ impl Backup {
     /// # Errors
     /// When the bytes are malformed, or the members of that configuration did not sign the state.
     pub fn from_bytes(chain: &Chain, bytes: &[u8]) -> Result<Self, InvalidBackup> {
-        Self::read_from(chain, bytes).map_err(|failed| match failed {
+        Self::read_within(chain, bytes, u64::MAX).map_err(|failed| match failed {
             BackupFailed::Invalid(invalid) => invalid,
-            BackupFailed::Io(_) => unreachable!("bytes in memory can be read"),
+            BackupFailed::Io(_) | BackupFailed::TooLarge { .. } => unreachable!("the bytes are in memory"),
         })
     }
 
     /// Reads and verifies the output of [`Backup::write_to`], up to the end of `input`. This needs memory
-    /// only for the state itself.
+    /// only for the state itself, and gives up at 4 GiB.
     ///
     /// # Errors
-    /// As [`Backup::from_bytes`], and when reading fails.
-    pub fn read_from(chain: &Chain, mut input: impl Read) -> Result<Self, BackupFailed> {
+    /// As [`Backup::read_within`].
+    pub fn read_from(chain: &Chain, input: impl Read) -> Result<Self, BackupFailed> {
+        Self::read_within(chain, input, READ_BYTES_MAX)
+    }
+
+    /// As [`Backup::read_from`], with another limit for the memory. The pages are proven only after the last one, so
+    /// whoever sends a backup can make its reader use this much.
+    ///
+    /// # Errors
+    /// As [`Backup::from_bytes`], when reading fails, and when the pages need more than `bytes_max`.
+    pub fn read_within(chain: &Chain, mut input: impl Read, bytes_max: u64) -> Result<Self, BackupFailed> {
         let malformed = |field| InvalidBackup::Malformed { field };
         let mut part_read = Vec::new();
         input.by_ref().take(PART_BYTES as u64).read_to_end(&mut part_read)?;
@@ -208,21 +249,36 @@ impl Backup {
         bytes.try_copy_to_slice(&mut protocol.0).map_err(|_| malformed("digest"))?;
         let summary = if format == 1 { None } else { Some(ProvenSummary::read(&mut bytes)) };
         let summary = summary.map(|read| read.ok_or_else(|| malformed("summary"))).transpose()?;
-        let mut service = State::default();
-        let mut pages = BufReader::new(Read::chain(bytes, input));
-        while let Some((index, page)) = read_page(&mut pages)? {
-            service.write(index, &page);
-        }
         let scope = configuration.scope();
-        let (service, digest) = service.snapshot(&scope);
         let told = summary.as_ref().map(|summary| summary.verify(&scope, protocol));
-        let next = told.clone().flatten().and_then(|summary| summary.next(configuration));
-        let is_proven = told != Some(None)
-            && state_digest(&scope, &protocol, &digest, next.as_ref()) == certificate.state
-            && certificate.is_signed(configuration);
+        if told == Some(None) || !certificate.is_signed(configuration) {
+            return Err(InvalidBackup::Unproven.into());
+        }
+        let mut service = read_pages(BufReader::new(Read::chain(bytes, input)), bytes_max)?;
+        let (service, digest) = service.snapshot(&scope);
+        let next = told.flatten().and_then(|summary| summary.next(configuration));
+        let is_proven = state_digest(&scope, &protocol, &digest, next.as_ref()) == certificate.state;
         let backup = Self { configuration: number, certificate, protocol, summary, service };
         is_proven.then_some(backup).ok_or(InvalidBackup::Unproven.into())
     }
+}
+
+/// Reads all pages, as long as they need at most `bytes_max` of memory.
+fn read_pages(mut input: impl Read, bytes_max: u64) -> Result<State, BackupFailed> {
+    let (mut state, mut last, mut partitions) = (State::default(), None, 0);
+    while let Some((index, page)) = read_page(&mut input)? {
+        if last >= Some(index) {
+            return Err(InvalidBackup::Malformed { field: "page" }.into());
+        }
+        let partition = |index| index / FAN_OUT as u64;
+        partitions += u64::from(last.map(partition) != Some(partition(index)));
+        last = Some(index);
+        state.write(index, &page);
+        if state.bytes() + partitions * PARTITION_BYTES > bytes_max {
+            return Err(BackupFailed::TooLarge { bytes_max });
+        }
+    }
+    Ok(state)
 }
 
 /// Reads the next page with its index; `None` at the end.

@@ -111,7 +111,7 @@ use separate::LateClients;
 use status::Retransmission;
 use succession::SuccessionState;
 use transfer::Transfer;
-use versions::PeerVersions;
+use versions::{FailedSteps, PeerVersions};
 use view_change::Views;
 use vouching::Vouching;
 
@@ -180,6 +180,8 @@ pub struct Replica<S> {
     health: Health,
     /// The versions of the service that the other replicas support.
     abilities: PeerVersions,
+    /// The batches whose step of migration panicked.
+    failed_steps: FailedSteps,
     /// Before a crash, this replica may have answered operations up to this batch. It answers no read before
     /// it has executed this batch again; otherwise 2f+1 restarted replicas could miss an acknowledged write.
     reads_from: Sequence,
@@ -254,6 +256,7 @@ impl<S: Service> Replica<S> {
             transfer: Transfer::default(),
             health: Health::new(&group),
             abilities: PeerVersions::default(),
+            failed_steps: FailedSteps::default(),
             reads_from: Sequence(0),
             outbox: Outbox::new(settings.journal),
             retransmission: Retransmission::new(&group, &settings),

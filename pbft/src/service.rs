@@ -90,7 +90,7 @@ pub trait Service {
     ///
     /// `from` is a version that this code supports. An empty state has nothing to change. If this function
     /// panics, its writes are undone, and the group keeps the former version until there is a newer one
-    /// with a working step.
+    /// with a working step. That build, and the former one, start from the same journals.
     fn migrate(&self, from: u32, to: u32, state: &mut State) {
         let _ = (from, to, state);
     }

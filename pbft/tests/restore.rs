@@ -1,11 +1,13 @@
 //! Tests groups that begin with the state of another group.
 #![cfg(feature = "sim")]
 
-use std::time::Duration;
+use std::{io::Read as _, time::Duration};
 
+use bytes::Bytes;
 use quorate_pbft::{
-    Backup, ClientId, GroupId, Options, Readiness, Record, RecoveryFailed, Replica, ReplicaId, Sequence,
-    State,
+    Backup, BackupFailed, ClientId, Context, GroupId, InvalidBackup, Options, Readiness, Record,
+    RecoveryFailed, Replica, ReplicaId, Sequence, Service, State,
+    membership::Chain,
     sim::{Cluster, Ledger, Setup},
 };
 
@@ -135,4 +137,119 @@ fn a_state_can_be_exported_at_any_time_of_a_replacement() {
     }
     configurations.dedup();
     assert_eq!(configurations, [0, 1]);
+}
+
+/// At no point of the journal may a build skip the step from the initial state's version.
+#[test]
+fn a_restored_group_needs_the_version_of_its_initial_state_until_a_copy_has_a_later_one() {
+    let mut net = Net::new(setup(), [(); 4].map(|()| sum(1..=2)), Some(&exported()));
+    net.run_for(3 * SECOND);
+    net.initial = None;
+    let mut outcomes = Vec::new();
+    for number in 41..=90u64 {
+        let next = net.recover(0, sum(2..=2), &net.journals[0]);
+        let next = next.map(|replica| replica.state().page(2).to_vec());
+        match net.replicas[0].oldest_version() {
+            1 => assert_eq!(next, Err(RecoveryFailed::Version { version: 1 })),
+            _ => assert_eq!(next, Ok((number - 1).to_be_bytes().to_vec())),
+        }
+        outcomes.push(next.is_ok());
+        assert_eq!(add(&mut net, SECOND), Some(number));
+        net.run_for(Duration::from_millis(10));
+    }
+    outcomes.dedup();
+    assert_eq!(outcomes, [false, true]);
+}
+
+/// The bytes of a backup with real signatures, after 8 additions in version 1.
+fn signed_backup() -> (Chain, Bytes) {
+    let mut cluster = Cluster::new(setup().with_real_keys(), sum(0..=1));
+    cluster.run_for(3 * SECOND);
+    for name in 0..8 {
+        cluster.submit(ClientId(0), operation(name), Options::default()).expect("there is room");
+        cluster.run_for(Duration::from_millis(100));
+    }
+    let backup = cluster.replica(ReplicaId(0)).expect("it is up").backup().expect("a checkpoint is stable");
+    (cluster.chain_beside(ReplicaId(3)), backup.to_bytes())
+}
+
+#[test]
+fn the_version_of_a_backup_is_never_guessed() {
+    let (chain, bytes) = signed_backup();
+    let read = |bytes: &[u8]| Backup::from_bytes(&chain, bytes).expect("the group signed it");
+    let (whole, stripped) = (read(&bytes), read(&in_format_1(&bytes)));
+    let mut net = group(&whole.clone().into_state());
+    let refused = start(&mut net, &Journal::new(), Some(&stripped.clone().into_state())).map(drop);
+    assert_eq!(refused, Err(RecoveryFailed::Version { version: Backup::UNKNOWN_VERSION }));
+    for (state, versions) in [
+        (whole.into_state_of(0), 0..=1),
+        (stripped.clone().into_state_of(1), 0..=1),
+        (stripped.into_state(), 1..=1),
+    ] {
+        let mut net = Net::new(setup(), [(); 4].map(|()| sum(versions.clone())), Some(&state));
+        net.run_for(3 * SECOND);
+        assert_eq!(add(&mut net, SECOND), Some(9));
+    }
+}
+
+#[test]
+fn a_reader_of_a_backup_takes_a_limited_number_of_unproven_pages() {
+    const LIMIT: u64 = 1 << 20;
+    let (chain, bytes) = signed_backup();
+    // Returns the error, and how much of the further pages was read.
+    let read = |beginning: &[u8], length: u32, stride: u64| {
+        let page = |n: u64| {
+            [&(2 + n * stride).to_be_bytes()[..], &length.to_be_bytes(), &vec![7; length as usize]].concat()
+        };
+        let pages = (0..4 * LIMIT / u64::from(length + 12)).map(page).collect::<Vec<_>>().concat();
+        let mut rest = &pages[..];
+        let failed =
+            Backup::read_within(&chain, beginning.chain(&mut rest), LIMIT).expect_err("nobody signed them");
+        assert!(rest.len() > pages.len() / 2, "{} of {} bytes are left", rest.len(), pages.len());
+        failed
+    };
+    for (length, stride) in [(1 << 16, 1), (1, 1), (1, 256)] {
+        let failed = read(&bytes, length, stride);
+        assert!(matches!(failed, BackupFailed::TooLarge { bytes_max: LIMIT }), "{failed}");
+    }
+    let repeated = read(&bytes, 100, 0);
+    assert!(matches!(repeated, BackupFailed::Invalid(InvalidBackup::Malformed { .. })), "{repeated}");
+    let mut forged = bytes.to_vec();
+    forged[200] ^= 1; // in the first signature
+    let unsigned = read(&forged, 1 << 16, 1);
+    assert!(matches!(unsigned, BackupFailed::Invalid(InvalidBackup::Unproven)), "{unsigned}");
+}
+
+/// Answers with the agreed time.
+#[derive(Clone, Copy)]
+struct Time;
+
+impl Service for Time {
+    fn execute(&self, context: &Context, _: &[u8], _: &mut State) -> Bytes {
+        operation(context.time)
+    }
+}
+
+#[test]
+fn time_does_not_go_back_in_a_restore() {
+    let now = |net: &mut Net<Time>| {
+        u64::from_be_bytes(
+            net.ask(b"now", SECOND).expect("the group answers")[..].try_into().expect("8 bytes"),
+        )
+    };
+    let mut ahead = setup();
+    ahead.settings.unix_at_zero = 86_400_000_000_000;
+    let mut former = Net::new(ahead, [Time; 4], None);
+    let mut last = (0..8).map(|_| now(&mut former)).max().expect("eight");
+    former.run_for(SECOND);
+    let state = former.replicas[0].backup().expect("there is a checkpoint").into_state();
+    let mut net = Net::new(setup(), [Time; 4], Some(&state));
+    for id in (0..4).cycle().take(20) {
+        let next = now(&mut net);
+        assert!(next > last, "{next} follows {last}");
+        last = next;
+        net.run_for(SECOND);
+        net.restart(id, Time);
+    }
+    assert!(net.replicas.iter().all(|replica| replica.view().0 == 0));
 }

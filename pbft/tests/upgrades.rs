@@ -216,3 +216,49 @@ fn a_replica_without_the_version_is_outdated_and_continues_with_a_newer_build() 
     assert_eq!(net.replicas[3].readiness(net.now), Readiness::Ready);
     assert_eq!(versions(&net), [1].into());
 }
+
+/// A restart executes the batch with the failed step again, whether or not a checkpoint has followed it.
+#[test]
+fn every_build_with_the_former_version_starts_after_a_failed_step() {
+    for last in [2, 3, 9, 20] {
+        let mut net = Net::new(setup(), [(); 4].map(|()| sum(0..=0)), None);
+        assert_eq!(add(&mut net, SECOND), Some(1));
+        let broken = Sum { versions: 0..=1, broken: Some(1) };
+        (0..4).for_each(|id| net.restart(id, broken.clone()));
+        net.run_for(3 * SECOND);
+        (2..=last).for_each(|number| assert_eq!(add(&mut net, SECOND), Some(number)));
+        net.run_for(SECOND);
+        // A crash can take the record of the failure, and earlier builds wrote none.
+        let is_failure =
+            |record: &Record| matches!(record, Record::Checkpoint { state, .. } if state.0 == [0; 32]);
+        let failure = net.journals[3].iter().find(|(_, record)| is_failure(record)).expect("it is recorded");
+        let failure = *failure.0;
+        net.journals[3].split_off(&failure);
+        net.restart(3, broken);
+        net.run_for(3 * SECOND);
+        for (id, versions) in (0..4).flat_map(|id| [0..=0, 0..=1, 0..=2].map(|versions| (id, versions))) {
+            let started = net.recover(id, sum(versions), &net.journals[id]).expect("it has version 0");
+            assert_eq!((started.version(), started.state().page(0)), (0, &last.to_be_bytes()[..]));
+        }
+        (0..4).for_each(|id| net.restart(id, sum(0..=2)));
+        net.run_for(3 * SECOND);
+        (last + 1..last + 20).for_each(|number| assert_eq!(add(&mut net, SECOND), Some(number)));
+        assert_eq!(versions(&net), [2].into());
+    }
+}
+
+#[test]
+fn an_empty_batch_switches_the_version_only_for_builds_that_support_it() {
+    let mut net = Net::new(setup(), [(); 4].map(|()| sum(0..=0)), None);
+    assert_eq!(add(&mut net, SECOND), Some(1));
+    (0..3).for_each(|id| net.restart(id, sum(0..=1)));
+    net.run_for(3 * SECOND);
+    net.replicas[0].hurry_checkpoint();
+    net.run_for(5 * SECOND);
+    assert_eq!(net.replicas[0].version(), 1);
+    assert_eq!((net.replicas[3].version(), net.replicas[3].missing_version()), (0, Some(1)));
+    net.restart(3, sum(0..=1));
+    assert_eq!(add(&mut net, SECOND), Some(2));
+    net.run_for(5 * SECOND);
+    assert_eq!(net.replicas[3].state().page(1), 2u64.to_be_bytes());
+}

@@ -14,6 +14,9 @@ use std::{
 /// The longest chain of members. It has a few kilobytes for each member that was replaced.
 const CHAIN_BYTES_MAX: u32 = 4 << 20;
 
+/// Reading a state may take this much memory, or twice the size of its file.
+const MEMORY_BYTES_MIN: u64 = 256 << 20;
+
 /// The file for the state of a function's sets, in the folder with the state of a platform.
 #[must_use]
 pub fn file(state: &Path, function: &str) -> PathBuf {
@@ -43,5 +46,11 @@ pub fn read(path: &Path) -> io::Result<State> {
     let mut chain = Vec::new();
     file.by_ref().take(length.min(CHAIN_BYTES_MAX).into()).read_to_end(&mut chain)?;
     let chain = Chain::from_bytes(&chain).map_err(io::Error::other)?;
-    Ok(Backup::read_from(&chain, file).map_err(io::Error::other)?.into_state())
+    let bytes_max = file.get_ref().metadata()?.len().saturating_mul(2).max(MEMORY_BYTES_MIN);
+    let backup = Backup::read_within(&chain, file, bytes_max).map_err(io::Error::other)?;
+    // Every replica of a platform includes the version and the agreed time, unless it lies.
+    backup
+        .version()
+        .ok_or_else(|| io::Error::other("the backup lacks the version and the time of its state"))?;
+    Ok(backup.into_state())
 }

@@ -60,7 +60,8 @@ pub enum Record {
         batch: Batch,
     },
     /// The state after this batch had this digest. This is the promise behind a CHECKPOINT: the replica can
-    /// restore the state from the earlier records.
+    /// restore the state from the earlier records. With the digest zero, the record says instead that the batch's step
+    /// of migration panicked.
     Checkpoint {
         /// The last batch in the state.
         sequence: Sequence,

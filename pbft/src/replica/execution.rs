@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::moments::NextConfiguration;
 use super::table::{Executed, Known, Table};
+use super::versions::initial_version;
 use crate::crypto::{Digest, DigestAlgorithm, Keychain, Scope};
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp};
 use crate::history::History;
@@ -124,10 +125,12 @@ impl<S: Service> Execution<S> {
 
     /// Whether this build can execute a batch. If not, it can't execute any later batch either.
     pub(super) fn admits(&mut self, batch: &Batch) -> bool {
-        let version = batch.version.max(self.version());
-        let can = self.can_compute(version) || batch.requests.is_empty();
-        self.missing = (!can).then_some(version);
-        can
+        let (from, to) = (self.version(), batch.version.max(self.version()));
+        let executes = to > from || !batch.requests.is_empty();
+        let migrates = to > from && self.pages.bytes() > 0;
+        let needed = [executes.then_some(to), migrates.then_some(from)];
+        self.missing = needed.into_iter().flatten().find(|version| !self.can_compute(*version));
+        self.missing.is_none()
     }
 
     pub(super) fn table(&self) -> &Table {
@@ -205,7 +208,7 @@ impl<S: Service> Execution<S> {
     fn migrate(&mut self, to: u32) {
         let from = self.version();
         // A build without the first version can belong to a new group, whose state is empty.
-        if self.pages.bytes() > 0 && self.can_compute(from) {
+        if self.pages.bytes() > 0 {
             self.pages.begin();
             let step = AssertUnwindSafe(|| self.service.migrate(from, to, &mut self.pages));
             if catch_unwind(step).is_err() {
@@ -348,11 +351,12 @@ impl<S: Service> Execution<S> {
         }
     }
 
-    /// Sets the initial state of the service, before the first batch. If its version is unknown, it is the
-    /// oldest one that this build supports.
+    /// Sets the initial state of the service, before the first batch. The agreed time continues from that of
+    /// its backup.
     pub(super) fn begin_with(&mut self, configuration: &Configuration, mut service: State) -> Image {
         assert_eq!(self.executed, Sequence(0), "a group that runs has a state");
-        let version = service.version.unwrap_or(*self.service.versions().start());
+        let version = initial_version(&service, self.service.versions());
+        self.time = std::mem::take(&mut service.time);
         self.missing = (!self.can_compute(version)).then_some(version);
         service.version = Some(version);
         service.forget_digests();
@@ -389,7 +393,7 @@ impl<S: Service> Execution<S> {
             return None;
         }
         let Summary { executed, time, operations: size, order, peaks, version } = summary;
-        if !self.can_compute(version) && executed > Sequence(0) {
+        if !self.can_compute(version) && (executed > Sequence(0) || service.bytes() > 0) {
             self.missing = Some(version);
             return None;
         }

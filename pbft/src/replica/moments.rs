@@ -187,6 +187,7 @@ table! {
     transfer:       stays,            Transfer::renew,            stays,                lost;
     health:         stays,            of_members,                 stays,                lost;
     abilities:      stays,            forgotten,                  stays,                lost;
+    failed_steps:   stays,            stays,                      stays,                kept;
     reads_from:     stays,            stays,                      stays,                kept;
     outbox:         stays,            Outbox::forget_promises,    stays,                lost;
     retransmission: stays,            Retransmission::ask_again,  stays,                lost;

@@ -349,11 +349,13 @@ impl<S: Service> Replica<S> {
                 (_, Some(proposal)) if slot.committed => proposal.pre_prepare.batch.clone(),
                 _ => return,
             };
+            let batch = self.without_failed_step(sequence, batch);
             if !self.execution.admits(&batch) {
                 return; // the batch needs a newer build
             }
             let mut fresh = Vec::with_capacity(batch.requests.len());
             self.execution.execute(sequence, &batch, &self.configuration, &self.keychain, &mut fresh);
+            self.note_failed_step(sequence, batch.version);
             self.close_log();
             self.retransmission.moved();
             if !self.checkpoints.is_replaying() && self.may_answer() {

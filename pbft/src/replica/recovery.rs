@@ -4,6 +4,8 @@ use super::Replica;
 use super::log::{Proposal, Slot};
 use super::moments::NextState;
 use super::settings::Settings;
+use super::versions::{FAILED_STEP, FailedSteps};
+use crate::backup::Backup;
 use crate::crypto::{Digest, Keychain};
 use crate::group::{ReplicaId, Sequence, View};
 use crate::journal::{JournalPosition, Record};
@@ -49,8 +51,9 @@ pub enum RecoveryFailed {
         /// The digest of the new state.
         now: Digest,
     },
-    /// The journal needs a version of the service that this build does not support.
-    #[error("the service has version {version}, which this build does not support; start a newer one")]
+    /// The journal or the initial state needs a version of the service that this build does not support, or the
+    /// state has [`Backup::UNKNOWN_VERSION`].
+    #[error("{}", unsupported(*version))]
     Version {
         /// The version.
         version: u32,
@@ -69,6 +72,15 @@ pub enum RecoveryFailed {
         /// The one before it.
         previous: JournalPosition,
     },
+}
+
+fn unsupported(version: u32) -> String {
+    match version {
+        Backup::UNKNOWN_VERSION => "the backup does not tell its version of the service, and this build supports \
+                                    several; use another backup, or state the version (`Backup::into_state_of`)"
+            .into(),
+        _ => format!("the service has version {version}, which this build does not support; start one that does"),
+    }
 }
 
 impl std::fmt::Display for JournalPosition {
@@ -131,6 +143,7 @@ impl<S: Service> Replica<S> {
             }
         }
         replica.checkpoints.set_replaying(true);
+        replica.failed_steps = FailedSteps::of(&records);
         let copied = replica.install_last_snapshot(&records)?;
         replica.seek_beginning();
         let outdated = replica.outdated(&records);
@@ -160,6 +173,7 @@ impl<S: Service> Replica<S> {
         let prepared = replica.log.slots().filter(|(_, slot)| slot.stored.is_prepared());
         replica.reads_from = prepared.map(|(sequence, _)| sequence).max().unwrap_or_default();
         replica.log.forget_replayed();
+        replica.record_failed_steps();
         replica.resume_view();
         replica.resume_proposing(&[]);
         replica.resume_checkpoints();
@@ -254,6 +268,7 @@ impl<S: Service> Replica<S> {
                 self.replay_learned(position, sequence, batch);
                 self.execute_committed();
             }
+            Record::Checkpoint { state: FAILED_STEP, .. } => {}
             // Skips checkpoints before the copy, because the copy may have replaced a wrong state.
             Record::Checkpoint { .. } if position < copied => {}
             Record::Checkpoint { sequence, state } => {

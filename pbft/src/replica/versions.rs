@@ -12,8 +12,10 @@
 //! * *upon a NEW-VIEW that adopts such a batch*: vote for it like for all others, because it may be
 //!   committed.
 //! * *upon executing such a batch*: let the service migrate its pages, and execute the batch with the new
-//!   version. If the step of migration panics, the former version stays, and this build counts as one
-//!   without the new one.
+//!   version. This needs both versions, even if the batch is empty.
+//! * *when the step of migration panics*: the former version stays, and this process counts as one without
+//!   the new one. Record that, so that a restart leaves the step out: a build that has mended it would reach
+//!   another state than the group did.
 //! * *when a checkpoint after it is stable, but the journal begins with a state of a former version*: copy
 //!   the state (`copy`), so that a restart with a later build does not need the old version.
 //! * *when the next batch or a transferred state needs a version that this build does not support*: stop and
@@ -23,16 +25,49 @@
 //! original version.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use super::Replica;
-use crate::group::ReplicaId;
-use crate::message::{Message, Versions};
-use crate::service::Service;
+use crate::backup::Backup;
+use crate::crypto::Digest;
+use crate::group::{ReplicaId, Sequence};
+use crate::journal::{JournalPosition, Record};
+use crate::message::{Batch, Message, Versions};
+use crate::service::{Service, State};
 use crate::time::Instant;
 
 /// The newest version that each other replica supports, and when it said so.
 #[derive(Debug, Default)]
 pub(super) struct PeerVersions(BTreeMap<ReplicaId, (u32, Instant)>);
+
+/// The batches whose step of migration panicked, and whether the journal says so. An entry is added only above
+/// the low watermark, and then those below it are removed.
+#[derive(Debug, Default)]
+pub(super) struct FailedSteps(BTreeMap<Sequence, bool>);
+
+/// In a [`Record::Checkpoint`], this stands for a failed step of migration. No state has this digest.
+pub(super) const FAILED_STEP: Digest = Digest::ZERO;
+
+impl FailedSteps {
+    /// The failed steps in a journal. Their records follow those that make a restart execute the batches.
+    pub(super) fn of(records: &[(JournalPosition, Record)]) -> Self {
+        let failed = records.iter().filter_map(|(_, record)| match record {
+            Record::Checkpoint { sequence, state: FAILED_STEP } => Some((*sequence, true)),
+            _ => None,
+        });
+        Self(failed.collect())
+    }
+}
+
+/// The version of the state that a group begins with, for a build that supports these versions. That of a backup is
+/// never guessed, because whoever hands out the backup can leave it out.
+pub(super) fn initial_version(state: &State, supported: RangeInclusive<u32>) -> u32 {
+    let (oldest, newest) = supported.into_inner();
+    match state.version {
+        Some(Backup::UNKNOWN_VERSION) if oldest == newest => oldest,
+        version => version.unwrap_or(oldest),
+    }
+}
 
 impl<S: Service> Replica<S> {
     /// The current version of the service.
@@ -104,7 +139,34 @@ impl<S: Service> Replica<S> {
 
     /// The newest version that this replica has promised to support by a vote.
     pub(super) fn promised_version(&self) -> u32 {
-        let stored = self.log.slots().filter_map(|(_, slot)| slot.stored.held());
+        let binding = self.log.slots().filter(|(sequence, _)| !self.failed_steps.0.contains_key(sequence));
+        let stored = binding.filter_map(|(_, slot)| slot.stored.held());
         stored.map(|batch| batch.version).max().unwrap_or(0)
+    }
+
+    /// A batch as it has to be executed: without its switch of versions, if that has failed before a restart.
+    pub(super) fn without_failed_step(&self, sequence: Sequence, batch: Batch) -> Batch {
+        if self.failed_steps.0.contains_key(&sequence) { Batch { version: 0, ..batch } } else { batch }
+    }
+
+    /// Notes whether a batch that was just executed has failed to switch to its version.
+    pub(super) fn note_failed_step(&mut self, sequence: Sequence, version: u32) {
+        if version > self.version() {
+            self.failed_steps.0 = self.failed_steps.0.split_off(&self.log.low());
+            self.failed_steps.0.insert(sequence, false);
+            if !self.checkpoints.is_replaying() {
+                self.record_failed_steps();
+            }
+        }
+    }
+
+    /// Records the failed steps that are not in the journal yet.
+    pub(super) fn record_failed_steps(&mut self) {
+        let steps = self.failed_steps.0.iter_mut();
+        let new =
+            steps.filter_map(|(sequence, known)| (!std::mem::replace(known, true)).then_some(*sequence));
+        for sequence in new.collect::<Vec<_>>() {
+            self.append(Record::Checkpoint { sequence, state: FAILED_STEP }, None);
+        }
     }
 }

@@ -47,6 +47,8 @@ pub struct State {
     tree: Snapshot,
     /// The version of the service that wrote the pages, if it is known.
     pub(crate) version: Option<u32>,
+    /// The agreed time of the backup that the pages come from, until a group begins with them.
+    pub(crate) time: u64,
     /// The former content of the pages that the current operation has written.
     undo: Option<Vec<(u64, Option<Bytes>)>>,
     /// Written pages whose digests may be out of date.
