@@ -111,13 +111,14 @@ fn run(scenario: &Scenario, identities: &[Identity], seed: [u8; 32]) -> Outcome<
         let number = index.to_string();
         processes.push(match faulty {
             Some((fault, which)) if which == index => Process::start(&["liar", path, &number, fault])?,
-            _ => Process::start(&["replica", path, &number, "none"])?,
+            _ => Process::start(&["replica", path, &number, "none", "empty"])?,
         });
     }
     let load = Load {
         clients: CLIENTS,
         outstanding: 1,
         request_bytes: 0,
+        puts: false,
         seconds: SECONDS,
         rate: None,
         connections: false,

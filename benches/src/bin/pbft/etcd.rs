@@ -2,6 +2,7 @@
 //! Byzantine faults.
 
 use std::{
+    cell::Cell,
     fs,
     net::{Ipv4Addr, TcpListener},
     path::{Path, PathBuf},
@@ -19,6 +20,7 @@ use crate::{
     Asked, Outcome,
     load::{Load, Measured, Meter, signal},
     process::{Process, cpu},
+    puts::{KEY_BYTES, VALUE_BYTES, entry},
     report::{Report, Row},
 };
 
@@ -35,14 +37,16 @@ struct PutRequest {
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutResponse {}
 
-/// The load of the client process. Each concurrent request writes its own key.
+/// The load of the client process.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Puts {
     endpoints: Vec<String>,
     outstanding: usize,
     /// Whether each concurrent request has its own connection. Otherwise all share one to each member.
     connections: bool,
-    value_bytes: usize,
+    request_bytes: usize,
+    /// Whether keys and values are those that Quorate stores. Otherwise each concurrent request writes its own key.
+    entries: bool,
     seconds: f64,
 }
 
@@ -50,7 +54,8 @@ pub(crate) struct Puts {
 struct Scenario {
     name: &'static str,
     outstanding: usize,
-    value_bytes: usize,
+    request_bytes: usize,
+    entries: bool,
     connections: bool,
     /// Whether the data is on a disk. Otherwise it is in memory (tmpfs), where syncing costs nothing.
     synced: bool,
@@ -60,10 +65,18 @@ struct Scenario {
 const SYNCED: Scenario = Scenario {
     name: "etcd, synced",
     outstanding: 256,
-    value_bytes: 0,
+    request_bytes: 0,
+    entries: false,
     connections: false,
     synced: true,
     main: true,
+};
+const PUT: Scenario = Scenario {
+    name: "put, 256 clients, etcd",
+    request_bytes: KEY_BYTES + VALUE_BYTES,
+    entries: true,
+    main: false,
+    ..SYNCED
 };
 const SCENARIOS: &[Scenario] = &[
     Scenario { name: "etcd, in memory", synced: false, ..SYNCED },
@@ -75,7 +88,10 @@ const SCENARIOS: &[Scenario] = &[
         ..SYNCED
     },
     Scenario { name: "etcd, in memory, one at a time", outstanding: 1, synced: false, main: false, ..SYNCED },
-    Scenario { name: "etcd, in memory, 4 KiB", value_bytes: 4096, synced: false, main: false, ..SYNCED },
+    Scenario { name: "etcd, in memory, 4 KiB", request_bytes: 4096, synced: false, main: false, ..SYNCED },
+    PUT,
+    Scenario { name: "put, own connections, etcd", connections: true, ..PUT },
+    Scenario { name: "put, one client, etcd", outstanding: 1, ..PUT },
 ];
 const MEMORY: &str = "/dev/shm";
 
@@ -100,8 +116,8 @@ fn run(scenario: &Scenario, seconds: f64) -> Outcome<Row> {
     let place = if scenario.synced { std::env::temp_dir() } else { PathBuf::from(MEMORY) };
     let directory = tempfile::tempdir_in(place)?;
     let (mut processes, endpoints) = start(directory.path())?;
-    let Scenario { outstanding, value_bytes, connections, .. } = *scenario;
-    let puts = Puts { endpoints, outstanding, value_bytes, connections, seconds };
+    let Scenario { outstanding, request_bytes, entries, connections, .. } = *scenario;
+    let puts = Puts { endpoints, outstanding, request_bytes, entries, connections, seconds };
     processes.push(Process::start(&["etcd-client", &serde_json::to_string(&puts)?])?);
     processes[3].expect("begin")?;
     let before = cpu(&processes)?;
@@ -113,7 +129,8 @@ fn run(scenario: &Scenario, seconds: f64) -> Outcome<Row> {
     let load = Load {
         clients: scenario.outstanding,
         outstanding: 1,
-        request_bytes: scenario.value_bytes,
+        request_bytes: scenario.request_bytes,
+        puts: entries,
         seconds,
         rate: None,
         connections,
@@ -168,11 +185,19 @@ pub(crate) fn client(puts: &Puts) -> Outcome<()> {
         let begin = Instant::now() + Duration::from_secs(1);
         let end = begin + Duration::from_secs_f64(puts.seconds);
         let mut meter = Meter::new(begin, end)?;
-        let value = Bytes::from(vec![7; puts.value_bytes]);
+        let (same, sent) = (Bytes::from(vec![7; puts.request_bytes]), Cell::new(0));
+        let request = |index: usize| {
+            if puts.entries {
+                let mut value = entry(sent.replace(sent.get() + 1));
+                PutRequest { key: value.split_to(KEY_BYTES), value }
+            } else {
+                PutRequest { key: format!("key-{index}").into(), value: same.clone() }
+            }
+        };
         let work = async {
             let invoke = |index: usize, due: Instant| {
-                let (member, value) = (members[index % members.len()].clone(), value.clone());
-                async move { put(member, index, value).await.map(|()| (index, due)) }
+                let (member, request) = (members[index % members.len()].clone(), request(index));
+                async move { put(member, request).await.map(|()| (index, due)) }
             };
             let now = Instant::now();
             let mut under_way: FuturesUnordered<_> =
@@ -200,7 +225,7 @@ async fn connect(endpoint: &str) -> Outcome<Grpc<Channel>> {
         let tried = async {
             let channel = Channel::from_shared(endpoint.to_owned())?.connect().await?;
             let member = Grpc::new(channel);
-            put(member.clone(), 0, Bytes::new()).await?;
+            put(member.clone(), PutRequest { key: "key-0".into(), value: Bytes::new() }).await?;
             Outcome::Ok(member)
         };
         match tried.await {
@@ -211,9 +236,9 @@ async fn connect(endpoint: &str) -> Outcome<Grpc<Channel>> {
     }
 }
 
-async fn put(mut member: Grpc<Channel>, key: usize, value: Bytes) -> Outcome<()> {
+async fn put(mut member: Grpc<Channel>, request: PutRequest) -> Outcome<()> {
     member.ready().await?;
-    let request = tonic::Request::new(PutRequest { key: format!("key-{key}").into(), value });
+    let request = tonic::Request::new(request);
     let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");
     let codec = ProstCodec::<PutRequest, PutResponse>::default();
     member.unary(request, path, codec).await?;

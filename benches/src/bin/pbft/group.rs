@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_pbft::{
     Configuration, Context, GroupId, ReplicaId, Service, State,
     crypto::Identity,
-    runtime::{AddressBook, JournalSetup, ReplicaSetup, SyncPolicy, serve},
+    runtime::{AddressBook, JournalSetup, ReplicaSetup, SyncPolicy, start},
 };
 use tempfile::TempDir;
 use tokio::{net::TcpListener, sync::watch};
@@ -18,6 +18,7 @@ use tokio::{net::TcpListener, sync::watch};
 use crate::{
     CLIENT_KEYS, Outcome,
     process::{Process, seed, wait_for_parent},
+    puts::Store,
     split,
 };
 
@@ -93,7 +94,7 @@ pub(crate) fn configuration(directory: &Path) -> Outcome<Configuration> {
 
 /// The process of a replica: reports its address, receives those of the others, and serves until its input
 /// ends.
-pub(crate) fn replica(directory: &Path, index: u32, journal: &str) -> Outcome<()> {
+pub(crate) fn replica(directory: &Path, index: u32, journal: &str, service: &str) -> Outcome<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (book, peers) = watch::channel(AddressBook::default());
     let handle = runtime.block_on(async {
@@ -111,7 +112,10 @@ pub(crate) fn replica(directory: &Path, index: u32, journal: &str) -> Outcome<()
         };
         let path = directory.join(format!("journal-{index}"));
         setup.journal = sync.map(|sync| JournalSetup { path, sync, create: true });
-        Outcome::Ok(serve(setup, Empty)?)
+        Outcome::Ok(match service {
+            "store" => start(setup, Store).await?,
+            _ => start(setup, Empty).await?,
+        })
     })?;
     book.send_replace(read_book()?);
     wait_for_parent()?;

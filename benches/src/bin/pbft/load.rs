@@ -19,7 +19,7 @@ use tokio::{
     time::{sleep_until, timeout_at},
 };
 
-use crate::{Outcome, group, process::seed, report::Row};
+use crate::{Outcome, group, process::seed, puts, report::Row};
 
 /// The time limit for an operation. After it, the benchmark fails.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -34,6 +34,8 @@ pub(crate) struct Load {
     /// The number of concurrent operations of each client in a closed loop.
     pub(crate) outstanding: usize,
     pub(crate) request_bytes: usize,
+    /// Whether the operations are entries for a map. Otherwise all are the same bytes.
+    pub(crate) puts: bool,
     pub(crate) seconds: f64,
     /// The rate of an open loop in operations per second; `None` for a closed loop.
     pub(crate) rate: Option<f64>,
@@ -122,10 +124,11 @@ pub(crate) async fn signal(begin: Instant, end: Instant) {
 /// The process of a client.
 pub(crate) fn client(directory: &Path, load: &Load) -> Outcome<()> {
     let clients = connect(directory, load)?;
-    let operation = Bytes::from(vec![7; load.request_bytes]);
+    let (same, sent) = (Bytes::from(vec![7; load.request_bytes]), Cell::new(0));
+    let operation = || if load.puts { puts::entry(sent.replace(sent.get() + 1)) } else { same.clone() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        clients[0].invoke(operation.clone()).await?;
+        clients[0].invoke(operation()).await?;
         println!("first reply");
         let measured = Duration::from_secs_f64(load.seconds);
         let warm_up =
@@ -169,11 +172,11 @@ fn connect(directory: &Path, load: &Load) -> Outcome<Vec<Client>> {
 async fn closed(
     clients: &[Client],
     outstanding: usize,
-    operation: &Bytes,
+    operation: &impl Fn() -> Bytes,
     meter: &mut Meter,
 ) -> Result<(), ClientFailed> {
     let invoke = |client: &Client, due: Instant| {
-        let (client, operation) = (client.clone(), operation.clone());
+        let (client, operation) = (client.clone(), operation());
         async move { client.invoke(operation).await.map(|_| (client, due)) }
     };
     let mut now = Instant::now();
@@ -195,7 +198,7 @@ async fn closed(
 async fn open(
     clients: &[Client],
     rate: f64,
-    operation: &Bytes,
+    operation: &impl Fn() -> Bytes,
     meter: &mut Meter,
 ) -> Result<(), ClientFailed> {
     let (due_in, mut due) = mpsc::unbounded_channel();
@@ -230,7 +233,7 @@ async fn open(
             arrived = due.recv(), if coming => match arrived {
                 None => coming = false,
                 Some(due) => if let Some(client) = turns.next() {
-                    let operation = operation.clone();
+                    let operation = operation();
                     under_way.push(async move { client.invoke(operation).await.map(|_| due) });
                 }
             },

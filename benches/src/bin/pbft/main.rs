@@ -11,10 +11,11 @@ mod group;
 mod load;
 mod peer;
 mod process;
+mod puts;
 mod report;
 mod scenario;
 
-use std::{error::Error, path::Path};
+use std::{error::Error, num::NonZeroU32, path::Path};
 
 use quorate_pbft::{
     crypto::{Identity, SeedRng},
@@ -36,7 +37,7 @@ const CLIENT_KEYS: usize = 4;
 const HELP: &str = "\
 Measures the cost of ordering operations by PBFT on this machine, and etcd for comparison.
 
-    pbft [--quick] [--json] [--only NAME]… [--turns N] [--operations N] [--list]
+    pbft [--quick] [--json] [--only NAME]… [--turns N] [--seconds N] [--operations N] [--list]
 
   --quick      only the main rows with 1.5 s each; finishes within 45 s
   --json       one object per line instead of a table: name, clients, outstanding,
@@ -47,6 +48,7 @@ Measures the cost of ordering operations by PBFT on this machine, and etcd for c
                the rows in this order
   --turns N    measures all rows N times, one after the other, and prints the measurement
                of each row with the median throughput
+  --seconds N  measures each row for N seconds instead of 8, except for \"under\" rows
   --operations N
                stops \"core\" rows after N operations, so that a profiler can count their
                instructions
@@ -57,6 +59,10 @@ loop, each client keeps `outstanding` operations in progress. In an open loop, o
 arrive at a fixed rate, and their latency is measured from the time at which they were due.
 The CPU column is the processor time of all processes of a row, divided by the number of
 operations.
+
+In \"put\" rows, Quorate and etcd do the same work: they store values of 256 bytes under
+100,000 keys, and sync them to the disk of the temporary directory (TMPDIR). In all other
+rows, Quorate's service does nothing.
 
 \"core\" rows have no processes and no network: four replicas and the clients take turns in
 one thread. \"under\" rows have a faulty replica or faulty clients, and `share` is their
@@ -72,8 +78,8 @@ fn main() -> Outcome<()> {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
     match arguments[..] {
-        ["replica", directory, index, journal] => {
-            group::replica(Path::new(directory), index.parse()?, journal)
+        ["replica", directory, index, journal, service] => {
+            group::replica(Path::new(directory), index.parse()?, journal, service)
         }
         ["client", directory, load] => load::client(Path::new(directory), &serde_json::from_str(load)?),
         ["liar", directory, index, fault] => attack::replica(Path::new(directory), index.parse()?, fault),
@@ -90,6 +96,9 @@ fn main() -> Outcome<()> {
                     "--operations" => {
                         let number = rest.next().ok_or("--operations needs a number")?;
                         asked.operations = Some(number.parse()?);
+                    }
+                    "--seconds" => {
+                        asked.seconds = Some(rest.next().ok_or("--seconds needs a number")?.parse()?);
                     }
                     "--only" => names.push(*rest.next().ok_or("--only needs a part of a name")?),
                     "--turns" => turns = rest.next().ok_or("--turns needs a number")?.parse()?,
@@ -115,6 +124,7 @@ struct Asked<'a> {
     json: bool,
     list: bool,
     only: &'a str,
+    seconds: Option<NonZeroU32>,
     /// The number of operations after which a row without processes ends.
     operations: Option<usize>,
 }
@@ -131,7 +141,8 @@ impl Asked<'_> {
 
     /// The duration of the measurement for each row.
     fn seconds(&self) -> f64 {
-        if self.quick { 1.5 } else { 8.0 }
+        let usual = if self.quick { 1.5 } else { 8.0 };
+        self.seconds.map_or(usual, |seconds| seconds.get().into())
     }
 }
 

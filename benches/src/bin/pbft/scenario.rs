@@ -12,6 +12,7 @@ use crate::{
     Asked, Outcome, group,
     load::{Load, Measured},
     process::{Process, cpu},
+    puts::{KEY_BYTES, VALUE_BYTES},
     report::{Report, Row},
 };
 
@@ -22,6 +23,8 @@ struct Scenario {
     /// The number of concurrent operations of each client.
     outstanding: usize,
     request_bytes: usize,
+    /// Whether the operations are puts into a map. Otherwise the service does nothing.
+    puts: bool,
     /// Whether each client has its own connections. Otherwise all clients share one connection to each
     /// replica.
     connections: bool,
@@ -40,12 +43,22 @@ const EMPTY: Scenario = Scenario {
     clients: 256,
     outstanding: 1,
     request_bytes: 0,
+    puts: false,
     connections: false,
     journal: None,
     history: true,
     kills_primary: false,
     open: None,
     main: true,
+};
+
+const PUT: Scenario = Scenario {
+    name: "put, 256 clients",
+    request_bytes: KEY_BYTES + VALUE_BYTES,
+    puts: true,
+    journal: Some(SyncPolicy::Data),
+    main: false,
+    ..EMPTY
 };
 
 const SCENARIOS: &[Scenario] = &[
@@ -60,6 +73,10 @@ const SCENARIOS: &[Scenario] = &[
     Scenario { name: "open, half of the closed loop's rate", open: Some(0.5), ..EMPTY },
     Scenario { name: "open, 80 % of the closed loop's rate", open: Some(0.8), main: false, ..EMPTY },
     Scenario { name: "primary killed", journal: Some(SyncPolicy::Data), kills_primary: true, ..EMPTY },
+    PUT,
+    Scenario { name: "put, own connections", connections: true, ..PUT },
+    Scenario { name: "put, one client", clients: 1, ..PUT },
+    Scenario { name: "put, failed primary", kills_primary: true, ..PUT },
 ];
 
 pub(crate) fn names() -> impl Iterator<Item = String> {
@@ -107,16 +124,18 @@ fn run(
         Some(SyncPolicy::Data) => "data",
         Some(SyncPolicy::Process) => "process",
     };
+    let service = if scenario.puts { "store" } else { "empty" };
     let path = directory.path().to_str().ok_or("the temporary directory is not UTF-8")?;
     let began = Instant::now();
     let mut processes = Vec::new();
     for index in 0..4 {
-        processes.push(Process::start(&["replica", path, &index.to_string(), journal])?);
+        processes.push(Process::start(&["replica", path, &index.to_string(), journal, service])?);
     }
     let load = Load {
         clients: scenario.clients,
         outstanding: scenario.outstanding,
         request_bytes: scenario.request_bytes,
+        puts: scenario.puts,
         seconds,
         rate,
         connections: scenario.connections,
