@@ -1,6 +1,6 @@
 //! Requests over HTTP, with the clients on the same machine: expressions, and deposits on accounts that a function keeps.
 //!
-//!     cargo run --release -p quorate-benches --bin requests [-- --turns N --seconds N]
+//!     cargo run --release -p quorate-benches --bin requests [-- --only NAME --turns N --seconds N]
 //!
 //! `benches/restate/run` starts Restate, which then takes turns with Quorate. The clients are those of `wrk`.
 
@@ -30,6 +30,9 @@ struct Arguments {
     /// The address at which Restate takes requests.
     #[arg(long)]
     restate: Option<String>,
+    /// Measures only the rows whose name contains this; can be repeated.
+    #[arg(long)]
+    only: Vec<String>,
     /// How many times each row is measured.
     #[arg(long, default_value_t = 3)]
     turns: usize,
@@ -72,7 +75,10 @@ async fn main() {
     println!("| --- | ---: | ---: | ---: | ---: | ---: |");
     let mut measured: Vec<Vec<[Measured; 2]>> = CASES.iter().map(|_| Vec::new()).collect();
     for _ in 0..arguments.turns {
-        for ((_, server, path, body), turns) in CASES.iter().zip(&mut measured) {
+        for ((name, server, path, body), turns) in CASES.iter().zip(&mut measured) {
+            if !arguments.only.is_empty() && !arguments.only.iter().any(|part| name.contains(part)) {
+                continue;
+            }
             let measure = async |url: &str| {
                 let script = script(path, body);
                 // The first requests start workers, and create the keys of later ones.
