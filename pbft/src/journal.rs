@@ -19,16 +19,22 @@
 //! In that case, a promise may be lost. Recovery then refuses the journal and reports the offset, and the
 //! replica must be replaced like one that has lost its disk. All segments except the last were completely
 //! durable before the next one began.
+//!
+//! **Pages.** In format 1, the records of a copy of the state contain all its pages. Format 2 has the same bytes, but
+//! the pages of its copies are in a [`PageStore`], which writes only those that have changed. Builds without one refuse
+//! that format.
 
 #[cfg(feature = "file-journal")]
 mod file;
+mod pages;
 pub(crate) mod record;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use thiserror::Error;
 
 #[cfg(feature = "file-journal")]
-pub use self::file::{Journal, JournalFailed, JournalSetup, SyncPolicy, create_journal};
+pub use self::file::{Journal, JournalFailed, JournalSetup, Opened, PageFolder, SyncPolicy, create_journal};
+pub use self::pages::{PageAction, PageFile, PageFiles, PageStore, StateCopy};
 use crate::{
     crypto::Digest,
     group::{GroupId, ReplicaId},
@@ -37,8 +43,10 @@ use crate::{
 pub use record::{JournalPosition, Record};
 
 const MAGIC: &[u8; 4] = b"QRTJ";
-/// The format that this version writes and reads.
+/// The format of a journal whose copies of the state contain their pages.
 const FORMAT: u8 = 1;
+/// The format of a journal with a page store.
+const FORMAT_WITH_STORE: u8 = 2;
 /// The size of a segment's header in bytes.
 pub const HEADER_BYTES: usize = 69;
 /// The size of a record's header in bytes.
@@ -64,7 +72,7 @@ pub enum Damage {
     #[error("journal header is damaged")]
     Header,
     /// The segment has an unknown format.
-    #[error("journal format {0} is unknown; this version reads {FORMAT}")]
+    #[error("journal format {0} is unknown; this version reads {FORMAT} and {FORMAT_WITH_STORE}")]
     Format(u8),
     /// The segment belongs to another replica, group or configuration.
     #[error("journal belongs to {found:?}, not to {expected:?}")]
@@ -114,9 +122,13 @@ impl Segment {
 
 /// Encodes the header of a segment that begins with the record at `first`.
 pub fn encode_header(owner: &Owner, first: JournalPosition) -> Vec<u8> {
+    encode_header_in(FORMAT, owner, first)
+}
+
+fn encode_header_in(format: u8, owner: &Owner, first: JournalPosition) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_BYTES);
     out.put_slice(MAGIC);
-    out.put_u8(FORMAT);
+    out.put_u8(format);
     out.put_slice(&owner.group.0);
     out.put_slice(&owner.configuration.0);
     out.put_u32_le(owner.replica.0);
@@ -159,7 +171,8 @@ pub fn recover(bytes: &Bytes, owner: &Owner, last: bool) -> Result<Segment, Dama
         if frame.position != position {
             break;
         }
-        let source = match record::decode_record(bytes.slice(frame.start..frame.end)) {
+        // Each record has its own memory, so that none keeps the whole segment there.
+        let source = match record::decode_record(Bytes::copy_from_slice(&bytes[frame.start..frame.end])) {
             Ok(record) => {
                 segment.records.push(record);
                 segment.valid_bytes = frame.end;
@@ -186,7 +199,7 @@ fn read_header(bytes: &Bytes, owner: &Owner) -> Result<JournalPosition, Damage> 
     }
     let mut read = &header[MAGIC.len()..];
     let format = read.get_u8();
-    if format != FORMAT {
+    if ![FORMAT, FORMAT_WITH_STORE].contains(&format) {
         return Err(Damage::Format(format));
     }
     let mut found = Owner { group: GroupId([0; 16]), ..*owner };

@@ -11,7 +11,7 @@ mod state;
 
 pub use map::SortedMap;
 pub use state::{Branch, PAGE_BYTES_MAX, Snapshot, State};
-pub(crate) use state::{FAN_OUT, LEVELS, page_digest};
+pub(crate) use state::{FAN_OUT, LEVELS, Outline, page_digest};
 
 /// The input of a service besides its state and the operation. A deterministic service may use nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

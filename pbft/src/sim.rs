@@ -38,6 +38,7 @@ pub mod checker;
 mod clock;
 mod corruption;
 mod disk;
+pub mod files;
 mod keys;
 pub mod kv;
 mod ledger;
@@ -561,7 +562,9 @@ impl<S: Service + Clone> Cluster<S> {
         node.syncing = false;
         node.disk.sync(position);
         if let Some(replica) = &mut node.replica {
-            replica.handle_durable(node.clock.read(self.now), position);
+            let now = node.clock.read(self.now);
+            replica.handle_durable(now, position);
+            node.disk.work(&mut self.random).into_iter().for_each(|copy| replica.handle_stored(now, copy));
         }
         self.drive(index);
     }
@@ -656,8 +659,11 @@ impl<S: Service + Clone> Cluster<S> {
     /// meanwhile.
     fn begin_sync(&mut self, index: usize) {
         let node = &mut self.nodes[index];
+        while let Some(action) = node.replica.as_mut().and_then(Replica::poll_page_action) {
+            node.disk.enqueue(action);
+        }
         let (least, most) = node.disk.sync_time;
-        if node.syncing || node.disk.last() == node.disk.durable() || node.replica.is_none() {
+        if node.syncing || node.disk.is_idle() || node.replica.is_none() {
             return;
         }
         node.syncing = true;

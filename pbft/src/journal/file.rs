@@ -1,3 +1,5 @@
+mod pages;
+
 use std::{
     collections::VecDeque,
     fs::{self, File, OpenOptions, TryLockError},
@@ -10,7 +12,11 @@ use std::{
 use bytes::Bytes;
 use thiserror::Error;
 
-use super::{Damage, JournalPosition, Owner, Record, encode_header, encode_record, recover};
+pub use self::pages::{Opened, PageFolder};
+use super::{
+    Damage, FORMAT, FORMAT_WITH_STORE, JournalPosition, MAGIC, Owner, Record, Segment, encode_header_in,
+    encode_record, recover,
+};
 use crate::group::{Configuration, ReplicaId};
 
 /// A segment is closed when it reaches this size in bytes.
@@ -39,7 +45,7 @@ pub enum SyncPolicy {
 /// The settings of a replica's journal.
 #[derive(Clone, Debug)]
 pub struct JournalSetup {
-    /// The directory of the segments. It is locked while a replica runs with it, so that no other one does. NFS
+    /// The directory of the segments and the pages. It is locked while a replica runs with it, so that no other one does. NFS
     /// cannot lock a directory: there, take care of this yourself.
     pub path: PathBuf,
     /// When a record counts as durable.
@@ -77,7 +83,7 @@ pub fn create_journal(
     let folder = Folder::lock(path)?;
     check()?;
     let owner = Owner { group: configuration.group, configuration: configuration.digest(), replica };
-    folder.begin_segment(&owner, JournalPosition(1)).map(drop)
+    folder.begin_segment(FORMAT, &owner, JournalPosition(1)).map(drop)
 }
 
 /// Why a journal can't be used.
@@ -132,6 +138,10 @@ pub struct Journal {
     folder: Folder,
     owner: Owner,
     sync: SyncPolicy,
+    /// Whether the pages of its next copies are in a page store.
+    has_store: bool,
+    /// The format that the records need, including those since the last commit.
+    format: u8,
     /// Closed segments with their first positions, oldest first.
     closed: VecDeque<(JournalPosition, PathBuf)>,
     current: Current,
@@ -152,6 +162,7 @@ struct Folder {
 
 #[derive(Debug)]
 struct Current {
+    format: u8,
     first: JournalPosition,
     path: PathBuf,
     /// The open file, positioned at the next record.
@@ -168,10 +179,25 @@ impl Journal {
     /// Returns the journal, the position of the first record, and all records.
     ///
     /// # Errors
-    /// When it is missing, damaged, in use, or belongs to another replica.
+    /// When it is missing, damaged, in use, belongs to another replica, or needs [`Journal::open_with_pages`].
     pub fn open(
         setup: &JournalSetup,
         owner: Owner,
+    ) -> Result<(Self, JournalPosition, Vec<Record>), JournalFailed> {
+        let (journal, first, records) = Self::read(setup, owner, false)?;
+        if journal.format == FORMAT_WITH_STORE {
+            let apart =
+                "the state of this journal is in a page store; open it with `Journal::open_with_pages`";
+            return Err(io_at(&setup.path)(io::Error::new(io::ErrorKind::Unsupported, apart)));
+        }
+        Ok((journal, first, records))
+    }
+
+    /// Opens the journal. With a page store, its records are returned without their pages.
+    fn read(
+        setup: &JournalSetup,
+        owner: Owner,
+        has_store: bool,
     ) -> Result<(Self, JournalPosition, Vec<Record>), JournalFailed> {
         let path = &setup.path;
         let missing = || JournalFailed::Missing { path: path.clone() };
@@ -186,16 +212,15 @@ impl Journal {
             if !setup.create {
                 return Err(missing());
             }
-            paths.push(folder.begin_segment(&owner, JournalPosition(1))?);
+            paths.push(folder.begin_segment(FORMAT, &owner, JournalPosition(1))?);
         }
         let mut records = Vec::new();
         let mut closed = VecDeque::new();
         let (mut start, mut end, mut total, mut cut) = (None, None, 0, 0);
-        let last = paths.len() - 1;
+        let (last, mut format) = (paths.len() - 1, FORMAT);
         for (index, path) in paths.into_iter().enumerate() {
-            let bytes = Bytes::from(fs::read(&path).map_err(io_at(&path))?);
-            let segment = recover(&bytes, &owner, index == last)
-                .map_err(|source| JournalFailed::Damaged { path: path.clone(), source })?;
+            let (bytes, segment) = read_segment(&path, &owner, index == last)?;
+            format = bytes[MAGIC.len()];
             let (found, expected) = (segment.first, end.unwrap_or(segment.first));
             if found != expected {
                 return Err(JournalFailed::Gap { path, found, expected });
@@ -206,7 +231,10 @@ impl Journal {
             let torn = &bytes[segment.valid_bytes..];
             cut = torn.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1);
             closed.push_back((found, path, segment.valid_bytes as u64));
-            records.extend(segment.records);
+            records.extend(segment.records.into_iter().map(|record| match record {
+                Record::SnapshotPages { .. } if has_store => Record::SnapshotPages { pages: Vec::new() },
+                record => record,
+            }));
         }
         // After older records were deleted, a journal always begins with a copy of the state.
         if let (Some(found), true, Some((_, path, _))) = (start, records.is_empty(), closed.front())
@@ -223,8 +251,10 @@ impl Journal {
             folder,
             owner,
             sync: setup.sync,
+            has_store,
+            format,
             closed: closed.into_iter().map(|(first, path, _)| (first, path)).collect(),
-            current: Current { first, path, file, bytes: valid, length: valid },
+            current: Current { format, first, path, file, bytes: valid, length: valid },
             pending: Vec::new(),
             next,
             durable: JournalPosition(next.0 - 1),
@@ -245,6 +275,9 @@ impl Journal {
             // Everything that was written before counts as durable.
             SyncPolicy::Process => JournalPosition(position.0 - 1),
         };
+        if self.has_store && matches!(record, Record::SnapshotBegin { .. }) {
+            self.format = FORMAT_WITH_STORE;
+        }
         encode_record(&mut self.pending, position, durable, record);
         self.next = position.next();
     }
@@ -254,6 +287,9 @@ impl Journal {
     /// # Errors
     /// When writing fails.
     pub fn commit(&mut self) -> Result<JournalPosition, JournalFailed> {
+        if self.current.format != self.format {
+            self.rotate()?;
+        }
         if !self.pending.is_empty() {
             let Current { file, path, bytes, length, .. } = &mut self.current;
             let added = self.pending.len() as u64;
@@ -328,18 +364,23 @@ impl Journal {
         self.next
     }
 
+    /// Begins a segment after the last commit.
     fn rotate(&mut self) -> Result<(), JournalFailed> {
         // With either policy, a closed segment counts as completely durable, so it is synced and its zeros
         // are removed.
         let Current { file, path, bytes, .. } = &self.current;
         file.set_len(*bytes).and_then(|()| file.sync_all()).map_err(io_at(path))?;
-        let path = self.folder.begin_segment(&self.owner, self.next)?;
+        let (format, first) = (self.format, self.durable.next());
+        let path = self.folder.begin_segment(format, &self.owner, first)?;
         let bytes = fs::metadata(&path).map_err(io_at(&path))?.len();
         let file = open_at(&path, bytes)?;
-        let fresh = Current { first: self.next, path, file, bytes, length: bytes };
+        let fresh = Current { format, first, path, file, bytes, length: bytes };
         let old = std::mem::replace(&mut self.current, fresh);
-        self.closed.push_back((old.first, old.path));
-        self.bytes += bytes;
+        // A segment without records has the same name, so it was replaced.
+        if old.first != first {
+            self.closed.push_back((old.first, old.path));
+            self.bytes += bytes;
+        }
         Ok(())
     }
 }
@@ -371,11 +412,16 @@ impl Folder {
     }
 
     /// Creates a segment with its header atomically.
-    fn begin_segment(&self, owner: &Owner, first: JournalPosition) -> Result<PathBuf, JournalFailed> {
+    fn begin_segment(
+        &self,
+        format: u8,
+        owner: &Owner,
+        first: JournalPosition,
+    ) -> Result<PathBuf, JournalFailed> {
         let path = self.path.join(format!("{:020}.{EXTENSION}", first.0));
         let unfinished = path.with_extension("new");
         let mut file = File::create(&unfinished).map_err(io_at(&unfinished))?;
-        file.write_all(&encode_header(owner, first))
+        file.write_all(&encode_header_in(format, owner, first))
             .and_then(|()| file.sync_all())
             .and_then(|()| fs::rename(&unfinished, &path))
             // The directory entry has to be durable, too.
@@ -383,6 +429,13 @@ impl Folder {
             .map_err(io_at(&path))?;
         Ok(path)
     }
+}
+
+/// The bytes of a segment, and their meaning.
+fn read_segment(path: &Path, owner: &Owner, last: bool) -> Result<(Bytes, Segment), JournalFailed> {
+    let bytes = Bytes::from(fs::read(path).map_err(io_at(path))?);
+    let segment = recover(&bytes, owner, last);
+    Ok((bytes, segment.map_err(|source| JournalFailed::Damaged { path: path.to_owned(), source })?))
 }
 
 /// Opens a segment for appending.
@@ -394,6 +447,11 @@ fn open_at(path: &Path, end: u64) -> Result<File, JournalFailed> {
 
 /// The segments of a directory by their first positions; empty if there is no directory.
 fn segments(directory: &Path) -> Result<Vec<PathBuf>, JournalFailed> {
+    files(directory, EXTENSION)
+}
+
+/// The files of a directory that have an extension, by their names.
+fn files(directory: &Path, wanted: &str) -> Result<Vec<PathBuf>, JournalFailed> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -402,7 +460,7 @@ fn segments(directory: &Path) -> Result<Vec<PathBuf>, JournalFailed> {
     let mut paths = Vec::new();
     for entry in entries {
         let path = entry.map_err(io_at(directory))?.path();
-        if path.extension().is_some_and(|extension| extension == EXTENSION) {
+        if path.extension().is_some_and(|extension| extension == wanted) {
             paths.push(path);
         }
     }

@@ -93,7 +93,7 @@ pub enum Record {
         /// The proofs that lead from the genesis to the current configuration.
         successions: Vec<Succession>,
     },
-    /// A part of the copy.
+    /// A part of the copy, unless its pages are in a [`PageStore`](super::PageStore).
     SnapshotPages {
         /// Pages that are not empty.
         pages: Vec<Page>,

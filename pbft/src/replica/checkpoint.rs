@@ -107,7 +107,12 @@ impl Checkpoints {
 
     /// The state at one of this replica's stored checkpoints.
     pub(super) fn image(&self, sequence: Sequence) -> Option<&Image> {
-        self.own.iter().map(|own| &own.image).find(|image| image.sequence == sequence)
+        self.images().find(|image| image.sequence == sequence)
+    }
+
+    /// The states at all of them, oldest first.
+    pub(super) fn images(&self) -> impl DoubleEndedIterator<Item = &Image> {
+        self.own.iter().map(|own| &own.image)
     }
 
     /// This replica's checkpoints above a sequence number that it may send.

@@ -4,7 +4,7 @@
 //! The rules, as events:
 //!
 //! * *when a checkpoint becomes stable, and enough was written since the last copy, or that has a former
-//!   version of the service, or the driver asks for one*: begin a copy of this state, with the certificate
+//!   version of the service or is much larger, or the driver asks for one*: begin a copy of this state, with the certificate
 //!   and the proof of the current view. Replicas take turns, so that they do not all write copies at the
 //!   same time.
 //! * *when the last written pages are durable*: write the next ones. Meanwhile, the replica continues its
@@ -15,6 +15,16 @@
 //!
 //! A transferred state is copied at once, because the replica must not promise anything that relies on it
 //! before the copy is durable.
+//!
+//! With a [`PageStore`](crate::journal::PageStore), the journal has only the beginning and the end of a copy. The driver
+//! gets the state as a whole, which costs nothing, and the store writes the pages that differ:
+//!
+//! * *when the store has the copy*: write its end. After a transfer, the end has its position at once, so it and all
+//!   later records are held back until then.
+//! * *when the end is durable*: let the store release the former copy. Only then can the next copy begin, and a
+//!   transfer that is complete waits until then.
+
+use std::collections::VecDeque;
 
 use super::Replica;
 use super::checkpoint::PAGES_BYTES;
@@ -23,9 +33,15 @@ use super::execution::Image;
 use super::moments::{NextConfiguration, NextState};
 use crate::backup::Backup;
 use crate::group::{Configuration, Sequence};
-use crate::journal::{JournalPosition, Record};
+use crate::journal::{JournalPosition, PageAction, Record, StateCopy};
 use crate::message::{Certificate, PageCursor};
 use crate::service::{Service, State};
+use crate::time::Instant;
+
+/// With a page store, the records between two copies take at most this many times
+/// [`snapshot_bytes_min`](crate::Settings::snapshot_bytes_min) before the next copy is due. Rarer copies write a page
+/// that changes often less often, but make the journal longer.
+const STORE_PATIENCE: u64 = 4;
 
 /// The data written since the last copy, and the copy in progress.
 #[derive(Debug, Default)]
@@ -34,11 +50,13 @@ pub(super) struct Copies {
     asked: bool,
     /// Approximate number of bytes written since the last copy began, without its pages.
     since: u64,
-    /// Approximate size of the last copy in bytes.
+    /// The size of the pages in the last copy, in bytes.
     last: u64,
     /// The version of the service in the last durable copy, from which a restart begins.
     version: u32,
     running: Option<RunningCopy>,
+    /// `None` if copies have their pages in the journal.
+    store: Option<Store>,
     /// Up to here, this replica orders empty batches if it is the primary.
     hurried: Sequence,
 }
@@ -51,7 +69,17 @@ struct RunningCopy {
     before: JournalPosition,
     /// The position of the next page to copy.
     cursor: PageCursor,
-    bytes: u64,
+}
+
+/// What the replica knows about its page store.
+#[derive(Debug, Default)]
+struct Store {
+    /// The beginning of the copy that it is writing.
+    writes: Option<JournalPosition>,
+    /// Whether a copy is being written, or waits until its end is durable.
+    is_busy: bool,
+    /// At most the release of a copy and the next one.
+    actions: VecDeque<PageAction>,
 }
 
 impl Copies {
@@ -67,9 +95,28 @@ impl Copies {
         self.version
     }
 
+    /// From now on, the pages of copies are in a page store.
+    pub(super) fn use_store(&mut self) {
+        self.store = Some(Store::default());
+    }
+
+    /// The replica has started from a copy of this state.
+    pub(super) fn resume(&mut self, image: &Image) {
+        (self.version, self.last) = (image.version, image.bytes());
+    }
+
     /// A copy with this version of the service is durable.
     pub(super) fn complete(&mut self, version: u32) {
         self.version = version;
+        if let Some(store) = &mut self.store {
+            store.is_busy = false;
+            store.actions.push_back(PageAction::Release);
+        }
+    }
+
+    /// Whether the page store can't take another copy yet.
+    pub(super) fn is_store_busy(&self) -> bool {
+        self.store.as_ref().is_some_and(|store| store.is_busy)
     }
 
     /// Stops the copy in progress, because another configuration has begun.
@@ -89,13 +136,50 @@ impl<S: Service> Replica<S> {
     /// Begins a copy of the last stable checkpoint at once, unless another copy is being written, or the
     /// replica no longer has that state.
     pub fn copy_state_now(&mut self) {
-        let may = self.outbox.has_journal() && self.copies.running.is_none();
         // A replica that has entered a configuration without reaching its beginning has discarded its checkpoints.
         let stable = self.checkpoints.stable().and_then(|stable| self.checkpoints.image(stable.sequence));
-        if may && stable.is_some() {
+        if self.may_copy() && stable.is_some() {
             self.begin_copy();
             self.copy_on();
         }
+    }
+
+    fn may_copy(&self) -> bool {
+        self.outbox.has_journal() && self.copies.running.is_none() && !self.copies.is_store_busy()
+    }
+
+    /// The next action for the page store of a replica from [`Replica::start_with_pages`]. Poll this after
+    /// [`poll_action`](Self::poll_action).
+    pub fn poll_page_action(&mut self) -> Option<PageAction> {
+        self.copies.store.as_mut()?.actions.pop_front()
+    }
+
+    /// The driver calls this when the page store has made the copy at `position` durable. Repeating it does no harm.
+    pub fn handle_stored(&mut self, now: Instant, position: JournalPosition) {
+        let Some(store) = self.copies.store.as_mut().filter(|store| store.writes == Some(position)) else {
+            return;
+        };
+        let held = self.outbox.release();
+        // Otherwise another configuration has stopped the copy, and it never ends.
+        (store.writes, store.is_busy) = (None, held.is_some() || self.copies.running.is_some());
+        self.now = now;
+        self.actions.extend(held.into_iter().flatten());
+        self.end_copy();
+        self.finish_waiting_transfer();
+        self.conclude();
+    }
+
+    /// Whether the state has shrunk a lot, and checkpoints or the last copy still hold the deleted pages. Memory and disk
+    /// are free after the next two checkpoints, which a driver can [bring forward](Self::hurry_checkpoint).
+    #[must_use]
+    pub fn holds_deleted_pages(&self) -> bool {
+        let mut sizes = self.checkpoints.images().map(Image::bytes).chain([self.copies.last]);
+        let Some(latest) = self.checkpoints.images().next_back() else { return false };
+        sizes.any(|before| self.has_shrunk(before, latest.protocol.bytes() + self.state().bytes()))
+    }
+
+    fn has_shrunk(&self, before: u64, now: u64) -> bool {
+        before.saturating_sub(now + now / 4) > self.settings.snapshot_bytes_min
     }
 
     /// Brings the next checkpoint forward: if this replica is the primary, it orders empty batches up to there. Only the
@@ -152,13 +236,17 @@ impl<S: Service> Replica<S> {
 
     /// Begins a copy at a new stable checkpoint, if it is time for one.
     pub(super) fn copy_if_due(&mut self, stable: Sequence) {
-        let enough = self.settings.snapshot_bytes_min.max(self.copies.last);
-        let version = self.checkpoints.image(stable).map(|image| image.version);
+        let least = self.settings.snapshot_bytes_min;
+        let most = if self.copies.store.is_some() { least.saturating_mul(STORE_PATIENCE) } else { u64::MAX };
+        let enough = self.copies.last.clamp(least, most);
+        let image = self.checkpoints.image(stable);
+        let version = image.map(|image| image.version);
+        let has_shrunk = image.is_some_and(|image| self.has_shrunk(self.copies.last, image.bytes()));
         let is_due = self.copies.asked || self.copies.since >= enough || version > Some(self.copies.version);
         let round = stable.0 / self.configuration.limits.checkpoint_period;
         let is_turn = (round + u64::from(self.me.0)).is_multiple_of(self.group.n().into());
         let is_late = self.copies.since / 2 >= enough;
-        if is_due && (is_turn || is_late) && self.copies.running.is_none() && self.outbox.has_journal() {
+        if (is_due && (is_turn || is_late) || has_shrunk) && self.may_copy() {
             self.begin_copy();
             self.copy_on();
         }
@@ -166,10 +254,15 @@ impl<S: Service> Replica<S> {
 
     /// Copies the state at the low watermark as a whole.
     pub(super) fn copy_at_once(&mut self) {
-        if self.outbox.has_journal() {
-            self.begin_copy();
-            while self.copy_pages() {}
+        if !self.outbox.has_journal() {
+            return;
         }
+        self.begin_copy();
+        if self.copies.store.is_some() {
+            self.outbox.hold();
+            self.end_copy();
+        }
+        while self.copy_pages() {}
     }
 
     fn begin_copy(&mut self) {
@@ -177,21 +270,26 @@ impl<S: Service> Replica<S> {
             self.checkpoints.stable().cloned().expect("copies are made of the stable checkpoint");
         let sequence = certificate.sequence;
         let image = self.checkpoints.image(sequence).expect("the stable checkpoint is kept").clone();
-        self.copies.since = 0;
+        (self.copies.since, self.copies.last) = (0, image.bytes());
         let successions = self.succeeding.successions().to_vec();
         let begin = self.append(Record::SnapshotBegin { sequence, successions }, None);
         let before = self.log.first_position().map_or(begin, |first| first.min(begin));
         for record in self.recorded() {
             self.append(record, None);
         }
-        let (cursor, bytes) = (PageCursor::default(), 0);
+        if let Some(store) = &mut self.copies.store {
+            assert!(!store.is_busy, "the store takes one copy at a time");
+            (store.writes, store.is_busy) = (Some(begin), true);
+            let copy = StateCopy([image.protocol.clone(), image.service.clone()]);
+            store.actions.push_back(PageAction::Store { position: begin, copy });
+        }
         self.copies.asked = false;
-        self.copies.running = Some(RunningCopy { image, certificate, before, cursor, bytes });
+        self.copies.running = Some(RunningCopy { image, certificate, before, cursor: PageCursor::default() });
     }
 
     /// Continues a copy, because its last pages are durable.
     pub(super) fn copy_on(&mut self) {
-        if self.copy_pages() {
+        if self.copies.store.is_none() && self.copy_pages() {
             self.once_durable(AfterDurable::CopyOn);
         }
     }
@@ -200,18 +298,26 @@ impl<S: Service> Replica<S> {
     fn copy_pages(&mut self) -> bool {
         let Some(running) = &mut self.copies.running else { return false };
         let (pages, next) = running.image.pages(running.cursor, PAGES_BYTES);
-        let record = Record::SnapshotPages { pages };
-        running.bytes += record.weight();
         running.cursor = next.unwrap_or_default();
-        self.append(record, None);
-        if next.is_some() {
-            return true;
+        self.append(Record::SnapshotPages { pages }, None);
+        if next.is_none() {
+            self.end_copy();
         }
-        if let Some(RunningCopy { certificate, before, bytes, image, .. }) = self.copies.running.take() {
-            self.copies.last = bytes;
+        next.is_some()
+    }
+
+    /// Writes the end of the copy in progress, if there is one.
+    fn end_copy(&mut self) {
+        if let Some(RunningCopy { certificate, before, image, .. }) = self.copies.running.take() {
             let complete = AfterDurable::Truncate(before, image.version);
             self.append(Record::SnapshotEnd(certificate), Some(complete));
         }
-        false
+    }
+}
+
+impl Image {
+    /// The size of all pages in bytes.
+    fn bytes(&self) -> u64 {
+        self.protocol.bytes() + self.service.bytes()
     }
 }

@@ -41,11 +41,24 @@ pub(super) struct Outbox {
     /// between the watermarks, one for each view and one for a copy, plus those of slots that were cleared
     /// since.
     waiting: VecDeque<(JournalPosition, AfterDurable)>,
+    /// The records that rely on a state which the page store does not have yet. The window bounds them, like all
+    /// records that are not durable.
+    held: Option<Vec<Action>>,
 }
 
 impl Outbox {
     pub(super) fn new(journal: bool) -> Self {
-        Self { journal, last: JournalPosition(0), waiting: VecDeque::new() }
+        Self { journal, last: JournalPosition(0), waiting: VecDeque::new(), held: None }
+    }
+
+    /// Holds the next records back.
+    pub(super) fn hold(&mut self) {
+        self.held = Some(Vec::new());
+    }
+
+    /// The records that were held back, if any were.
+    pub(super) fn release(&mut self) -> Option<Vec<Action>> {
+        self.held.take()
     }
 
     /// Continues after the existing records of a journal.
@@ -79,7 +92,11 @@ impl<S: Service> Replica<S> {
         if self.outbox.journal {
             self.outbox.last = self.outbox.last.next();
             self.copies.count(&record);
-            self.actions.push_back(Action::Append { position: self.outbox.last, record });
+            let append = Action::Append { position: self.outbox.last, record };
+            match &mut self.outbox.held {
+                Some(held) => held.push(append),
+                None => self.actions.push_back(append),
+            }
         }
         if let Some(then) = then {
             self.once_durable(then);
@@ -104,6 +121,7 @@ impl<S: Service> Replica<S> {
             self.outbox.waiting.pop_front();
             self.act(then);
         }
+        self.finish_waiting_transfer();
     }
 
     fn act(&mut self, then: AfterDurable) {

@@ -29,7 +29,7 @@ pub enum Readiness {
     /// It has left a view and not entered the next one.
     Changing,
     /// It has not caught up: it does not know the progress of the others since its start, or it is fetching a
-    /// state, or writing it to its journal.
+    /// state, or writing it to its journal, or has neither voted nor reached the others since.
     Transferring,
     /// Its state differs from the group's, and it is repairing it.
     Diverged,
@@ -108,8 +108,10 @@ impl fmt::Display for Stall {
 
 #[derive(Debug)]
 pub(super) struct Health {
-    /// Whether this replica has caught up with the others since its start.
+    /// Whether this replica has caught up with the others since its start and its last transfer.
     started: bool,
+    /// Whether it has fetched a state since its start.
+    fetched: bool,
     /// For each replica, the time of its last message, and the last batch that it reported as executed.
     heard: Vec<(Option<Instant>, Option<Sequence>)>,
     /// Whether the group can't be repaired.
@@ -123,7 +125,14 @@ pub(super) struct Health {
 impl Health {
     pub(super) fn new(group: &Group) -> Self {
         let heard = vec![(None, None); group.n() as usize];
-        Self { started: false, heard, halted: false, executed: Sequence(0), waits_since: None }
+        Self {
+            started: false,
+            fetched: false,
+            heard,
+            halted: false,
+            executed: Sequence(0),
+            waits_since: None,
+        }
     }
 
     /// Notes a message of a replica.
@@ -134,6 +143,12 @@ impl Health {
     /// Notes the progress of a replica.
     pub(super) fn hear_progress(&mut self, from: ReplicaId, executed: Sequence) {
         self.heard[from.index()].1 = Some(executed);
+    }
+
+    /// A state was fetched. The others may have gone on, so their reports from before that state do not count.
+    pub(super) fn begin_again(&mut self, fetched: Sequence) {
+        (self.started, self.fetched) = (false, true);
+        self.heard.iter_mut().for_each(|(_, executed)| _ = executed.take_if(|executed| *executed < fetched));
     }
 
     /// A batch was committed with this replica's vote.
@@ -201,6 +216,7 @@ impl<S: Service> Replica<S> {
     #[must_use]
     pub fn condition(&self, now: Instant) -> &'static str {
         match self.readiness(now) {
+            Readiness::Transferring if !self.lacks_state() && self.health.fetched => "catching up",
             Readiness::Transferring if !self.lacks_state() => "starting",
             Readiness::Halted if self.missing_version().is_some() => {
                 "outdated: the group runs a newer version of the service"

@@ -8,9 +8,9 @@ use super::versions::{FAILED_STEP, FailedSteps};
 use crate::backup::Backup;
 use crate::crypto::{Digest, Keychain};
 use crate::group::{ReplicaId, Sequence, View};
-use crate::journal::{JournalPosition, Record};
+use crate::journal::{JournalPosition, Record, StateCopy};
 use crate::membership::Chain;
-use crate::message::{PrePrepare, Space};
+use crate::message::PrePrepare;
 use crate::service::{Service, State};
 
 /// Why a journal can't be replayed. A replica with a damaged journal must not restart with its old key,
@@ -133,8 +133,43 @@ impl<S: Service> Replica<S> {
         records: impl IntoIterator<Item = (JournalPosition, Record)>,
         initial: Option<State>,
     ) -> Result<Self, RecoveryFailed> {
+        let replica = Self::begin(chain, me, keychain, service, settings);
+        Self::replay_journal(replica, chain, records.into_iter().collect(), StateCopy::default(), initial)
+    }
+
+    /// As [`Replica::start`], for a driver that keeps copies of the state in a
+    /// [`PageStore`](crate::journal::PageStore), so that each copy writes only the pages that have changed. `copy` is
+    /// what opening the store has returned. The driver also has to carry out what
+    /// [`poll_page_action`](Self::poll_page_action) returns, and has to start the replica in this way from now on.
+    ///
+    /// # Errors
+    /// As [`Replica::start`].
+    ///
+    /// # Panics
+    /// As [`Replica::start`].
+    pub fn start_with_pages(
+        chain: &Chain,
+        me: ReplicaId,
+        keychain: Keychain,
+        service: S,
+        settings: Settings,
+        records: impl IntoIterator<Item = (JournalPosition, Record)>,
+        copy: StateCopy,
+        initial: Option<State>,
+    ) -> Result<Self, RecoveryFailed> {
         let mut replica = Self::begin(chain, me, keychain, service, settings);
-        let records: Vec<_> = records.into_iter().collect();
+        replica.copies.use_store();
+        Self::replay_journal(replica, chain, records.into_iter().collect(), copy, initial)
+    }
+
+    /// Replays a journal in a replica that has no promises yet.
+    fn replay_journal(
+        mut replica: Self,
+        chain: &Chain,
+        mut records: Vec<(JournalPosition, Record)>,
+        stored: StateCopy,
+        initial: Option<State>,
+    ) -> Result<Self, RecoveryFailed> {
         let is_new = chain.last().is_none() && records.iter().all(|(_, record)| begins_initial_copy(record));
         for pair in records.windows(2) {
             let (previous, position) = (pair[0].0, pair[1].0);
@@ -144,7 +179,7 @@ impl<S: Service> Replica<S> {
         }
         replica.checkpoints.set_replaying(true);
         replica.failed_steps = FailedSteps::of(&records);
-        let copied = replica.install_last_snapshot(&records)?;
+        let copied = replica.install_last_snapshot(&mut records, stored)?;
         replica.seek_beginning();
         let outdated = replica.outdated(&records);
         let mut last = JournalPosition(0);
@@ -186,10 +221,12 @@ impl<S: Service> Replica<S> {
         self.missing_version().map(|version| RecoveryFailed::Version { version })
     }
 
-    /// Installs the last complete copy of the state, and returns its position.
+    /// Installs the last complete copy of the state, and returns its position. Its pages are `stored`, or move out of
+    /// the records, so that they are not in memory twice.
     fn install_last_snapshot(
         &mut self,
-        records: &[(JournalPosition, Record)],
+        records: &mut [(JournalPosition, Record)],
+        stored: StateCopy,
     ) -> Result<JournalPosition, RecoveryFailed> {
         let end = records.iter().rposition(|(_, record)| matches!(record, Record::SnapshotEnd(_)));
         let Some(end) = end else {
@@ -202,6 +239,7 @@ impl<S: Service> Replica<S> {
             };
         };
         let Record::SnapshotEnd(certificate) = &records[end].1 else { unreachable!("found as one above") };
+        let certificate = &certificate.clone();
         let sequence = certificate.sequence;
         let damaged = RecoveryFailed::Snapshot { sequence };
         let begin = records[..end]
@@ -211,19 +249,17 @@ impl<S: Service> Replica<S> {
         if let Record::SnapshotBegin { successions, .. } = &records[begin].1 {
             successions.iter().cloned().for_each(|succession| self.replay_succession(succession));
         }
-        let (mut protocol, mut service) = (State::default(), State::default());
-        for (_, record) in &records[begin..end] {
+        let mut states = stored.0.map(State::from);
+        for (index, (_, record)) in records.iter_mut().enumerate() {
             let Record::SnapshotPages { pages } = record else { continue };
-            for page in pages {
-                match page.at.space {
-                    Space::Protocol => protocol.write(page.at.index, &page.bytes),
-                    Space::Service => service.write(page.at.index, &page.bytes),
-                }
+            for page in std::mem::take(pages).into_iter().filter(|_| (begin..end).contains(&index)) {
+                states[page.at.space as usize].write(page.at.index, &page.bytes);
             }
         }
+        let [protocol, service] = states;
         let image = self.execution.install(&self.configuration, certificate, protocol, service);
         let image = image.ok_or_else(|| self.unknown_version().unwrap_or(damaged))?;
-        self.copies.complete(image.version);
+        self.copies.resume(&image);
         self.begin_state(&NextState { image: &image, certificate, durable: true, end: self.boundary() });
         self.checkpoints.vote_again(self.me);
         Ok(records[begin].0)

@@ -17,10 +17,11 @@
 //! * *upon the certificate of a later state*: take that one as the target. The stored pages stay, because
 //!   they are still right where the two states are equal.
 //! * *when no pages are missing any more*: install the state, write a copy into the journal, and vote for
-//!   its checkpoint.
+//!   its checkpoint. If the page store is still busy with a copy, follow later states until it is free.
 //!
 //! Nothing is written to the disk before the end. After a crash, the transfer starts again from the state on
-//! the disk.
+//! the disk. The others go on while the first copy is written, so further transfers may follow. With a page store, each
+//! of them writes only what it has fetched, and takes less time than the one before.
 //!
 //! * *upon FETCH*: answer with as many pages or partitions as fit into a message, if this replica still has
 //!   the state and its own state is not wrong. Otherwise, send the certificate of a later state. Each replica
@@ -268,8 +269,20 @@ impl<S: Service> Replica<S> {
         self.ask();
     }
 
+    /// Installs a complete state that had to wait for the page store.
+    pub(super) fn finish_waiting_transfer(&mut self) {
+        let is_complete =
+            |active: &Active| !active.stuck && active.descent.is_idle() && active.asked.is_empty();
+        if self.transfer.active.as_ref().is_some_and(is_complete) && !self.is_halted() {
+            self.finish_transfer();
+        }
+    }
+
     /// Installs the complete state.
     fn finish_transfer(&mut self) {
+        if self.copies.is_store_busy() {
+            return;
+        }
         let Some(mut active) = self.transfer.active.take() else { return };
         let Certificate { sequence, state, .. } = active.certificate;
         let caught_up = sequence <= self.executed() && !self.checkpoints.has_diverged();
@@ -292,6 +305,7 @@ impl<S: Service> Replica<S> {
         // The copy has to be durable before the replica makes promises that rely on the state.
         self.copy_at_once();
         self.write_checkpoint(sequence, state);
+        self.health.begin_again(sequence);
         self.retransmission.moved();
         self.prune_all_requests();
         self.adopt_chosen();

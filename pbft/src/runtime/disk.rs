@@ -2,7 +2,7 @@
 //!
 //! The replica's own thread writes and syncs records if it has the time, because another thread would first have to
 //! wake up. Under load and with a slow disk, the journal's thread does it, all waiting records with one sync, while the
-//! replica goes on.
+//! replica goes on. The page store has a thread of its own, so that no promise waits for a copy of the state.
 
 use std::{
     sync::{Arc, Mutex, PoisonError, mpsc},
@@ -13,8 +13,9 @@ use std::{
 use tokio::{runtime::Handle, sync::watch};
 
 use crate::{
-    journal::{Journal, JournalFailed},
-    replica::{JournalPosition, Record},
+    journal::{Journal, JournalFailed, PageAction, PageFolder, PageStore},
+    replica::{Action, JournalPosition, Record, Replica},
+    service::Service,
 };
 
 /// The most time that a replica saves for syncs. Slower ones are always left to the journal's thread.
@@ -23,6 +24,8 @@ const SPARE_MAX: Duration = Duration::from_millis(1);
 enum DiskCommand {
     Append(Vec<(JournalPosition, Record)>),
     Truncate(JournalPosition),
+    /// The page store has carried out an action: the copy that is durable now, and the size of its files.
+    Stored(Result<(Option<JournalPosition>, u64), JournalFailed>),
 }
 
 /// How far the journal is.
@@ -30,11 +33,13 @@ enum DiskCommand {
 pub(super) struct Progress {
     /// The last durable position.
     pub(super) durable: JournalPosition,
-    /// The size of the journal on the disk in bytes.
+    /// The position of the last copy of the state that the page store has made durable.
+    pub(super) stored: JournalPosition,
+    /// The size of the journal and the pages on the disk in bytes.
     pub(super) bytes: u64,
 }
 
-/// A journal with its own thread.
+/// A journal and its page store, each with its own thread.
 pub(super) struct Disk {
     writer: Arc<Mutex<Result<Writer, JournalFailed>>>,
     progress: watch::Receiver<Progress>,
@@ -43,19 +48,56 @@ pub(super) struct Disk {
     spare: SpareTime,
     orders: mpsc::Sender<DiskCommand>,
     thread: thread::JoinHandle<()>,
+    /// The replica has at most three actions under way.
+    page_actions: mpsc::Sender<PageAction>,
+    page_thread: thread::JoinHandle<()>,
+}
+
+/// Writes the state that a new group begins with, before the replica takes part.
+pub(super) fn write_initial_state<S: Service>(
+    replica: &mut Replica<S>,
+    now: crate::Instant,
+    journal: &mut Journal,
+    store: &mut PageStore<PageFolder>,
+) -> Result<(), JournalFailed> {
+    loop {
+        while let Some(action) = replica.poll_action(now) {
+            if let Action::Append { position, record } = action {
+                journal.append(position, &record);
+            }
+        }
+        replica.handle_durable(now, journal.commit()?);
+        let Some(action) = replica.poll_page_action() else { return Ok(()) };
+        let Some(position) = store.carry_out(action)? else { return Ok(()) };
+        replica.handle_stored(now, position);
+    }
 }
 
 impl Disk {
-    pub(super) fn start(journal: Journal) -> std::io::Result<Self> {
+    pub(super) fn start(journal: Journal, store: PageStore<PageFolder>) -> std::io::Result<Self> {
         let last = JournalPosition(journal.next().0 - 1);
-        let (progress_out, progress) = watch::channel(Progress { durable: last, bytes: journal.bytes() });
-        let writer = Writer { journal, progress: progress_out, took: Duration::ZERO };
+        let (stored, page_bytes) = (JournalPosition(0), store.bytes());
+        let (progress_out, progress) =
+            watch::channel(Progress { durable: last, stored, bytes: journal.bytes() + page_bytes });
+        let writer = Writer { journal, progress: progress_out, took: Duration::ZERO, stored, page_bytes };
         let writer = Arc::new(Mutex::new(Ok(writer)));
         let (orders, orders_in) = mpsc::channel();
         let theirs = Arc::clone(&writer);
         let thread =
             thread::Builder::new().name("pbft-journal".into()).spawn(move || keep(&theirs, &orders_in))?;
-        Ok(Self { writer, progress, last, spare: SpareTime::new(), orders, thread })
+        let ((page_actions, actions_in), reports) = (mpsc::channel(), orders.clone());
+        let page_thread = thread::Builder::new().name("pbft-pages".into());
+        let page_thread = page_thread.spawn(move || keep_pages(store, &actions_in, &reports))?;
+        Ok(Self {
+            writer,
+            progress,
+            last,
+            spare: SpareTime::new(),
+            orders,
+            thread,
+            page_actions,
+            page_thread,
+        })
     }
 
     /// Makes records durable, now or soon. The state machine's window bounds the number of records that are not
@@ -78,14 +120,19 @@ impl Disk {
         let _ = self.orders.send(DiskCommand::Truncate(before));
     }
 
+    pub(super) fn carry_out(&self, action: PageAction) {
+        let _ = self.page_actions.send(action);
+    }
+
     /// The progress, which changes with every sync. The channel closes when writing fails.
     pub(super) fn progress(&self) -> watch::Receiver<Progress> {
         self.progress.clone()
     }
 
-    /// Writes all remaining records and ends the thread.
+    /// Writes all remaining records and pages, and ends the threads.
     pub(super) fn finish(self) -> Result<(), JournalFailed> {
-        drop(self.orders);
+        drop((self.orders, self.page_actions));
+        self.page_thread.join().expect("the page store's thread doesn't panic");
         self.thread.join().expect("the journal's thread doesn't panic");
         let writer = Arc::into_inner(self.writer).expect("the thread has ended");
         writer.into_inner().unwrap_or_else(PoisonError::into_inner).map(drop)
@@ -97,6 +144,9 @@ struct Writer {
     progress: watch::Sender<Progress>,
     /// How long the last write took.
     took: Duration,
+    /// What the page store has reported.
+    stored: JournalPosition,
+    page_bytes: u64,
 }
 
 impl Writer {
@@ -112,6 +162,10 @@ impl Writer {
                     }
                 }
                 DiskCommand::Truncate(before) => truncate = Some(before),
+                DiskCommand::Stored(report) => {
+                    let (stored, bytes) = report?;
+                    (self.stored, self.page_bytes) = (stored.unwrap_or(self.stored), bytes);
+                }
             }
         }
         let durable = self.journal.commit()?;
@@ -119,7 +173,11 @@ impl Writer {
         if let Some(before) = truncate {
             self.journal.truncate(before)?;
         }
-        self.progress.send_replace(Progress { durable, bytes: self.journal.bytes() });
+        self.progress.send_replace(Progress {
+            durable,
+            stored: self.stored,
+            bytes: self.journal.bytes() + self.page_bytes,
+        });
         Ok(())
     }
 }
@@ -138,6 +196,21 @@ fn keep(writer: &Mutex<Result<Writer, JournalFailed>>, orders: &mpsc::Receiver<D
         let mut writer = writer.lock().unwrap_or_else(PoisonError::into_inner);
         write(&mut writer, std::iter::once(first).chain(orders.try_iter()));
         if writer.is_err() {
+            return;
+        }
+    }
+}
+
+/// Carries out the actions of the page store until one fails, and reports each to the journal's thread.
+fn keep_pages(
+    mut store: PageStore<PageFolder>,
+    actions: &mpsc::Receiver<PageAction>,
+    reports: &mpsc::Sender<DiskCommand>,
+) {
+    for action in actions {
+        let report = store.carry_out(action).map(|stored| (stored, store.bytes()));
+        let has_failed = report.is_err();
+        if reports.send(DiskCommand::Stored(report)).is_err() || has_failed {
             return;
         }
     }
@@ -175,20 +248,25 @@ mod tests {
     use super::*;
     use crate::{
         crypto::Digest,
-        group::{GroupId, ReplicaId, Sequence},
-        journal::{JournalSetup, Owner, SyncPolicy},
+        group::{Configuration, GroupId, ReplicaId, Sequence},
+        journal::{JournalSetup, Opened, Owner, SyncPolicy},
     };
 
     const OWNER: Owner =
         Owner { group: GroupId([1; 16]), configuration: Digest([2; 32]), replica: ReplicaId(0) };
+
+    fn open(setup: &JournalSetup) -> Opened {
+        let scope = Configuration::new(OWNER.group, Vec::new(), Vec::new()).scope();
+        Journal::open_with_pages(setup, OWNER, scope).unwrap()
+    }
 
     #[tokio::test]
     async fn whatever_was_handed_over_becomes_durable_in_order() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("journal");
         let setup = JournalSetup { path, sync: SyncPolicy::Data, create: true };
-        let (journal, ..) = Journal::open(&setup, OWNER).unwrap();
-        let mut disk = Disk::start(journal).unwrap();
+        let Opened { journal, store, .. } = open(&setup);
+        let mut disk = Disk::start(journal, store).unwrap();
         let record = |number| Record::SnapshotBegin { sequence: Sequence(number), successions: Vec::new() };
         let records: Vec<_> = (1..=500).map(|number| (JournalPosition(number), record(number))).collect();
         let mut progress = disk.progress();
@@ -205,7 +283,7 @@ mod tests {
         assert!(syncs <= records.len().div_ceil(3), "one sync serves many records");
         disk.append(vec![(JournalPosition(501), record(501))]);
         disk.finish().unwrap();
-        let (_, first, kept) = Journal::open(&setup, OWNER).unwrap();
+        let Opened { first, records: kept, .. } = open(&setup);
         assert_eq!(first, JournalPosition(1));
         assert_eq!(kept, (1..=501).map(record).collect::<Vec<_>>());
     }
@@ -220,8 +298,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("journal");
         let setup = JournalSetup { path, sync: SyncPolicy::Data, create: true };
-        let (journal, ..) = Journal::open(&setup, OWNER).unwrap();
-        let mut disk = Disk::start(journal).unwrap();
+        let Opened { journal, store, .. } = open(&setup);
+        let mut disk = Disk::start(journal, store).unwrap();
         let record = Record::SnapshotBegin { sequence: Sequence(1), successions: Vec::new() };
         disk.append(vec![(JournalPosition(1), record)]);
         assert_eq!(disk.progress().borrow().durable, JournalPosition(1));

@@ -29,7 +29,7 @@ use super::{
     accept::{Incoming, accept},
     connection::ConnectionWriter,
     dial::{Dialler, accept_key, dial, same_group},
-    disk::Disk,
+    disk::{Disk, Progress, write_initial_state},
     frame::{self, Hello, Refusal},
     routes::{Route, Routes},
 };
@@ -38,7 +38,7 @@ use crate::{
     crypto::{Digest, Identity, Keychain, NewKey, Principal, SeedRng},
     evidence::Evidence,
     group::{Configuration, InvalidConfiguration, ReplicaId, Sequence},
-    journal::{Journal, JournalFailed, JournalSetup, Owner},
+    journal::{Journal, JournalFailed, JournalSetup, Opened, Owner},
     membership::{Chain, InvalidSuccession, Succession},
     message::{Message, Unverified},
     replica::{Action, JournalPosition, Misbehaviour, Readiness, Record, RecoveryFailed, Replica, Settings},
@@ -80,7 +80,7 @@ pub struct ReplicaSetup {
     pub state: Option<State>,
     /// The longest time that a restart may need to execute the operations in the journal again, without reading
     /// the state itself. The replica measures how long they take, and copies its state into the journal in time.
-    /// Smaller values make restarts shorter, but write the whole state more often. A restart may take longer if single
+    /// Smaller values make restarts shorter, but write pages that keep changing more often. A restart may take longer if single
     /// batches do. Default: 5 s.
     pub replay_max: Duration,
     /// Changes the replica's messages, for tests with replicas that lie.
@@ -397,7 +397,9 @@ impl<S: Service> Shared<S> {
         let listener = listener.into_std()?;
         let owner =
             Owner { group: configuration.group, configuration: configuration.digest(), replica: index };
-        let opened = journal.map(|setup| Journal::open(&setup, owner)).transpose()?;
+        let opened = journal
+            .map(|setup| Journal::open_with_pages(&setup, owner, configuration.scope()))
+            .transpose()?;
         let clock = Clock::new();
         let mut rng = SeedRng::new(setup.seed);
         let me = Principal::Replica(index);
@@ -405,34 +407,28 @@ impl<S: Service> Shared<S> {
         keychain.renew(clock.epoch(), rng.next_seed());
         settings.journal = opened.is_some();
         settings.unix_at_zero = clock.unix_at_start;
-        let (mut journal, first, records) = match opened {
-            Some((journal, first, records)) => (Some(journal), first, records),
-            None => (None, JournalPosition::default(), Vec::new()),
+        let (mut files, first, records, copy) = match opened {
+            Some(Opened { journal, store, first, records, copy }) => {
+                (Some((journal, store)), first, records, copy)
+            }
+            None => Default::default(),
         };
-        let cut_bytes = journal.as_ref().map_or(0, Journal::cut_bytes);
+        let cut_bytes = files.as_ref().map_or(0, |(journal, _)| journal.cut_bytes());
         if cut_bytes > 0 {
             tracing::warn!(replica = %index, cut_bytes, "removed an incomplete record at the end of the journal");
         }
         let count = records.len();
         let records = (first.0..).map(JournalPosition).zip(records);
         let began = std::time::Instant::now();
-        let mut replica = Replica::start(chain, index, keychain, service, settings, records, setup.state)?;
-        if replica.executed() == Sequence(0) {
-            // The replica takes part once the state that its group begins with is on the disk.
-            while let (Some(journal), Some(action)) = (&mut journal, replica.poll_action(clock.now())) {
-                if let Action::Append { position, record } = action {
-                    journal.append(position, &record);
-                    journal.commit_if_long()?;
-                }
-            }
-            if let Some(journal) = &mut journal {
-                replica.handle_durable(clock.now(), journal.commit()?);
-            }
+        let mut replica =
+            Replica::start_with_pages(chain, index, keychain, service, settings, records, copy, setup.state)?;
+        if let (Some((journal, store)), Sequence(0)) = (&mut files, replica.executed()) {
+            write_initial_state(&mut replica, clock.now(), journal, store)?;
         }
         let replayed = began.elapsed();
         let (executed, view) = (replica.executed(), replica.view());
         tracing::info!(replica = %index, %executed, %view, records = count, took = ?replayed, "starting the replica");
-        let disk = journal.map(Disk::start).transpose()?;
+        let disk = files.map(|(journal, store)| Disk::start(journal, store)).transpose()?;
 
         let configuration = replica.configuration();
         let routes = |count| std::iter::repeat_with(Route::default).take(count).collect();
@@ -503,7 +499,8 @@ async fn drive<S: Service>(shared: &Shared<S>) -> Result<(), ServeFailed> {
         tokio::task::yield_now().await;
         let inner = &mut *shared.inner.borrow_mut();
         if let Some(progress) = &mut progress {
-            let durable = progress.borrow_and_update().durable;
+            let Progress { durable, stored, .. } = *progress.borrow_and_update();
+            inner.replica.handle_stored(shared.clock.now(), stored);
             inner.feed(&shared.clock, |replica, now| replica.handle_durable(now, durable));
         }
         inner.replay.limit(&mut inner.replica);
@@ -597,6 +594,9 @@ impl<S: Service> Inner<S> {
                     }
                 }
             }
+        }
+        while let Some((disk, action)) = self.disk.as_ref().zip(self.replica.poll_page_action()) {
+            disk.carry_out(action);
         }
         for outgoing in self.routes.dirty.drain(..) {
             outgoing.flush();

@@ -22,6 +22,10 @@ use bytes::Bytes;
 
 use crate::crypto::{Digest, Domain, Kind, Scope};
 
+mod outline;
+
+pub(crate) use outline::Outline;
+
 /// The largest page in bytes.
 pub const PAGE_BYTES_MAX: usize = 1 << 16;
 
@@ -165,7 +169,7 @@ impl State {
 
     /// The size of all pages in bytes.
     pub(crate) fn bytes(&self) -> u64 {
-        self.tree.root.as_ref().map_or(0, |root| root.held.bytes)
+        self.tree.bytes()
     }
 
     /// Starts to record writes, so that they can be undone.
@@ -191,9 +195,9 @@ impl State {
         }
     }
 
-    /// Hashes the changed pages and returns a snapshot of all pages.
+    /// Hashes the changed pages and returns a snapshot of all pages. Earlier writes can't be undone any more.
     pub(crate) fn snapshot(&mut self, scope: &Scope) -> (Snapshot, Digest) {
-        self.written.clear();
+        (self.undo, self.written) = Default::default();
         let digest = self.tree.digest(scope);
         (self.tree.clone(), digest)
     }
@@ -230,6 +234,11 @@ impl Snapshot {
     #[must_use]
     pub fn page(&self, index: u64) -> &[u8] {
         self.slot(index).map_or(&[], |page| &page.bytes)
+    }
+
+    /// The size of all pages in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.root.as_ref().map_or(0, |root| root.held.bytes)
     }
 
     fn slot(&self, index: u64) -> Option<&PageSlot> {
@@ -423,7 +432,9 @@ impl Partition {
             Children::Pages(pages) => std::mem::replace(&mut pages[child], new).map(|page| page.bytes),
             Children::Partitions(partitions) => {
                 let next = partitions[child].get_or_insert_with(|| Arc::new(Self::empty(level - 1)));
-                Arc::make_mut(next).replace(level - 1, index, new)
+                let old = Arc::make_mut(next).replace(level - 1, index, new);
+                partitions[child].take_if(|next| next.held.pages == 0);
+                old
             }
         };
         self.held.change(added, Held::of(old.as_ref()));
@@ -441,7 +452,9 @@ impl Partition {
             }
             Children::Partitions(partitions) => {
                 let next = partitions[child].as_mut().map(Arc::make_mut);
-                next.map_or(Held::default(), |next| next.clear(below - 1, index))
+                let gone = next.map_or(Held::default(), |next| next.clear(below - 1, index));
+                partitions[child].take_if(|next| next.held.pages == 0);
+                gone
             }
         };
         self.held.change(Held::default(), gone);
@@ -550,7 +563,8 @@ mod tests {
     use super::*;
     use crate::crypto::DigestAlgorithm;
 
-    const SCOPE: Scope = Scope { group: [1; 16], configuration: 0, algorithm: DigestAlgorithm::Sha256 };
+    pub(super) const SCOPE: Scope =
+        Scope { group: [1; 16], configuration: 0, algorithm: DigestAlgorithm::Sha256 };
 
     thread_local! {
         pub(super) static PAGES_HASHED: Cell<usize> = const { Cell::new(0) };
@@ -716,6 +730,19 @@ mod tests {
             node.as_ref().map_or(0, |node| unshared(node, other))
         };
         1 + children.iter().enumerate().map(count).sum::<usize>()
+    }
+
+    #[test]
+    fn deleted_pages_leave_nothing_in_memory() {
+        let mut state = State::default();
+        (0..5000).for_each(|page| state.write(page, b"x"));
+        let page = state.tree.page_bytes(7).expect("it was written");
+        state.begin();
+        (0..4096).for_each(|page| state.write(page, b""));
+        (256..320).for_each(|partition| state.clear(1, partition));
+        let (snapshot, _) = state.snapshot(&SCOPE);
+        assert_eq!(unshared(&snapshot.root.expect("the root stays"), None), 1);
+        assert!(page.is_unique());
     }
 
     #[test]

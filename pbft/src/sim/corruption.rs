@@ -39,8 +39,7 @@ impl<S: Service + Clone> Cluster<S> {
     /// Starts a second replica with the same identity and a copy of the first one's disk.
     fn begin_twin(&mut self, id: ReplicaId) {
         let first = &self.nodes[id.index()];
-        let (mut disk, is_up) = (first.disk.clone(), first.replica.is_some());
-        disk.sync(disk.last());
+        let (disk, is_up) = (first.disk.duplicate(), first.replica.is_some());
         let Node { clock, system_clock, .. } = *first;
         let node = Node::new(id, first.origin.clone(), self.setup.sync);
         let twin = Node { clock, system_clock, disk, ..node };

@@ -1,20 +1,22 @@
 //! A simulated disk. After a crash, it contains everything that was synced and a random part of the rest.
 //!
-//! After a crash, the same code that reads real journals reads its content.
+//! After a crash, the same code that reads real journals reads its content. With odd seeds, replicas keep their copies
+//! of the state in a real page store, whose files are simulated.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::files::Files;
 use super::random::Random;
-use crate::crypto::Digest;
+use crate::crypto::{Digest, Scope};
 use crate::decision::decide;
 use crate::group::{Configuration, Group, ReplicaId, Sequence, View};
-use crate::journal::{self, HEADER_BYTES, Owner, Segment};
+use crate::journal::{self, HEADER_BYTES, Owner, PageAction, PageStore, Segment, StateCopy};
 use crate::message::Certificate;
 use crate::replica::{JournalPosition, Record};
 
 /// One replica's journal.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Disk {
     group: Group,
     owner: Owner,
@@ -27,6 +29,9 @@ pub(super) struct Disk {
     last: JournalPosition,
     /// Where the record behind each promise is, or was before something superseded it.
     promises: BTreeMap<(u64, Promise, View, Sequence), JournalPosition>,
+    files: Files,
+    /// The page store of the running replica, if it has one, and the actions that it has not carried out yet.
+    store: Option<(PageStore<Files>, VecDeque<PageAction>)>,
 }
 
 /// The time of one configuration.
@@ -68,7 +73,51 @@ impl Disk {
             durable: JournalPosition(0),
             last: JournalPosition(0),
             promises: BTreeMap::new(),
+            files: Files::default(),
+            store: None,
         }
+    }
+
+    /// Another disk with everything that was written to this one.
+    pub(super) fn duplicate(&self) -> Self {
+        Self {
+            group: self.group.clone(),
+            eras: self.eras.clone(),
+            records: self.records.clone(),
+            durable: self.last,
+            promises: self.promises.clone(),
+            files: self.files.duplicate(),
+            store: None,
+            ..*self
+        }
+    }
+
+    /// Opens the page store for a starting replica, and returns the last copy of the state.
+    pub(super) fn open_store(&mut self, scope: Scope) -> StateCopy {
+        let first = self.records.front().map_or(self.last.next(), |(position, _)| *position);
+        let records: Vec<_> = self.records.iter().map(|(_, record)| record.clone()).collect();
+        let opened = PageStore::open(self.files.clone(), scope, first, &records);
+        let (store, copy) = opened.expect("a page store reads what it wrote");
+        self.store = Some((store, VecDeque::new()));
+        copy
+    }
+
+    /// Takes an action for the page store.
+    pub(super) fn enqueue(&mut self, action: PageAction) {
+        self.store.as_mut().expect("the replica was started with one").1.push_back(action);
+    }
+
+    /// Lets the page store carry out its next action, or not yet, so that it is sometimes slower than the journal.
+    /// Returns the position of a copy that is durable now.
+    pub(super) fn work(&mut self, random: &mut Random) -> Option<JournalPosition> {
+        let (store, actions) = self.store.as_mut()?;
+        let action = actions.pop_front_if(|_| random.chance(400))?;
+        store.carry_out(action).expect("its files are sound")
+    }
+
+    /// Whether nothing waits to be written.
+    pub(super) fn is_idle(&self) -> bool {
+        self.last == self.durable && self.store.as_ref().is_none_or(|(_, actions)| actions.is_empty())
     }
 
     pub(super) fn append(&mut self, position: JournalPosition, record: Record) {
@@ -113,10 +162,6 @@ impl Disk {
         self.last
     }
 
-    pub(super) fn durable(&self) -> JournalPosition {
-        self.durable
-    }
-
     pub(super) fn sync(&mut self, position: JournalPosition) {
         self.durable = self.durable.max(position);
     }
@@ -131,6 +176,11 @@ impl Disk {
     /// A crash: of what was not synced, some bytes may have reached the disk all the same. Says
     /// whether a record among them was torn.
     pub(super) fn crash(&mut self, random: &mut Random) -> bool {
+        if let Some((mut store, actions)) = self.store.take() {
+            self.files.fail_after(random.below(8));
+            let _ = actions.into_iter().try_for_each(|action| store.carry_out(action).map(drop));
+            self.files.crash(random);
+        }
         if self.last == self.durable {
             return false;
         }
@@ -228,7 +278,7 @@ mod tests {
                 let written = Record::SnapshotBegin { sequence: Sequence(number), successions: Vec::new() };
                 assert_eq!((position.0, record), (number, &written));
             }
-            assert_eq!(disk.last(), disk.durable());
+            assert_eq!(disk.last(), disk.durable);
             lengths.insert(left.len());
         }
         assert!(torn > 50, "{torn} of 200 crashes tore a record");

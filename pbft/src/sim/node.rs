@@ -165,7 +165,13 @@ impl<S: Service + Clone> Cluster<S> {
         let (settings, place) = (self.setup.settings.clone(), &mut self.nodes[node]);
         let witness = place.witness(&self.service);
         let (records, initial) = (place.disk.records(), self.state.clone());
-        place.replica = match Replica::start(&origin, id, keys, witness, settings, records, initial) {
+        let started = if self.setup.seed % 2 == 1 {
+            let copy = place.disk.open_store(origin.latest().scope());
+            Replica::start_with_pages(&origin, id, keys, witness, settings, records, copy, initial)
+        } else {
+            Replica::start(&origin, id, keys, witness, settings, records, initial)
+        };
+        place.replica = match started {
             Err(RecoveryFailed::Version { .. }) => None,
             started => Some(started.expect("a replica reads what it wrote")),
         };

@@ -12,7 +12,7 @@ use crate::replica::Settings;
 /// The parameters of a simulated cluster.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// The seed of all random numbers.
+    /// The seed of all random numbers. With an odd one, replicas have a [`PageStore`](crate::journal::PageStore).
     pub seed: u64,
     /// The group.
     pub configuration: Configuration,

@@ -152,7 +152,8 @@ fn records(journal: &Path) -> Vec<Record> {
     let (group, digest) = (configuration.group, configuration.digest());
     let owner = journal::Owner { group, configuration: digest, replica: ReplicaId(2) };
     let files = std::fs::read_dir(journal).unwrap().map(|entry| entry.unwrap().path());
-    let records = files.flat_map(|path| {
+    let segments = files.filter(|path| path.extension().is_some_and(|extension| extension == "journal"));
+    let records = segments.flat_map(|path| {
         let bytes = std::fs::read(path).unwrap().into();
         journal::recover(&bytes, &owner, true).unwrap().records
     });

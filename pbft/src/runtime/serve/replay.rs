@@ -3,7 +3,8 @@
 //! A restart executes all operations again that followed the last copy of the state. Only the state at a stable
 //! checkpoint can be copied. So at each of them, the replica looks ahead: if a restart could take too long before the
 //! next one, it makes a copy now. If there is more time, it waits for its turn, because the others do the same work.
-//! If operations are so slow that the next checkpoint would come too late, the primary brings it forward.
+//! If operations are so slow that the next checkpoint would come too late, the primary brings it forward. It does the same
+//! when the state has shrunk, because only checkpoints free the memory and the disk space of deleted pages.
 
 use std::time::Duration;
 
@@ -51,7 +52,7 @@ impl Replay {
         let (last, before) = self.stable;
         if replica.stable() == last {
             // The next period may be as long before its state is copied.
-            if self.work.saturating_sub(before) > self.max / 4 {
+            if self.work.saturating_sub(before) > self.max / 4 || replica.holds_deleted_pages() {
                 replica.hurry_checkpoint();
             }
             return;

@@ -47,7 +47,7 @@ pub struct ReplicaStatus {
     /// How often reading from a connection was paused because most of its messages were useless. This
     /// indicates flooding.
     pub restrained: u64,
-    /// The size of the journal on the disk in bytes.
+    /// The size of the journal and the state's pages on the disk in bytes.
     pub journal_bytes: u64,
     /// Evidence of misbehaviour since the start, in the order of its detection.
     pub evidence: Arc<[Evidence]>,
