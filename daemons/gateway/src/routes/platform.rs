@@ -132,12 +132,17 @@ fn of_replica(
     index: u32,
     view: Option<&ReplicaStatusResponse>,
 ) -> ProcessStatus {
+    let mut member = of_member("replica", set, replica);
+    // A replica runs long before it has a large state and can vote.
+    if view.is_some_and(|status| matches!(status.readiness.as_str(), "fetching a state" | "catching up")) {
+        member.state = "starting".into();
+    }
     ProcessStatus {
         index: Some(index),
         view: view.map(|status| status.view),
         primary: view.map(|status| status.leads),
         state_bytes: view.and_then(|status| status.state_bytes),
-        ..of_member("replica", set, replica)
+        ..member
     }
 }
 
