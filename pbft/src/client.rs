@@ -11,8 +11,9 @@
 //!   different times, although it had changed in between.
 //! * *while nobody is late*: let one backup stay silent, except for requests that go to all replicas (`repliers`).
 //! * *when answers are late*: send the identical bundle with new MACs to all replicas; wait twice as long,
-//!   with jitter.
-//! * *when a read gets no matching answers*: submit it as an ordered operation.
+//!   with jitter. The first time-out follows from how long the group needs (`latency`).
+//! * *when a read gets no matching answers*: submit it as an ordered operation, unless it is merely slow (`reads`).
+//! * *upon an answer after the outcome*: report its sender if it contradicts the outcome (`decided`).
 //! * *upon BUSY*: from the primary or from f+1 replicas (fewer could all be faulty), wait longer than for an
 //!   answer, with jitter.
 //! * *upon BUSY of f+1 replicas that ask for a signature*: sign this and all later requests of this
@@ -48,6 +49,9 @@ use crate::receipt::Receipt;
 use crate::time::Instant;
 
 mod abandon;
+mod decided;
+mod latency;
+mod reads;
 mod repliers;
 mod seals;
 mod settings;
@@ -57,6 +61,9 @@ mod tally;
 
 pub use settings::ClientSettings;
 
+use decided::Decided;
+use latency::Latency;
+use reads::Read;
 use repliers::Repliers;
 use shown::Shown;
 use tally::{Sealed, Tally, Verdict};
@@ -185,16 +192,17 @@ pub struct Client {
     floor: Timestamp,
     /// Operations that are not in a bundle yet, by timestamp.
     unsent: VecDeque<Timestamp>,
-    /// Bundles with unanswered operations, by first timestamp.
+    /// Bundles with unanswered operations that are to be ordered, by first timestamp.
     /// Boxed, because a node of the map has room for eleven values.
     bundles: BTreeMap<Timestamp, Box<Bundle>>,
     /// The times at which to send bundles again.
     due: BTreeSet<(Instant, Timestamp)>,
 
-    /// The agreed outcomes of the last ordered operations with the remarks on them, by timestamp modulo [`DECIDED`].
-    /// Late answers are compared with them.
-    decided: Vec<Option<(Timestamp, Verdict, Bytes)>>,
-
+    /// The times at which to look at reads again.
+    reads_due: BTreeSet<(Instant, Timestamp)>,
+    decided: Decided,
+    ordered_latency: Latency,
+    read_latency: Latency,
     /// The view in the last message of each replica.
     views: Vec<View>,
     /// When each replica was last informed of this client's configuration.
@@ -218,15 +226,16 @@ struct Operation {
     options: Options,
     /// Whether it is the operator's order to replace members.
     reconfigure: bool,
-    /// Whether it was sent as a read without ordering.
+    /// Whether it is a read without ordering, and what became of that once it was sent.
     reading: bool,
+    read: Option<Read>,
     tally: Tally,
     /// What replicas remarked on it.
     remarks: Vec<(ReplicaId, Bytes)>,
     /// The latest seal of each replica.
     seals: Vec<Sealed>,
-    /// The bundle that contains it.
-    bundle: Timestamp,
+    /// The bundle that contains it, once it was sent to be ordered.
+    bundle: Option<Timestamp>,
 }
 
 #[derive(Debug)]
@@ -250,14 +259,6 @@ struct Bundle {
     due: Instant,
 }
 
-/// Number of stored outcomes for checking late answers.
-const DECIDED: usize = 64;
-
-/// The index of an outcome among them.
-fn place(timestamp: Timestamp) -> usize {
-    usize::try_from(timestamp.0 % DECIDED as u64).expect("is below it")
-}
-
 /// After this many attempts, a missing result or receipt counts as lost.
 const ATTEMPTS_FOR_EXTRAS: u32 = 6;
 
@@ -278,7 +279,10 @@ impl Client {
         assert_eq!(keychain.me(), Principal::Client(me), "the keychain is this client's");
         let group = Group::new(&configuration);
         Self {
-            decided: Vec::new(),
+            decided: Decided::default(),
+            ordered_latency: Latency::default(),
+            read_latency: Latency::default(),
+            reads_due: BTreeSet::new(),
             views: vec![View(0); group.n() as usize],
             told: vec![None; group.n() as usize],
             seeking: None,
@@ -376,7 +380,8 @@ impl Client {
             tally: Tally::default(),
             remarks: Vec::new(),
             seals: Vec::new(),
-            bundle: timestamp,
+            read: None,
+            bundle: None,
         }));
         self.unsent.push_back(timestamp);
         self.open += 1;
@@ -403,6 +408,7 @@ impl Client {
             (Principal::Replica(from), Message::Reply(reply)) if self.is_ours(reply.client) => {
                 if reply.answers.is_empty() && reply.incarnation == self.incarnation {
                     self.on_remark(from, &message.bytes);
+                    self.on_reading(from, &message.bytes);
                 }
                 self.on_reply(from, reply);
             }
@@ -430,6 +436,8 @@ impl Client {
             self.due.remove(&(due, first));
             self.on_late(first);
         }
+        let late: Vec<_> = self.reads_due.iter().take_while(|(due, _)| *due <= now).copied().collect();
+        late.into_iter().for_each(|(_, timestamp)| self.review(timestamp, true));
         if let Some((_, wait)) = self.seeking.filter(|(due, _)| *due <= now) {
             self.seeking = Some((now + wait, (wait * 2).min(self.settings.retry_max)));
             let message = self.configured();
@@ -441,7 +449,7 @@ impl Client {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let seeking = self.seeking.map(|(due, _)| due);
-        self.due.first().map(|(due, _)| *due).into_iter().chain(seeking).min()
+        self.due.first().into_iter().chain(self.reads_due.first()).map(|(due, _)| *due).chain(seeking).min()
     }
 
     /// Whether [`poll_action`](Self::poll_action) would return an action. Most messages lead to none, because
@@ -480,7 +488,7 @@ impl Client {
             let (options, reading, alone) = (operation.options, operation.reading, operation.reconfigure);
             let mut bytes = operation.bytes.len();
             let is_large = bytes > inline;
-            operation.bundle = first;
+            operation.bundle = Some(first).filter(|_| !reading);
             let mut operations = vec![operation.bytes.clone()];
             while let Some(next) = self.unsent.front().copied() {
                 let follows = next == first.plus(operations.len() as u64) && operations.len() < most;
@@ -493,7 +501,7 @@ impl Client {
                 if !follows || !alike || bytes > limits.batch_bytes_max as usize {
                     break;
                 }
-                operation.bundle = first;
+                operation.bundle = Some(first).filter(|_| !reading);
                 operations.push(operation.bytes.clone());
                 self.unsent.pop_front();
             }
@@ -501,36 +509,49 @@ impl Client {
         }
     }
 
-    /// Sends consecutive operations that are of the same kind as the first one.
-    fn send_bundle(&mut self, first: Timestamp, operations: Vec<Bytes>) {
+    /// The request with consecutive operations that are of the same kind as the first one.
+    fn request(&self, first: Timestamp, operations: Vec<Bytes>, replier: ReplicaId) -> Request {
         let operation = self.operation(first).expect("an unsent operation has no answer");
-        let (options, reading, reconfigure) = (operation.options, operation.reading, operation.reconfigure);
-        let named = !reading && operation.bytes.len() > self.settings.inline_bytes_max;
-        let is_due = !reading && self.shown.is_due(self.now);
-        if is_due {
-            self.repliers.forget();
-        }
-        let shows = is_due || !reading && self.shown.has_to_show();
-        // The primary keeps one answer of each replica for a client.
-        let may_gather = self.open == 1 && !(reading || shows || named);
-        // The operator may need the answer to an order before the new member starts. After the boundary, the
-        // others may be too few to give one.
-        let replier = self.repliers.choose(self.primary(), first, !reconfigure, may_gather);
-        let scope = self.keychain.scope();
-        let request = Request {
+        let (scope, named) = (self.keychain.scope(), self.is_named(operation));
+        Request {
             client: self.me,
             incarnation: self.incarnation,
             floor: self.floor,
             first,
             named: operations.iter().filter(|_| named).map(|one| operation_digest(scope, one)).collect(),
             operations,
-            read_only: reading,
-            receipt: options.receipt && !reading,
+            read_only: operation.reading,
+            receipt: operation.options.receipt,
             replier,
-            reconfigure,
-        };
+            reconfigure: operation.reconfigure,
+        }
+    }
+
+    /// Whether an operation travels beside its request.
+    fn is_named(&self, operation: &Operation) -> bool {
+        !operation.reading && operation.bytes.len() > self.settings.inline_bytes_max
+    }
+
+    /// Sends such operations.
+    fn send_bundle(&mut self, first: Timestamp, operations: Vec<Bytes>) {
+        let operation = self.operation(first).expect("an unsent operation has no answer");
+        if operation.reading {
+            return self.send_reads(self.request(first, operations, ReplicaId(0)), None);
+        }
+        let (named, reconfigure) = (self.is_named(operation), operation.reconfigure);
+        let is_due = self.shown.is_due(self.now);
+        if is_due {
+            self.repliers.forget();
+        }
+        let shows = is_due || self.shown.has_to_show();
+        // The primary keeps one answer of each replica for a client.
+        let may_gather = self.open == 1 && !(shows || named);
+        // The operator may need the answer to an order before the new member starts. After the boundary, the
+        // others may be too few to give one.
+        let replier = self.repliers.choose(self.primary(), first, !reconfigure, may_gather);
+        let request = self.request(first, operations, replier);
         let bytes = wire::encode_request(&request);
-        let wait = if reading { self.settings.read_timeout } else { self.settings.retry_after };
+        let wait = self.backoff(1);
         let due = self.now + self.jittered(wait);
         let open = request.operations.len();
         self.due.insert((due, first));
@@ -540,7 +561,7 @@ impl Client {
         let bundle =
             Bundle { request, bytes, open, sent, shows, attempts, silent, busy, put_off, signature, due };
         self.bundles.insert(first, Box::new(bundle));
-        self.transmit(first, reading || shows);
+        self.transmit(first, shows);
     }
 
     /// Sends a bundle, with MACs for the current sessions or with a signature.
@@ -549,7 +570,7 @@ impl Client {
         let bundle =
             self.bundles.get_mut(&first).expect("a bundle is kept until all its operations are answered");
         let bytes = bundle.bytes.clone();
-        let proof = if signs && !bundle.request.read_only {
+        let proof = if signs {
             let signature = bundle.signature.get_or_insert_with(|| self.keychain.sign(domain, &bytes));
             Proof::Signature(signature.clone())
         } else {
@@ -579,13 +600,11 @@ impl Client {
     fn on_late(&mut self, first: Timestamp) {
         self.blame(first);
         let Some(bundle) = self.bundles.get_mut(&first) else { return };
-        if bundle.request.read_only {
-            return self.order_reads(first);
-        }
+
         bundle.attempts += 1;
         (bundle.busy, bundle.put_off) = (Voters::default(), false);
-        let wait = self.settings.backoff(bundle.attempts);
-        self.reschedule(first, wait);
+        let attempt = bundle.attempts;
+        self.reschedule(first, attempt);
         for timestamp in self.bundles[&first].request.timestamps() {
             self.settle(timestamp); // without a missing result or receipt
         }
@@ -594,25 +613,19 @@ impl Client {
         }
     }
 
-    fn reschedule(&mut self, first: Timestamp, wait: Duration) {
-        let due = self.now + self.jittered(wait);
+    /// Time limit for the attempt with this number: twice the one before.
+    fn backoff(&self, attempt: u32) -> Duration {
+        let first = self.settings.retry_after.max(self.ordered_latency.patience().unwrap_or_default());
+        let doubled = first.saturating_mul(1 << attempt.saturating_sub(1).min(16));
+        doubled.min(self.settings.retry_max.max(self.settings.retry_after))
+    }
+
+    fn reschedule(&mut self, first: Timestamp, attempt: u32) {
+        let due = self.now + self.jittered(self.backoff(attempt));
         let Some(bundle) = self.bundles.get_mut(&first) else { return };
         self.due.remove(&(bundle.due, first));
         bundle.due = due;
         self.due.insert((due, first));
-    }
-
-    /// Submits the undecided reads of a bundle as ordered operations.
-    fn order_reads(&mut self, first: Timestamp) {
-        let Some(bundle) = self.bundles.remove(&first) else { return };
-        self.due.remove(&(bundle.due, first));
-        for (timestamp, _) in bundle.request.iter() {
-            if let Some(operation) = self.operation_mut(timestamp) {
-                operation.reading = false;
-                operation.tally = Tally::default();
-                self.unsent.push_back(timestamp);
-            }
-        }
     }
 
     fn on_reply(&mut self, from: ReplicaId, reply: Reply) {
@@ -632,9 +645,16 @@ impl Client {
             return self.on_late_answer(from, &answer);
         };
         let Answer { timestamp, sequence, position, ending, content } = answer;
-        if operation.reading != (sequence == Sequence(0)) {
+        let counts = match &operation.read {
+            Some(read) => sequence == Sequence(0) && read.counts(position),
+            None => sequence != Sequence(0) && operation.bundle.is_some(),
+        };
+        if !counts {
             self.ignored += 1;
-            return; // it answers the abandoned read
+            return; // it answers a read that was given up
+        }
+        if let Some(read) = operation.read.as_mut().filter(|_| !operation.tally.has(from)) {
+            read.note_answer(from, now);
         }
         let (digest, result) = match content {
             Content::Full(result) => {
@@ -648,39 +668,13 @@ impl Client {
         self.settle(timestamp);
     }
 
-    /// Compares a late answer with the operation's outcome.
-    fn on_late_answer(&mut self, from: ReplicaId, answer: &Answer) {
-        self.ignored += 1;
-        let Some(Some((timestamp, verdict, _))) = self.decided.get(place(answer.timestamp)) else { return };
-        if *timestamp != answer.timestamp || answer.sequence == Sequence(0) {
-            return;
-        }
-        let digest = match &answer.content {
-            Content::Full(result) => outcome_digest(self.keychain.scope(), result),
-            Content::Digest(digest) => *digest,
-        };
-        let Answer { sequence, position, ending, .. } = *answer;
-        if *verdict != (Verdict { sequence, position, ending, digest }) {
-            let sequence = verdict.sequence;
-            self.actions.push_back(ClientAction::Disagreed { replica: from, sequence });
-        } else {
-            self.repliers.heard_last(from);
-        }
-    }
-
     /// Reports the outcome once 2f+1 answers match and all requested parts have arrived.
     fn settle(&mut self, timestamp: Timestamp) {
-        let (quorum, n) = (self.group.quorum(), self.group.n());
-        let attempts = self.attempts(timestamp);
+        let attempts = self.bundle_of(timestamp).map_or(0, |bundle| bundle.attempts);
         let Some(operation) = self.operation(timestamp) else { return };
-        let bundle = operation.bundle;
-        if operation.reading {
-            let (best, all) = operation.tally.best();
-            if best + (n - all) < quorum || operation.tally.not_read_only() >= self.group.weak_quorum() {
-                return self.order_reads(bundle);
-            }
-        }
-        let Some(entry) = operation.tally.winner(quorum) else { return };
+        let Some(entry) = operation.tally.winner(self.group.quorum()) else {
+            return self.review(timestamp, false);
+        };
         let patient = attempts < ATTEMPTS_FOR_EXTRAS;
         let (verdict, agreed) = (entry.verdict, entry.voters);
         let content = match &entry.result {
@@ -690,8 +684,9 @@ impl Client {
         };
         let disagreed = operation.tally.disagreed(&verdict);
         let remark = tally::remark(&operation.remarks, agreed, self.group.weak_quorum());
-        let (wants_receipt, is_order) =
-            (operation.options.receipt && !operation.reading, operation.reconfigure);
+        let (wants_receipt, is_order) = (operation.options.receipt, operation.reconfigure);
+        let ordered = self.bundle_of(timestamp).map(|bundle| self.now.since(bundle.sent));
+        let read = operation.read.as_ref().and_then(|read| read.round_trip(self.now));
         let receipt = wants_receipt.then(|| self.receipt(timestamp, &verdict)).flatten().map(Box::new);
         if wants_receipt && receipt.is_none() && patient {
             return;
@@ -704,13 +699,9 @@ impl Client {
         {
             self.seeking = Some((self.now + self.settings.retry_after, self.settings.retry_after));
         }
-        if sequence != Sequence(0) {
-            let place = place(timestamp);
-            if self.decided.len() <= place {
-                self.decided.resize_with(place + 1, || None);
-            }
-            self.decided[place] = Some((timestamp, verdict, remark));
-        }
+        self.keep(timestamp, verdict, remark);
+        ordered.into_iter().for_each(|took| self.ordered_latency.note(took, self.settings.retry_after / 2));
+        read.into_iter().for_each(|took| self.read_latency.note(took, took));
         self.repliers.heard(agreed);
         self.close(timestamp);
         self.actions.push_back(ClientAction::Outcome(Outcome {
@@ -724,9 +715,8 @@ impl Client {
         }));
     }
 
-    fn attempts(&self, timestamp: Timestamp) -> u32 {
-        let bundle = self.operation(timestamp).map(|operation| operation.bundle);
-        bundle.and_then(|first| self.bundles.get(&first)).map_or(0, |bundle| bundle.attempts)
+    fn bundle_of(&self, timestamp: Timestamp) -> Option<&Bundle> {
+        self.bundles.get(&self.operation(timestamp)?.bundle?).map(Box::as_ref)
     }
 
     /// Removes a finished operation and advances the floor.
@@ -734,11 +724,16 @@ impl Client {
         let offset = usize::try_from(timestamp.0 - self.floor.0).expect("in the window");
         let Some(operation) = self.operations[offset].take() else { return };
         self.open -= 1;
-        if let Some(bundle) = self.bundles.get_mut(&operation.bundle) {
+        if let Some(read) = operation.read {
+            self.reads_due.remove(&(read.due, timestamp));
+        }
+        if let Some(first) = operation.bundle
+            && let Some(bundle) = self.bundles.get_mut(&first)
+        {
             bundle.open -= 1;
             if bundle.open == 0 {
-                self.due.remove(&(bundle.due, operation.bundle));
-                self.bundles.remove(&operation.bundle);
+                self.due.remove(&(bundle.due, first));
+                self.bundles.remove(&first);
             }
         }
         while self.operations.front().is_some_and(Option::is_none) {
@@ -769,8 +764,8 @@ impl Client {
             return;
         }
         bundle.put_off = true;
-        let wait = self.settings.backoff(bundle.attempts + 1);
-        self.reschedule(first, wait);
+        let attempt = bundle.attempts + 1;
+        self.reschedule(first, attempt);
     }
 
     /// A replica requires signatures. Once f+1 do, sends all unfinished bundles again with signatures.
@@ -778,8 +773,7 @@ impl Client {
         let signed_before = self.has_to_sign();
         self.unconvinced.insert(from);
         if !signed_before && self.has_to_sign() {
-            let waiting = self.bundles.iter().filter(|(_, bundle)| !bundle.request.read_only);
-            let waiting: Vec<_> = waiting.map(|(first, _)| *first).collect();
+            let waiting: Vec<_> = self.bundles.keys().copied().collect();
             waiting.into_iter().for_each(|first| self.transmit(first, true));
         }
     }

@@ -122,8 +122,8 @@ pub use group::{
 #[cfg(feature = "sim")]
 pub use replica::Held;
 pub use replica::{
-    Action, Ignored, JournalPosition, Misbehaviour, Readiness, Record, RecoveryFailed, Replica, Settings,
-    Stall,
+    Action, Finished, Ignored, JournalPosition, Misbehaviour, Readiness, Record, RecoveryFailed, Replica,
+    Settings, Stall, Task,
 };
 pub use service::{Context, NotReadOnly, Service, SortedMap, State};
 pub use time::Instant;

@@ -392,7 +392,7 @@ pub struct Status {
     pub slots: Bytes,
 }
 
-// Field 6 is what the sender's clock shows; see `wire::encode_status`.
+// The fields from 6 on are in `wire::added`.
 fields!(Status { view = 1, stable = 2, executed = 3, slots = 4, active = 5 });
 
 /// The progress of a sequence number in a [`Status`].

@@ -12,7 +12,8 @@
 //!   its requests are authentic and all operations that they name have arrived (see `separate`), record it,
 //!   then send PREPARE.
 //! * *upon 2f matching PREPAREs of backups and the PRE-PREPARE*: record that, then send COMMIT.
-//! * *upon 2f+1 matching COMMITs*, including its own: execute in order, and reply.
+//! * *upon 2f+1 matching COMMITs*, including its own: execute in order, and reply. Slow operations wait in the
+//!   `backlog` while ordering goes on, and `reads` run beside them.
 //! * *upon executing a multiple of K*: record the state's digest, then send CHECKPOINT.
 //! * *upon 2f+1 matching CHECKPOINTs*, including its own: the checkpoint is stable; move the low watermark
 //!   there and discard everything below it.
@@ -53,11 +54,14 @@ use crate::time::Instant;
 mod action;
 mod admission;
 mod allowance;
+mod backlog;
 mod batch;
 mod checkpoint;
 mod clock;
 mod copy;
+mod distance;
 mod durable;
+mod excuses;
 mod execution;
 #[cfg(feature = "sim")]
 mod fingerprint;
@@ -67,11 +71,13 @@ mod gathering;
 mod health;
 mod learning;
 mod leaving;
+mod left_out;
 mod log;
 mod marks;
 mod moments;
 mod normal;
 mod pace;
+mod reads;
 mod recovery;
 mod separate;
 mod settings;
@@ -79,6 +85,7 @@ mod status;
 mod stored_batch;
 mod succession;
 mod table;
+mod task;
 mod transfer;
 mod turns;
 mod versions;
@@ -91,13 +98,17 @@ pub use footprint::Held;
 pub use health::{Readiness, Stall};
 pub use recovery::RecoveryFailed;
 pub use settings::Settings;
+pub use task::{Finished, Task};
 
 use admission::Admission;
 use allowance::Allowances;
+use backlog::Backlog;
 use checkpoint::Checkpoints;
 use clock::Clocks;
 use copy::Copies;
+use distance::Distances;
 use durable::Outbox;
+use excuses::Excuses;
 use execution::Execution;
 #[cfg(feature = "sim")]
 pub(crate) use gathering::GATHERED_REQUESTS_MIN;
@@ -107,9 +118,11 @@ use leaving::Leaving;
 use log::Log;
 use marks::Marks;
 use pace::Pace;
+use reads::Reads;
 use separate::LateClients;
 use status::Retransmission;
 use succession::SuccessionState;
+use task::Ticket;
 use transfer::Transfer;
 use versions::{FailedSteps, PeerVersions};
 use view_change::Views;
@@ -123,6 +136,9 @@ use vouching::Vouching;
 ///   [`handle_durable`](Self::handle_durable), [`handle_timeout`](Self::handle_timeout).
 /// * Take: [`poll_action`](Self::poll_action) until it returns `None`, then sleep until something
 ///   comes in or [`poll_timeout`](Self::poll_timeout) is due.
+///
+/// A driver with threads for the service also calls [`hand_out_tasks`](Self::hand_out_tasks) once, takes
+/// [`poll_task`](Self::poll_task) and feeds [`handle_finished`](Self::handle_finished).
 ///
 /// One rule on the order of calls: feed all available input, then poll until nothing is left. The primary
 /// creates its batches during polling, so requests that were fed together are ordered together.
@@ -158,8 +174,14 @@ pub struct Replica<S> {
     pace: Pace,
     /// What the replicas' clocks show.
     clocks: Clocks,
+    /// How long messages take.
+    distances: Distances,
+    /// When the primary may have waited for slow operations.
+    excuses: Excuses,
     log: Log,
-    /// On the primary, requests that wait to be ordered; on a backup, requests that wait to be executed.
+    /// Up to this batch, a backup expects the primary to leave it out.
+    left_out: Sequence,
+    /// On the primary, requests that wait to be ordered; on a backup, requests that wait to be committed.
     admission: Admission,
     /// Statements of other replicas that requests are authentic.
     vouching: Vouching,
@@ -174,6 +196,10 @@ pub struct Replica<S> {
 
     // The replicated state, its checkpoints, and the state transfer.
     execution: Execution<S>,
+    backlog: Backlog,
+    reads: Reads,
+    /// The last task, if the driver takes tasks.
+    tickets: Option<Ticket>,
     checkpoints: Checkpoints,
     copies: Copies,
     transfer: Transfer,
@@ -242,6 +268,9 @@ impl<S: Service> Replica<S> {
             leaving: Leaving::default(),
             pace: Pace::default(),
             clocks: Clocks::new(&group, me, settings.unix_at_zero),
+            distances: Distances::new(&group),
+            excuses: Excuses::default(),
+            left_out: Sequence(0),
             succeeding: SuccessionState::default(),
             log: Log::new(&configuration),
             admission: Admission::new(configuration.clients.len(), &configuration.limits),
@@ -251,6 +280,9 @@ impl<S: Service> Replica<S> {
             late: LateClients::default(),
             gathering: Gathering::default(),
             execution: Execution::new(&configuration, service),
+            backlog: Backlog::default(),
+            reads: Reads::default(),
+            tickets: None,
             checkpoints: Checkpoints::new(&configuration),
             copies: Copies::default(),
             transfer: Transfer::default(),
@@ -359,7 +391,7 @@ impl<S: Service> Replica<S> {
 
     /// Handles a message from the network. An invalid message is counted and ignored.
     pub fn handle_message(&mut self, now: Instant, message: Unverified<Message>) {
-        self.now = now;
+        self.begin_step(now);
         let sender = message.sender;
         match message.body {
             Message::Configured(theirs) => self.on_configured(sender, theirs),
@@ -383,7 +415,7 @@ impl<S: Service> Replica<S> {
     /// have [`Form::Nothing`] must go to [`handle_message`](Self::handle_message), because replicas in
     /// different configurations find each other through them.
     pub fn handle_verified(&mut self, now: Instant, message: Verified<Message>) {
-        self.now = now;
+        self.begin_step(now);
         if self.succeeding.is_retired() {
             return;
         }
@@ -420,10 +452,9 @@ impl<S: Service> Replica<S> {
                     Message::Commit(message) => self.on_commit(from, message),
                     Message::Checkpoint(message) => self.on_checkpoint(from, &message),
                     Message::Status(message) => {
-                        wire::clock_in_status(&bytes)
-                            .into_iter()
-                            .for_each(|clock| self.hear_clock(from, clock));
-                        self.on_status(from, &message);
+                        if self.hear_timing(from, &wire::added::timing_in_status(&bytes)) {
+                            self.on_status(from, &message);
+                        }
                     }
                     Message::Fetch(message) => self.on_fetch(from, &message),
                     Message::MetaData(message) => self.on_meta_data(from, message),
@@ -453,18 +484,19 @@ impl<S: Service> Replica<S> {
 
     /// The driver calls this when every record up to `position` is durable.
     pub fn handle_durable(&mut self, now: Instant, position: JournalPosition) {
-        self.now = now;
+        self.begin_step(now);
         self.on_durable(position);
         self.conclude();
     }
 
     /// Handles expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.now = now;
+        self.begin_step(now);
         if self.succeeding.is_retired() {
             return;
         }
         self.on_status_tick();
+        self.on_read_tick();
         if !self.is_halted() {
             self.on_transfer_tick();
             self.on_view_tick();
@@ -481,14 +513,15 @@ impl<S: Service> Replica<S> {
         }
         let others = self.transfer.due(self.now).into_iter().chain(self.view_due());
         let others = others.filter(|_| !self.is_halted());
-        others.fold(self.status_due(), Instant::min)
+        others.chain(self.reads.due()).fold(self.status_due(), Instant::min)
     }
 
     /// The next action, if there is one.
     pub fn poll_action(&mut self, now: Instant) -> Option<Action> {
+        self.send_read_answers();
         self.send_vouches();
         if self.actions.is_empty() && !self.is_halted() {
-            self.now = now;
+            self.begin_step(now);
             self.propose();
         }
         self.actions.pop_front()
@@ -555,6 +588,12 @@ impl<S: Service> Replica<S> {
         *self.ignored.entry(reason).or_default() += 1;
     }
 
+    /// Begins every step.
+    fn begin_step(&mut self, now: Instant) {
+        self.now = now;
+        self.excuse_primary();
+    }
+
     /// Ends every step. Only here does a replica switch to the next configuration, because a step must not
     /// begin under one configuration and end under another.
     fn conclude(&mut self) {
@@ -566,7 +605,7 @@ impl<S: Service> Replica<S> {
     fn assert_invariants(&self) {
         let (low, high) = (self.log.low(), self.log.high());
         assert!(self.executed() >= low || self.is_joining(), "what is stable was executed here, or fetched");
-        assert!(self.executed() <= high, "nothing is executed above the high watermark");
+        assert!(self.committed() <= high, "nothing is executed above the high watermark");
         let way = self.succeeding.successions().len() as u64;
         assert_eq!(way, self.configuration.number, "all of the way from the genesis is known");
         let decided = self.views.decided();

@@ -7,8 +7,8 @@
 //! Each replica has its own thread with a single-threaded tokio runtime. Connections, checks and the state
 //! machine take turns there without locks, and a slow service does not block other tasks. The state machine
 //! handles all messages of one read together, and all its messages for a peer leave with one system call. A
-//! second thread writes the journal, with one sync for everything that arrived during the previous one. The
-//! clients of a [`Link`] share one thread and one connection to each replica.
+//! second thread writes the journal, with one sync for everything that arrived during the previous one. Slow
+//! operations and reads run on further threads ([`start_parallel`]). The clients of a [`Link`] share one thread and one connection to each replica.
 //!
 //! The default time limits hold from loopback to a round trip of 300 ms.
 //!
@@ -41,7 +41,9 @@ pub use self::{
     client::{Client, ClientFailed, ClientSetup, ClientStatus, Link, LinkSetup, Reply, Suspicion},
     identities::generate_identities,
     secure::{Broken, Protection, Secure, Session},
-    serve::{ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed, serve, start},
+    serve::{
+        ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed, serve, start, start_parallel,
+    },
 };
 pub use crate::journal::{JournalFailed, JournalSetup, SyncPolicy, create_journal};
 use crate::{

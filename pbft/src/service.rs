@@ -1,6 +1,7 @@
 //! The trait that users implement: a deterministic state machine over pages.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -21,10 +22,10 @@ pub struct Context {
     /// The agreed time in nanoseconds since the Unix epoch: the same for all operations of a batch, and later than in
     /// the batch before.
     ///
-    /// The replicas' clocks decide it together, so that f wrong ones do not move it. It is at most
-    /// [`Settings::time_ahead_max`](crate::Settings::time_ahead_max) (10 s) ahead of the correct ones. A faulty
-    /// primary can hold it back until it is replaced, which takes some seconds. If the clocks are set back, it rises
-    /// by 1 ns with each batch until they have caught up.
+    /// The replicas' clocks decide it together, so that f wrong ones do not move it. When its batch is proposed, it is
+    /// at most [`Settings::time_ahead_max`](crate::Settings::time_ahead_max) (10 s) from the correct ones. If more than
+    /// f clocks were ahead and are set back, it rises by 1 ns with each batch until they have caught up
+    /// ([`Replica::time_ahead`](crate::Replica::time_ahead)). A read sees the time of the last batch.
     pub time: u64,
     /// The batch that contains the operation.
     pub sequence: Sequence,
@@ -116,5 +117,62 @@ pub trait Service {
     fn read(&self, context: &Context, operation: &[u8], state: &State) -> Result<Bytes, NotReadOnly> {
         let _ = (context, operation, state);
         Err(NotReadOnly)
+    }
+
+    /// Answers a read-only operation with a [remark](Self::execute_with_remark). Replicas call only this function.
+    ///
+    /// # Errors
+    /// As [`Service::read`].
+    fn read_with_remark(
+        &self,
+        context: &Context,
+        operation: &[u8],
+        state: &State,
+    ) -> Result<(Bytes, Bytes), NotReadOnly> {
+        Ok((self.read(context, operation, state)?, Bytes::new()))
+    }
+
+    /// Whether an operation or a read certainly takes less than about 100 µs. A replica then executes it between two
+    /// messages, which saves the way to another thread and back ([`Task`](crate::Task)). The answer affects only
+    /// speed, so it may differ from one replica to another.
+    fn is_quick(&self, operation: &[u8]) -> bool {
+        let _ = operation;
+        false
+    }
+}
+
+/// A service that a replica shares with the threads that run its [tasks](crate::Task).
+impl<S: Service + ?Sized> Service for Arc<S> {
+    fn versions(&self) -> RangeInclusive<u32> {
+        S::versions(self)
+    }
+
+    fn migrate(&self, from: u32, to: u32, state: &mut State) {
+        S::migrate(self, from, to, state);
+    }
+
+    fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
+        S::execute(self, context, operation, state)
+    }
+
+    fn execute_with_remark(&self, context: &Context, operation: &[u8], state: &mut State) -> (Bytes, Bytes) {
+        S::execute_with_remark(self, context, operation, state)
+    }
+
+    fn read(&self, context: &Context, operation: &[u8], state: &State) -> Result<Bytes, NotReadOnly> {
+        S::read(self, context, operation, state)
+    }
+
+    fn read_with_remark(
+        &self,
+        context: &Context,
+        operation: &[u8],
+        state: &State,
+    ) -> Result<(Bytes, Bytes), NotReadOnly> {
+        S::read_with_remark(self, context, operation, state)
+    }
+
+    fn is_quick(&self, operation: &[u8]) -> bool {
+        S::is_quick(self, operation)
     }
 }

@@ -14,10 +14,8 @@
 //! [shortened](shorten) and run again. [`byzzfuzz`] generates another kind of faults, [`twins`] enumerates
 //! the behaviours of two processes with the same identity, and [`script`] runs scenarios from text files.
 
-use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
-use std::ops::RangeInclusive;
-use std::rc::Rc;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,11 +23,11 @@ use bytes::Bytes;
 use crate::client::{Client, ClientAction, ClientSettings, Options, Outcome, RequestId, SubmitRefused};
 use crate::crypto::{Authenticator, Domain, Kind, Principal, PublicKey, TAG_BYTES};
 use crate::evidence::Evidence;
-use crate::group::{ClientId, Incarnation, ReplicaId, Sequence, Timestamp};
+use crate::group::{ClientId, Incarnation, ReplicaId, Timestamp};
 use crate::membership::Chain;
 use crate::message::{Message, Proof, Request, Unverified, wire};
-use crate::replica::{Action, JournalPosition, Record, Replica};
-use crate::service::{Context, NotReadOnly, Service, State};
+use crate::replica::{Action, JournalPosition, Record, Replica, Task};
+use crate::service::{Service, State};
 use crate::time::Instant;
 
 mod adversary;
@@ -52,74 +50,22 @@ pub mod script;
 mod setup;
 pub mod shorten;
 pub mod twins;
+mod witness;
+mod work;
 
 pub use adversary::{Adversary, prove};
 pub use ledger::Ledger;
 pub use network::Weather;
 pub use random::Random;
 pub use setup::Setup;
+pub use witness::Executed;
 
 use adversary::Liars;
-use checker::{Checkers, Violation};
+use checker::{Checkers, Violation, time::Times};
 use keys::Keys;
 use network::Network;
 use node::Node;
-
-/// An executed operation, as the service saw it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Executed {
-    /// The batch.
-    pub sequence: Sequence,
-    /// The client.
-    pub client: ClientId,
-    /// The operation.
-    pub operation: Bytes,
-    /// The result; `None` if the service panicked.
-    pub result: Option<Bytes>,
-}
-
-/// A service that records the executed operations.
-#[derive(Debug)]
-struct Witness<S> {
-    service: S,
-    seen: Rc<RefCell<Vec<Executed>>>,
-    /// Whether the next operation is executed incorrectly.
-    strays: Rc<Cell<bool>>,
-    versions: RangeInclusive<u32>,
-}
-
-/// A page that only incorrect executions write.
-const STRAY_PAGE: u64 = (1 << 30) - 1;
-
-impl<S: Service> Service for Witness<S> {
-    fn versions(&self) -> RangeInclusive<u32> {
-        self.versions.clone()
-    }
-
-    fn migrate(&self, from: u32, to: u32, state: &mut State) {
-        self.service.migrate(from, to, state);
-    }
-
-    fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
-        if self.strays.take() {
-            state.write(STRAY_PAGE, &context.sequence.0.to_be_bytes());
-        }
-        let index = self.seen.borrow().len();
-        self.seen.borrow_mut().push(Executed {
-            sequence: context.sequence,
-            client: context.client,
-            operation: Bytes::copy_from_slice(operation),
-            result: None,
-        });
-        let result = self.service.execute(context, operation, state);
-        self.seen.borrow_mut()[index].result = Some(result.clone());
-        result
-    }
-
-    fn read(&self, context: &Context, operation: &[u8], state: &State) -> Result<Bytes, NotReadOnly> {
-        self.service.read(context, operation, state)
-    }
-}
+use witness::Witness;
 
 #[derive(Debug)]
 struct Host {
@@ -143,6 +89,7 @@ struct Host {
 enum Event {
     Deliver { from: Principal, to: Principal, message: Box<Unverified<Message>> },
     Synced { node: usize, life: u64, position: JournalPosition },
+    Finish { node: usize, life: u64, task: Box<Task> },
     WakeReplica { node: usize, life: u64 },
     WakeClient { client: ClientId, life: u64 },
     ExpireKeys,
@@ -240,7 +187,12 @@ pub struct Cluster<S> {
     sent: Option<Vec<Sent>>,
     outcomes: Vec<(ClientId, Outcome)>,
     evidence: Vec<(ReplicaId, Evidence)>,
+    /// The remarks that clients have received and that are not empty.
+    remarks: Vec<(ClientId, RequestId, Bytes)>,
+    /// The shortest and the longest time of a task; `None` if operations take no time.
+    work: Option<(Duration, Duration)>,
     checkers: Checkers,
+    times: Times,
 }
 
 impl<S: Service + Clone> Cluster<S> {
@@ -277,6 +229,9 @@ impl<S: Service + Clone> Cluster<S> {
             sent: None,
             outcomes: Vec::new(),
             evidence: Vec::new(),
+            remarks: Vec::new(),
+            work: None,
+            times: Times::default(),
             service,
             state,
             setup,
@@ -364,6 +319,11 @@ impl<S: Service + Clone> Cluster<S> {
         std::mem::take(&mut self.outcomes)
     }
 
+    /// The remarks that came with the outcomes since the last call, as far as they are not empty.
+    pub fn take_remarks(&mut self) -> Vec<(ClientId, RequestId, Bytes)> {
+        std::mem::take(&mut self.remarks)
+    }
+
     /// The accusations since the last call, each with the accusing replica.
     pub fn take_evidence(&mut self) -> Vec<(ReplicaId, Evidence)> {
         std::mem::take(&mut self.evidence)
@@ -377,6 +337,11 @@ impl<S: Service + Clone> Cluster<S> {
     /// Changes the network's delays and losses.
     pub fn set_weather(&mut self, weather: Weather) {
         self.network.weather = weather;
+    }
+
+    /// Adds a lasting delay to every link: between half and all of this one, depending on the seed and the link's ends.
+    pub fn set_distance(&mut self, delay: Duration) {
+        self.network.distance = (delay, self.setup.seed);
     }
 
     /// Cuts the link from one principal to another.
@@ -501,6 +466,7 @@ impl<S: Service + Clone> Cluster<S> {
         match event {
             Event::Deliver { from, to, message } => self.deliver(from, to, *message),
             Event::Synced { node, life, position } => self.synced(node, life, position),
+            Event::Finish { node, life, task } => self.finish(node, life, *task),
             Event::ExpireKeys => self.expire_keys(),
             Event::WakeReplica { node: index, life } => {
                 let node = &mut self.nodes[index];
@@ -574,6 +540,10 @@ impl<S: Service + Clone> Cluster<S> {
         let Node { id, ref clock, ref system_clock, .. } = self.nodes[node];
         let now = clock.read(self.now);
         let unix = system_clock.read(now);
+        let is_honest = !self.is_liar(Principal::Replica(id));
+        if is_honest {
+            self.times.shows(self.now, unix);
+        }
         self.nodes[node].replica.iter_mut().for_each(|replica| replica.handle_clock(now, unix));
         while let Some(action) =
             self.nodes[node].replica.as_mut().and_then(|replica| replica.poll_action(now))
@@ -591,6 +561,9 @@ impl<S: Service + Clone> Cluster<S> {
                 }
                 Action::Append { position, record } => {
                     self.check_committed(id, &record);
+                    if let (Record::PrePrepared(accepted), true) = (&record, is_honest) {
+                        self.times.accepts(self.now, accepted);
+                    }
                     self.nodes[node].disk.append(position, record);
                 }
                 Action::Truncate { before } => self.nodes[node].disk.truncate(before),
@@ -598,6 +571,7 @@ impl<S: Service + Clone> Cluster<S> {
             }
         }
         self.follow(node);
+        self.start_tasks(node);
         self.begin_sync(node);
         let seen: Vec<_> = self.nodes[node].seen.borrow_mut().drain(..).collect();
         if self.is_correct(id) {
@@ -708,6 +682,8 @@ impl<S: Service + Clone> Cluster<S> {
                     if !self.hosts[id.index()].orders.remove(&outcome.request) {
                         self.checkers.answered(id, &outcome, blameless);
                     }
+                    let remark = self.hosts[id.index()].client.remark(outcome.request);
+                    self.remarks.extend((!remark.is_empty()).then_some((id, outcome.request, remark)));
                     self.outcomes.push((id, outcome));
                 }
             }

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_pbft::{
-    ClientId, Context, Ignored, Options, ReplicaId, Service, State, View,
-    message::{Message, PrePrepare, wire},
+    ClientId, Context, Ignored, Instant, Options, Replica, ReplicaId, Sequence, Service, State, Timestamp,
+    View,
+    message::{Message, PrePrepare, Prepare, Unverified, wire},
     sim::{Adversary, Cluster, Setup},
 };
 
-use crate::fixtures::{made, operation, replica};
+use crate::fixtures::{CLIENT, made, operation, replica, request};
+use crate::net::Net;
 
 /// Answers with the time that it sees.
 #[derive(Clone)]
@@ -159,5 +161,122 @@ fn replicas_show_whose_clock_is_wrong() {
         let offsets = replica.clock_offsets_ms(group.cluster.now());
         let wrong: Vec<_> = offsets.filter(|(_, offset)| offset.abs() > 10).collect();
         assert!(matches!(wrong[..], [(ReplicaId(3), -86_400_010..=-86_399_990)]), "{wrong:?}");
+    }
+}
+
+/// A group whose clocks are right.
+fn net() -> Net<Timekeeper> {
+    let mut setup = Setup::new(1, 1);
+    setup.settings.unix_at_zero = BEGINNING;
+    Net::new(setup, [(); 4].map(|()| Timekeeper), None)
+}
+
+/// By how much the time that the next operation sees is ahead of the real one, in nanoseconds.
+fn ahead(net: &mut Net<Timekeeper>) -> i64 {
+    let time = net.ask(b"now?", Duration::from_secs(1)).expect("the group answers");
+    i64::from_be_bytes(time[..].try_into().expect("eight bytes")) - (BEGINNING + net.now.0).cast_signed()
+}
+
+#[test]
+fn old_statuses_that_a_backup_passes_on_do_not_hold_the_time_back() {
+    for victims in [0..1, 0..3] {
+        let mut net = net();
+        let status = |id: usize| {
+            net.replicas[id].handle_timeout(net.now);
+            let sent =
+                std::iter::from_fn(|| net.replicas[id].poll_action(net.now)).find_map(
+                    |action| match action {
+                        quorate_pbft::Action::Broadcast { message } => Some(message),
+                        _ => None,
+                    },
+                );
+            sent.expect("a replica begins with a STATUS")
+        };
+        let old = [0, 1, 2].map(status);
+        for _ in 0..120 {
+            net.run_for(Duration::from_millis(250));
+            for (victim, message) in
+                victims.clone().flat_map(|victim| old.iter().map(move |one| (victim, one)))
+            {
+                net.replicas[victim].handle_message(net.now, message.clone());
+            }
+            assert!(ahead(&mut net).abs() < SECOND / 10 || net.now < Instant(2 * SECOND.unsigned_abs()));
+        }
+        assert!(net.replicas.iter().all(|replica| replica.view() == View(0)));
+    }
+}
+
+#[test]
+fn a_rare_operation_sees_no_old_time() {
+    for seed in 0..8 {
+        let mut group = Group::new(seed);
+        group.cluster.corrupt_as(ReplicaId(0), Adversary::WrongTime);
+        for _ in 0..3 {
+            group.cluster.run_for(Duration::from_secs(60));
+            let before = group.time;
+            while group.time == before {
+                group.work(STEP);
+            }
+            assert!(
+                group.ahead().abs() <= 11 * SECOND,
+                "seed {seed}: the time is {} ns ahead",
+                group.ahead()
+            );
+        }
+    }
+}
+
+#[test]
+fn an_old_batch_is_accepted_once_f_plus_1_replicas_have_done_so() {
+    let mut net = net();
+    net.run_for(Duration::from_secs(5));
+    let configuration = net.configuration.clone();
+    let Unverified { sender, body: Message::Request(body), bytes, proof } =
+        made(&configuration, CLIENT, replica(0), Message::Request(request(Timestamp(1), operation(1))))
+    else {
+        unreachable!("it is one")
+    };
+    let batch = wire::batch(
+        BEGINNING - 6 * SECOND.unsigned_abs(),
+        false,
+        [Unverified { sender, body, bytes, proof }].into(),
+    );
+    let (view, sequence, digest) = (View(0), Sequence(1), batch.digest(&configuration.scope()));
+    let mut accepts = |from, message| {
+        net.replicas[1].handle_message(net.now, made(&configuration, replica(from), replica(1), message));
+        net.replicas[1].poll_action(net.now).is_some()
+    };
+    assert!(!accepts(0, Message::PrePrepare(PrePrepare { view, sequence, batch })));
+    assert!(accepts(2, Message::Prepare(Prepare { view, sequence, digest })));
+}
+
+#[test]
+fn a_primary_that_has_not_heard_of_a_jump_yet_is_accepted() {
+    let mut net = net();
+    net.run_for(Duration::from_secs(2));
+    net.filter(|_, to, message| to != 0 || !matches!(message, Message::Status(_)));
+    let tomorrow = (BEGINNING + net.now.0).saturating_add_signed(DAY);
+    net.replicas.iter_mut().for_each(|replica| replica.handle_clock(net.now, tomorrow));
+    net.run_for(Duration::from_millis(1500));
+    assert!(ahead(&mut net) < SECOND);
+    assert!(net.replicas.iter().all(|replica| replica.view() == View(0)));
+}
+
+#[test]
+fn only_operations_move_the_time_and_replicas_show_for_how_long_it_stands() {
+    for (operates, stands) in [(false, 0), (true, 86_397)] {
+        let mut net = net();
+        for jump in [DAY, 0] {
+            let unix = (BEGINNING + net.now.0).saturating_add_signed(jump);
+            net.replicas.iter_mut().for_each(|replica| replica.handle_clock(net.now, unix));
+            net.run_for(Duration::from_secs(2));
+            if jump > 0 && operates {
+                ahead(&mut net);
+            } else if jump > 0 {
+                net.replicas.iter_mut().for_each(Replica::hurry_checkpoint);
+                assert!(net.run_until(Duration::from_secs(1), |net| net.replicas[0].stable() > Sequence(0)));
+            }
+        }
+        assert!(net.replicas.iter().all(|replica| replica.time_ahead(net.now).as_secs() == stands));
     }
 }

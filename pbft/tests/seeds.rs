@@ -27,11 +27,13 @@ fn agree_and_lose_nothing_under_faults(seeds: std::ops::Range<u64>) {
     let kinds: Vec<_> = sum.faults.by_kind().map(|(kind, _)| kind).collect();
     let all = [
         "backups",
+        "calm periods",
         "changes of the weather",
         "clients that withhold operations",
         "clients with wrong MACs",
         "crashes",
         "cuts",
+        "distant members",
         "duplicated messages",
         "liars",
         "lost disks",
@@ -48,6 +50,7 @@ fn agree_and_lose_nothing_under_faults(seeds: std::ops::Range<u64>) {
         "runs on real keys",
         "skewed clocks",
         "slow disks",
+        "slow operations",
         "suspended machines",
         "torn writes",
         "wrong dates",

@@ -114,9 +114,9 @@ impl Client {
     /// Notes how long the client has waited for the answer that decides an operation, and for the operation.
     pub(super) fn compare(&mut self, from: ReplicaId, timestamp: Timestamp) {
         let in_flight = u32::try_from(self.open).unwrap_or(u32::MAX).max(1);
-        let Some(operation) = self.operation(timestamp).filter(|one| !one.reading) else { return };
+        let Some(operation) = self.operation(timestamp) else { return };
         let Some(entry) = operation.tally.winner(self.group.quorum()) else { return };
-        let Some(bundle) = self.bundles.get(&operation.bundle) else { return };
+        let Some(bundle) = operation.bundle.and_then(|first| self.bundles.get(&first)) else { return };
         if entry.result.is_none() || bundle.attempts > 1 {
             return;
         }
@@ -135,7 +135,7 @@ impl Client {
     pub(super) fn blame(&mut self, first: Timestamp) {
         let in_flight = u32::try_from(self.open).unwrap_or(u32::MAX).max(1);
         let Some(bundle) = self.bundles.get(&first) else { return };
-        if bundle.attempts > 1 || bundle.request.read_only {
+        if bundle.attempts > 1 {
             return;
         }
         if bundle.request.may_gather(&self.group) {

@@ -5,11 +5,13 @@ use std::time::Duration;
 /// The settings of a client. Clients of a group may have different ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientSettings {
-    /// Time to wait for answers before the client sends the request to all replicas. Default: 150 ms.
+    /// Time to wait for answers before the client sends the request to all replicas. It is at least twice as long
+    /// as the quickest recent operations took. Default: 150 ms.
     pub retry_after: Duration,
     /// The longest time between two attempts. It doubles with each attempt, with jitter. Default: 2 s.
     pub retry_max: Duration,
-    /// Time to wait for a read before the client submits it as an ordered operation. Default: 50 ms.
+    /// Time to wait for a read before the client submits it as an ordered operation, with the same minimum. The
+    /// client waits longer while replicas tell it that they are reading. Default: 50 ms.
     pub read_timeout: Duration,
     /// The most operations in one bundle. Default: 256.
     pub bundle_operations_max: u32,
@@ -30,13 +32,5 @@ impl Default for ClientSettings {
             inline_bytes_max: 1024,
             seed: 0,
         }
-    }
-}
-
-impl ClientSettings {
-    /// Time limit for the attempt with this number: twice the one before.
-    pub(super) fn backoff(&self, attempt: u32) -> Duration {
-        let doublings = attempt.saturating_sub(1).min(16);
-        self.retry_after.saturating_mul(1 << doublings).min(self.retry_max)
     }
 }

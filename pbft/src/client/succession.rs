@@ -97,6 +97,8 @@ impl Client {
             bundle.signature = None;
             bundle.attempts = 1;
         }
+        let reads: Vec<_> = self.reads_due.iter().map(|(_, timestamp)| *timestamp).collect();
+        reads.into_iter().for_each(|timestamp| self.send_again(timestamp));
         let open: Vec<_> = self.bundles.keys().copied().collect();
         for first in open {
             self.transmit(first, true);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Client, RequestId, place};
+use super::Client;
 use crate::crypto::{Digest, Signature};
 use crate::group::{ReplicaId, Sequence, Voters};
 use crate::message::{Ending, wire};
@@ -74,6 +74,21 @@ impl Tally {
         }
     }
 
+    /// Whether a replica has answered.
+    pub(super) fn has(&self, replica: ReplicaId) -> bool {
+        self.entries.iter().any(|entry| entry.voters.has(replica))
+    }
+
+    /// For each answer to a read, the last batch in its state.
+    pub(super) fn positions(&self) -> impl Iterator<Item = Sequence> {
+        self.entries.iter().flat_map(|entry| entry.voters.iter().map(|_| Sequence(entry.verdict.position)))
+    }
+
+    /// Forgets the answers to a read from all states but one.
+    pub(super) fn retain_position(&mut self, position: u64) {
+        self.entries.retain(|entry| entry.verdict.position == position);
+    }
+
     /// The digest of a result. If another replica sent the same bytes before, they are not hashed again.
     pub(super) fn digest_of(&self, result: &Bytes) -> Option<Digest> {
         let known = self.entries.iter().find(|entry| entry.result.as_ref() == Some(result));
@@ -112,22 +127,13 @@ impl Tally {
 }
 
 impl Client {
-    /// What the service remarked on an operation ([`execute_with_remark`](crate::Service::execute_with_remark)), soon
-    /// after its outcome. Empty if there is no remark, or if it was lost.
-    #[must_use]
-    pub fn remark(&self, request: RequestId) -> Bytes {
-        let decided = self.decided.get(place(request.0)).and_then(Option::as_ref);
-        let decided = decided.filter(|(timestamp, ..)| *timestamp == request.0);
-        decided.map(|(.., remark)| remark.clone()).unwrap_or_default()
-    }
-
-    /// Notes the first remark of a replica on an operation.
+    /// Notes the remark of a replica on an operation. A later one belongs to a later execution of a read.
     pub(super) fn on_remark(&mut self, from: ReplicaId, bytes: &Bytes) {
-        if let Some((timestamp, text)) = wire::remark_in_reply(bytes)
+        if let Some((timestamp, text)) = wire::added::remark_in_reply(bytes)
             && text.len() <= REMARK_BYTES_MAX
             && let Some(operation) = self.operation_mut(timestamp)
-            && operation.remarks.iter().all(|(known, _)| *known != from)
         {
+            operation.remarks.retain(|(known, _)| *known != from);
             operation.remarks.push((from, text));
         }
     }

@@ -13,17 +13,16 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use thiserror::Error;
 
-use super::{
-    Batch, Message, NewView, Proof, Reply, Request, Status, Unverified, ViewChange, succession::Succession,
-};
+use super::{Batch, Message, NewView, Proof, Request, Unverified, ViewChange, succession::Succession};
 use crate::{
     crypto::{Kind, NewKey, Principal},
-    group::{ClientId, ReplicaId, Timestamp},
+    group::{ClientId, ReplicaId},
 };
 
+pub(crate) mod added;
 pub(crate) mod fields;
 
-use fields::{Encoded, Field as _, Reader, Sink, put_content, put_number, read_fields};
+use fields::{Encoded, Field as _, Reader, Sink, put_content, read_fields};
 
 pub use crate::journal::record::{decode_record, encode_record}; // a path of earlier versions
 
@@ -267,40 +266,6 @@ impl<M: Signed> Encoded for Unverified<M> {
         let body = M::decode("signed message", &bytes)?;
         Ok(Self { sender: Principal::Replica(replica), body, bytes, proof: Proof::Signature(signature) })
     }
-}
-
-/// The number of the field that [`encode_status`] adds.
-const CLOCK: u8 = 6;
-
-/// The encoded body of a STATUS that also tells what its sender's clock shows, in milliseconds since the Unix epoch.
-/// [`Status`] has no field for it, because programs construct it; [`clock_in_status`] reads it.
-pub(crate) fn encode_status(status: &Status, clock_ms: u64) -> Bytes {
-    let mut out = status.encode().to_vec();
-    put_number(CLOCK, clock_ms, &mut out);
-    out.into()
-}
-
-/// What the sender's clock shows in an encoded STATUS; `None` if an earlier build sent it.
-pub(crate) fn clock_in_status(bytes: &Bytes) -> Option<u64> {
-    let mut fields = Reader::new("status", bytes);
-    fields.find(CLOCK)?.number("clock").ok()
-}
-
-/// The number of the field that [`encode_remark`] adds.
-const REMARK: u8 = 5;
-
-/// The encoded body of a REPLY that also has the service's remark on an operation. [`Reply`] has no field for it, as
-/// above; [`remark_in_reply`] reads it.
-pub(crate) fn encode_remark(reply: &Reply, timestamp: Timestamp, remark: &Bytes) -> Bytes {
-    let mut out = reply.encode().to_vec();
-    put_content(REMARK, &(timestamp, remark.clone()), &mut out);
-    out.into()
-}
-
-/// The remark in an encoded REPLY, with its operation.
-pub(crate) fn remark_in_reply(bytes: &Bytes) -> Option<(Timestamp, Bytes)> {
-    let mut fields = Reader::new("reply", bytes);
-    fields.find(REMARK)?.content("remark", &fields).and_then(Encoded::read).ok()
 }
 
 /// The encoded body of a VIEW-CHANGE, which its signature covers.

@@ -64,7 +64,7 @@ pub enum Ignored {
     OutsideWindow,
     /// Its content was already known.
     Repeated,
-    /// The agreed time of a batch is too far ahead of this replica's clock.
+    /// The agreed time of a batch is too far ahead of the replicas' clocks, or too far behind them.
     TimeAhead,
     /// A batch switches to a version of the service that too few replicas are known to support.
     VersionAhead,

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use super::allowance::Allowance;
 use super::moments::NextConfiguration;
-use super::table::{Known, Table};
+use super::table::Known;
 use super::turns::{Since, Turns, order_of};
 use super::{Ignored, Replica, Settings};
 use bytes::Bytes;
 
 use crate::crypto::{Digest, Principal};
-use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp};
-use crate::message::{Answer, Batch, Busy, Content, LeafPath, Message, Reply, Request, Seal, Unverified};
+use crate::group::{ClientId, Configuration, Incarnation, Limits, Timestamp};
+use crate::message::{Answer, Batch, Busy, LeafPath, Message, Request, Seal, Unverified};
 use crate::service::Service;
 use crate::time::Instant;
 
@@ -410,14 +410,8 @@ impl Lane {
     }
 }
 
-/// Whether any operation of a request can still be executed.
-fn is_open(table: &Table, request: &Request) -> bool {
-    let Request { client, incarnation, floor, .. } = *request;
-    request.timestamps().any(|timestamp| table.look(client, incarnation, floor, timestamp) == Known::New)
-}
-
 /// The most bytes of waiting requests for one client. Requests leave the primary's queue when they are
-/// ordered, but a backup's queue only when they are executed. So a backup has additional room for all
+/// ordered, but a backup's queue only when they are committed. So a backup has additional room for all
 /// operations in between, and does not lack any that the primary accepted.
 fn queue_bytes_max(configuration: &Configuration, settings: &Settings, leads: bool) -> usize {
     let batches = usize::try_from(settings.batches_in_flight).unwrap_or(usize::MAX).saturating_add(1);
@@ -437,9 +431,9 @@ impl<S: Service> Replica<S> {
         }
         if request.body.read_only {
             // A read needs no agreement with other replicas.
-            return if doubted { self.put_aside(Ignored::Doubted) } else { self.on_read(&request.body) };
+            return if doubted { self.put_aside(Ignored::Doubted) } else { self.on_read(&request) };
         }
-        let Request { incarnation, floor, receipt, .. } = request.body;
+        let Request { incarnation, receipt, .. } = request.body;
         let is_void = !request.is_signed() && self.marks.binds(client);
         if (doubted || is_void) && !self.is_vouched_for(&request) {
             if doubted {
@@ -449,18 +443,22 @@ impl<S: Service> Replica<S> {
             return self.put_aside(Ignored::Unsigned);
         }
         let leads = self.is_leading();
-        let (mut answers, mut open) = (Vec::new(), false);
+        let (mut answers, mut open, mut committed) = (Vec::new(), false, false);
         for timestamp in request.body.timestamps() {
-            match self.execution.table().look(client, incarnation, floor, timestamp) {
+            match self.backlog.look(self.execution.table(), &request.body, timestamp) {
                 Known::Closed => return self.put_aside(Ignored::OldIncarnation),
                 Known::OutsideWindow => return self.put_aside(Ignored::OutsideClientWindow),
                 // Sends the full result, because the one from the designated replier may have been lost.
                 Known::Executed => answers.extend(self.execution.table().answer(client, timestamp, true)),
+                Known::Committed => committed = true,
                 Known::Answered => {}
                 Known::New => open |= !leads || !self.admission.is_taken(client, incarnation, timestamp),
             }
         }
         let repeated = answers.is_empty() && !open;
+        if committed {
+            self.backlog.note_asked(client);
+        }
         if !self.may_answer() {
             answers.clear();
         }
@@ -475,7 +473,10 @@ impl<S: Service> Replica<S> {
             self.send_to_client(client, Message::Seal(seal));
         }
         if repeated {
-            return self.put_aside(Ignored::Repeated);
+            self.put_aside(Ignored::Repeated);
+        }
+        if repeated && !committed {
+            return;
         }
         if !open {
             // Replicas that have not executed the request may have crashed and forgotten that this one
@@ -517,7 +518,7 @@ impl<S: Service> Replica<S> {
         self.is_primary() && !self.is_changing()
     }
 
-    /// Queues a request until it is ordered, or, on a backup, until it is executed. A backup needs it for the
+    /// Queues a request until it is ordered, or, on a backup, until it is committed. A backup needs it for the
     /// view timer, and because it may become the next primary. Sends BUSY if there is no room.
     fn enqueue(&mut self, request: Unverified<Request>) -> bool {
         let client = request.body.client;
@@ -557,7 +558,7 @@ impl<S: Service> Replica<S> {
         }
     }
 
-    /// Removes the requests of the batch's clients that are executed by now. The primary's queue contains
+    /// Removes the requests of the batch's clients that are committed by now. The primary's queue contains
     /// only requests without a sequence number.
     pub(super) fn prune_requests(&mut self, batch: &Batch) {
         if self.is_primary() || self.admission.is_empty() {
@@ -566,14 +567,14 @@ impl<S: Service> Replica<S> {
         let table = self.execution.table();
         let clients = batch.requests.iter().map(|request| request.body.client);
         let clients: BTreeSet<_> = clients.collect();
-        self.admission.prune(clients, |request| is_open(table, request));
+        self.admission.prune(clients, |request| self.backlog.is_open(table, request));
     }
 
     /// After a state transfer, removes all requests that are executed in the new state.
     pub(super) fn prune_all_requests(&mut self) {
         let table = self.execution.table();
         let clients = (0..).map(ClientId).take(self.configuration.clients.len());
-        self.admission.prune(clients, |request| is_open(table, request));
+        self.admission.prune(clients, |request| self.backlog.is_open(table, request));
     }
 
     /// Sorts the requests when a view begins: those that the view has already ordered are marked, and the
@@ -590,8 +591,8 @@ impl<S: Service> Replica<S> {
         for request in waiting {
             let Request { client, incarnation, .. } = request.body;
             let taken = |timestamp| self.admission.is_taken(client, incarnation, timestamp);
-            let done =
-                !is_open(self.execution.table(), &request.body) || request.body.timestamps().all(taken);
+            let done = !self.backlog.is_open(self.execution.table(), &request.body)
+                || request.body.timestamps().all(taken);
             let is_void = self.marks.binds(client) && !request.is_signed();
             if done || is_void || !self.enqueue(request.clone()) {
                 continue;
@@ -622,36 +623,6 @@ impl<S: Service> Replica<S> {
             self.actions
                 .push_back(super::Action::Send { to, message: request.into_message(Message::Request) });
         }
-    }
-
-    /// Answers a read without ordering it, from the state after the last executed batch, and adds the number
-    /// of that batch. The client needs 2f+1 equal answers from the same state. They share a correct replica
-    /// with every quorum that acknowledged a write or answered another read.
-    fn on_read(&mut self, request: &Request) {
-        let client = request.client;
-        let too_early = self.executed() < self.reads_from;
-        // At the boundary, other replicas may already work in the next configuration and acknowledge
-        // operations that this one will never receive. By then, at least one of any 2f+1 has executed up to
-        // the boundary.
-        if self.transfer.is_active() || !self.may_answer() || too_early || self.is_at_boundary() {
-            return self.put_aside(Ignored::Stale);
-        }
-        let mut room = self.configuration.limits.reply_bytes_max as usize;
-        let mut answers = Vec::new();
-        for (timestamp, operation) in request.iter() {
-            let (ending, result) = self.execution.read(client, operation);
-            // The results of a bundle together may have the size of one result. The client submits the other
-            // reads as ordered operations.
-            let Some(left) = room.checked_sub(result.len()) else { break };
-            room = left;
-            let (sequence, content) = (Sequence(0), Content::Full(result));
-            answers.push(Answer { timestamp, sequence, position: self.executed().0, ending, content });
-        }
-        if answers.is_empty() {
-            return;
-        }
-        let reply = Reply { view: self.views.active(), client, incarnation: request.incarnation, answers };
-        self.send_to_client(client, Message::Reply(reply));
     }
 
     /// Checks a request against the limits; returns the name of an exceeded one.

@@ -44,6 +44,8 @@ pub(super) struct Allowances {
     pub(super) want: ByteRate,
     /// Its VIEW-CHANGEs.
     pub(super) leave: Allowance,
+    /// Its stamps that are echoed at once.
+    pub(super) echo: Allowance,
     /// Its invalid SUCCESSIONs.
     pub(super) wrong: Allowance,
 }

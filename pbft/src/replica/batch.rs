@@ -1,7 +1,7 @@
 //! Creates batches from the primary's queue.
 
 use super::Replica;
-use crate::group::Sequence;
+
 use crate::message::{Batch, PrePrepare, wire};
 use crate::service::Service;
 
@@ -15,12 +15,12 @@ impl<S: Service> Replica<S> {
             return;
         }
         while !self.admission.is_empty() || self.must_fill() {
-            let sequence = self.last_proposed.max(self.executed()).next();
-            let in_flight = sequence.0 - self.executed().0;
+            let sequence = self.last_proposed.max(self.committed()).next();
+            let in_flight = sequence.0 - self.committed().0;
             if in_flight > self.settings.batches_in_flight || !self.log.has(sequence) {
                 return;
             }
-            let batch = self.next_batch(sequence);
+            let batch = self.next_batch();
             let digest = self.batch_digest(&batch);
             self.last_proposed = sequence;
             self.retransmission.wake(self.now);
@@ -31,13 +31,13 @@ impl<S: Service> Replica<S> {
     /// Whether the sequence numbers up to a boundary or a checkpoint have to be filled, if necessary with empty
     /// batches.
     fn must_fill(&self) -> bool {
-        let last = self.last_proposed.max(self.executed());
+        let last = self.last_proposed.max(self.committed());
         self.boundary().is_some_and(|end| last < end) || self.is_hurried(last.next())
     }
 
-    fn next_batch(&mut self, sequence: Sequence) -> Batch {
+    fn next_batch(&mut self) -> Batch {
         let limits = &self.configuration.limits;
-        let mut operations = if self.is_hurried(sequence) { 0 } else { limits.batch_operations_max as usize };
+        let mut operations = limits.batch_operations_max as usize;
         // The first request always fits, because its own limits are not larger.
         let mut bytes = usize::MAX;
         let room = limits.batch_bytes_max as usize - wire::BATCH_FIELDS_BYTES;
@@ -47,7 +47,8 @@ impl<S: Service> Replica<S> {
             operations -= request.body.count();
             requests.push(request);
         }
-        let time = self.agreed_time();
+        // Nobody sees the time of an empty batch, so a wrong clock is given no chance there.
+        let time = if requests.is_empty() { 0 } else { self.agreed_time() };
         let seal = self.configuration.history && requests.iter().any(|request| request.body.receipt);
         wire::batch_of_version(self.next_version(), time, seal, requests.into())
     }

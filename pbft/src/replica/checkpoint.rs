@@ -474,7 +474,7 @@ impl<S: Service> Replica<S> {
     /// wrong, the certificate may be for the same batch.
     pub(super) fn left_behind(&self) -> Option<Certificate> {
         let wrong = self.checkpoints.diverged.map(|wrong| Sequence(wrong.0.saturating_sub(1)));
-        let right = wrong.unwrap_or_else(|| self.executed());
+        let right = wrong.unwrap_or_else(|| self.committed());
         let vouched = self.checkpoints.vouched(right, self.group.quorum());
         let vouched = vouched.map(|(sequence, state, voters)| self.certificate(sequence, state, voters));
         let known = self.checkpoints.ahead.clone().filter(|ahead| ahead.sequence > right);

@@ -4,11 +4,14 @@
 //! Up to f clocks may be wrong. So a replica leaves out the f earliest and the f latest of those that it knows. The
 //! others lie between clocks of correct replicas. The rules, as events:
 //!
-//! * *with every STATUS*: tell the others what this replica's clock shows.
+//! * *with every STATUS*: tell the others what this replica's clock shows. Only a fresh one counts (`distance`).
 //! * *when the primary makes a batch*: the batch carries what its clock shows, but at least the earliest remaining time
 //!   and at most 100 ms more. Others' clocks seem late by the time that messages take.
 //! * *upon a PRE-PREPARE*: ignore it if its time is too far after the latest remaining one, and after this replica's
 //!   own clock, which is the first to be right again after a suspension.
+//! * *upon a PRE-PREPARE with requests whose time is as far before the earliest remaining one*: hold it back, until f+1
+//!   replicas have accepted it. A clock that was just set forward counts with its former time, because the primary may
+//!   not have heard of that. Batches that a NEW-VIEW adopts may have any age.
 //! * *upon executing a batch*: its time counts, or the one of the batch before plus 1 ns if that is later. Services
 //!   see time that always increases. When clocks are set back, it nearly stands still until they catch up, but
 //!   batches are ordered and executed as before.
@@ -19,9 +22,12 @@
 //!
 //! Until a replica knows 2f+1 clocks, it relies on its own.
 
+use std::time::Duration;
+
 use super::Replica;
 use super::moments::OfMembers;
 use crate::group::{Group, ReplicaId, Sequence};
+use crate::message::Batch;
 use crate::service::Service;
 use crate::time::Instant;
 
@@ -29,17 +35,29 @@ const NANOS_PER_MS: u64 = 1_000_000;
 /// How far the primary's clock may be ahead of the earliest remaining one.
 const AHEAD_MAX: u64 = 100 * NANOS_PER_MS;
 
+/// A clock that is suddenly off by more was set.
+const STEP_MIN: u64 = 1000 * NANOS_PER_MS;
+/// How long it may take until all replicas have heard of that.
+const SPREADING: Duration = Duration::from_secs(3);
+
 /// What a clock showed at some time.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     unix: u64,
     at: Instant,
+    /// By how much the clock was lately set forward, and when.
+    step: (u64, Instant),
 }
 
 impl Reading {
     /// What the clock shows now, unless it was set since.
     fn now(self, now: Instant) -> u64 {
         (Instant(self.unix) + now.since(self.at)).0
+    }
+
+    /// By how much it was set forward so recently that others may not know it.
+    fn recent_step(self, now: Instant) -> u64 {
+        if now.since(self.step.1) < SPREADING { self.step.0 } else { 0 }
     }
 }
 
@@ -65,7 +83,12 @@ impl Clocks {
     }
 
     fn note(&mut self, of: ReplicaId, unix: u64, at: Instant) {
-        self.readings[of.index()] = Some(Reading { unix, at });
+        let reading = &mut self.readings[of.index()];
+        let step = reading.map_or_else(Default::default, |last| match last.now(at) {
+            shown if unix.abs_diff(shown) < STEP_MIN => last.step,
+            shown => (unix.saturating_add(last.recent_step(at)).saturating_sub(shown), at),
+        });
+        *reading = Some(Reading { unix, at, step });
     }
 
     /// What this replica's clock shows.
@@ -74,9 +97,13 @@ impl Clocks {
     }
 
     fn span(&self, group: &Group, now: Instant) -> Span {
-        let mut shown: Vec<_> = self.readings.iter().flatten().map(|reading| reading.now(now)).collect();
+        self.span_of(group, |reading| reading.now(now))
+    }
+
+    fn span_of(&self, group: &Group, show: impl Fn(Reading) -> u64) -> Span {
+        let mut shown: Vec<_> = self.readings.iter().flatten().copied().map(&show).collect();
         if shown.len() < group.quorum() as usize {
-            let own = self.own(now);
+            let own = show(self.readings[self.me.index()].expect("its own clock is always known"));
             return Span { earliest: own, latest: own };
         }
         shown.sort_unstable();
@@ -114,9 +141,21 @@ impl<S: Service> Replica<S> {
         self.clocks.own(self.now) / NANOS_PER_MS
     }
 
-    /// Notes what another replica's clock shows.
-    pub(super) fn hear_clock(&mut self, from: ReplicaId, unix_ms: u64) {
-        self.clocks.note(from, unix_ms.saturating_mul(NANOS_PER_MS), self.now);
+    /// Notes what another replica's clock shows. A STATUS of an earlier build is not known to be fresh, so it counts only
+    /// if its time is later than the last one.
+    pub(super) fn hear_clock(&mut self, from: ReplicaId, unix_ms: u64, is_fresh: bool) {
+        let unix = unix_ms.saturating_mul(NANOS_PER_MS);
+        if is_fresh || self.clocks.readings[from.index()].is_none_or(|last| unix > last.unix) {
+            self.clocks.note(from, unix, self.now);
+        }
+    }
+
+    /// How far the time that the service sees is ahead of the group's clocks, because these were ahead and have been set
+    /// back. For so long, it nearly stands still. Usually zero.
+    #[must_use]
+    pub fn time_ahead(&self, now: Instant) -> Duration {
+        let Span { latest, .. } = self.clocks.span(&self.group, now);
+        Duration::from_nanos(self.execution.stage().time.saturating_sub(latest.saturating_add(AHEAD_MAX)))
     }
 
     /// The time that a batch of this replica carries.
@@ -130,6 +169,14 @@ impl<S: Service> Replica<S> {
     pub(super) fn is_ahead(&self, sequence: Sequence, time: u64) -> bool {
         let latest = self.clocks.span(&self.group, self.now).latest.max(self.clocks.own(self.now));
         time > self.execution.earliest_time(sequence).max(latest.saturating_add(self.time_apart_max()))
+    }
+
+    /// Whether a batch carries a time that is too early for a fresh proposal.
+    pub(super) fn is_old(&self, batch: &Batch) -> bool {
+        let before_steps =
+            |reading: Reading| reading.now(self.now).saturating_sub(reading.recent_step(self.now));
+        let Span { earliest, .. } = self.clocks.span_of(&self.group, before_steps);
+        !batch.requests.is_empty() && batch.time.saturating_add(self.time_apart_max()) < earliest
     }
 
     /// Whether a batch carries a time that no correct primary gives it.

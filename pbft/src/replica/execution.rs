@@ -1,26 +1,20 @@
 //! The replicated state, and the execution of committed batches on it.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use bytes::Bytes;
 
 use super::moments::NextConfiguration;
 use super::table::{Executed, Known, Table};
+use super::task::{Served, Stage};
 use super::versions::initial_version;
-use crate::crypto::{Digest, DigestAlgorithm, Keychain, Scope};
+use crate::crypto::{Digest, Keychain, Scope};
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp};
 use crate::history::History;
 use crate::membership::{Reconfigure, ReconfigureRefused};
 use crate::message::{
     Batch, Certificate, Ending, Leaf, Request, operation_digest, outcome_digest, state_digest,
 };
-use crate::service::{Context, Service, Snapshot, State};
+use crate::service::{Service, Snapshot, State};
 use crate::summary::Summary;
-
-/// How often changed pages are hashed between two checkpoints. Hashing all of them at the checkpoint would
-/// delay every replica at the same batch. Hashing after each batch would repeat the work for pages that many
-/// batches write.
-const DIGESTS_PER_PERIOD: u64 = 16;
 
 /// The replicated state and the service that changes it.
 ///
@@ -32,15 +26,10 @@ pub(super) struct Execution<S> {
     scope: Scope,
     limits: Limits,
     keeps_history: bool,
-    /// The last executed batch.
-    executed: Sequence,
-    /// Its agreed time.
-    time: u64,
+    /// The last executed batch, and the service's pages after it.
+    stage: Stage,
     /// The group's current version, if this build does not support it.
     missing: Option<u32>,
-    /// The last version whose step of migration panicked.
-    failed: u32,
-    pages: State,
     table: Table,
     history: History,
     /// The last result with its digest, because many services often return the same.
@@ -87,11 +76,8 @@ impl<S: Service> Execution<S> {
             scope: configuration.scope(),
             limits: configuration.limits.clone(),
             keeps_history: configuration.history,
-            executed: Sequence(0),
-            time: 0,
+            stage: Stage::new(configuration),
             missing: None,
-            failed: 0,
-            pages: State::default(),
             table: Table::new(configuration.clients.len(), &configuration.limits),
             history: History::new(configuration.scope()),
             last: (Bytes::new(), outcome_digest(&configuration.scope(), &[])),
@@ -101,12 +87,12 @@ impl<S: Service> Execution<S> {
     }
 
     pub(super) fn executed(&self) -> Sequence {
-        self.executed
+        self.stage.sequence
     }
 
     /// The version of the service after the last executed batch.
     pub(super) fn version(&self) -> u32 {
-        self.pages.version.unwrap_or(0)
+        self.stage.version()
     }
 
     pub(super) fn missing_version(&self) -> Option<u32> {
@@ -116,7 +102,7 @@ impl<S: Service> Execution<S> {
     /// The newest version that this build can switch to, or the current one.
     pub(super) fn newest(&self) -> u32 {
         let newest = *self.service.versions().end();
-        if newest > self.failed { newest.max(self.version()) } else { self.version() }
+        if newest > self.stage.failed { newest.max(self.version()) } else { self.version() }
     }
 
     pub(super) fn can_compute(&self, version: u32) -> bool {
@@ -127,10 +113,18 @@ impl<S: Service> Execution<S> {
     pub(super) fn admits(&mut self, batch: &Batch) -> bool {
         let (from, to) = (self.version(), batch.version.max(self.version()));
         let executes = to > from || !batch.requests.is_empty();
-        let migrates = to > from && self.pages.bytes() > 0;
+        let migrates = to > from && self.stage.pages.bytes() > 0;
         let needed = [executes.then_some(to), migrates.then_some(from)];
         self.missing = needed.into_iter().flatten().find(|version| !self.can_compute(*version));
         self.missing.is_none()
+    }
+
+    pub(super) fn service(&self) -> &S {
+        &self.service
+    }
+
+    pub(super) fn stage(&self) -> &Stage {
+        &self.stage
     }
 
     pub(super) fn table(&self) -> &Table {
@@ -142,7 +136,7 @@ impl<S: Service> Execution<S> {
     }
 
     pub(super) fn state(&self) -> &State {
-        &self.pages
+        &self.stage.pages
     }
 
     /// The last order of the operator with its boundary; `None` if there was none since the last boundary.
@@ -162,27 +156,33 @@ impl<S: Service> Execution<S> {
 
     /// The earliest agreed time that a later batch can get, because each is later than the one before.
     pub(super) fn earliest_time(&self, sequence: Sequence) -> u64 {
-        self.time.saturating_add(sequence.0.saturating_sub(self.executed.0))
+        self.stage.time.saturating_add(sequence.0.saturating_sub(self.stage.sequence.0))
     }
 
-    /// Executes the next batch and adds the newly executed operations to `fresh`.
+    /// Executes the next batch, and returns the newly executed operations. If a task has called the service, `done`
+    /// has the stage that it left and what became of these operations.
     pub(super) fn execute(
         &mut self,
-        sequence: Sequence,
         batch: &Batch,
+        done: Option<(Stage, Vec<Served>)>,
         configuration: &Configuration,
         keychain: &Keychain,
-        fresh: &mut Vec<NewlyExecuted>,
-    ) {
-        assert_eq!(sequence, self.executed.next(), "batches are executed in order");
-        self.executed = sequence;
-        self.pending.take_if(|(_, boundary)| *boundary < sequence);
+    ) -> Vec<NewlyExecuted> {
+        let mut served = match done {
+            Some((stage, served)) => {
+                assert_eq!(stage.sequence, self.executed().next(), "batches are executed in order");
+                self.stage = stage;
+                Some(served.into_iter())
+            }
+            None => {
+                self.stage.advance(batch.time);
+                self.stage.migrate(&self.service, batch.version);
+                None
+            }
+        };
+        self.pending.take_if(|(_, boundary)| *boundary < self.stage.sequence);
         self.history.forget(); // only the paths of this batch's leaves are needed
-        // A primary can propose any time that is not too far ahead, but the agreed time always increases.
-        self.time = batch.time.max(self.time.saturating_add(1));
-        if batch.version > self.version() {
-            self.migrate(batch.version);
-        }
+        let mut fresh = Vec::with_capacity(batch.requests.len());
         for (index, request) in batch.requests.iter().enumerate() {
             let request = &request.body;
             // A request with a floor above its own operations has nothing to execute.
@@ -191,54 +191,39 @@ impl<S: Service> Execution<S> {
             }
             self.table.admit(request.client, request.incarnation, request.floor);
             assert!(request.is_whole(), "whoever accepts a batch has all that it names");
+            let Request { client, incarnation, floor, .. } = *request;
             for (timestamp, operation) in request.iter() {
-                let executed = self.execute_once(request, timestamp, operation, configuration, keychain);
-                if let Some(remark) = executed {
-                    let Request { client, incarnation, .. } = *request;
-                    fresh.push(NewlyExecuted { client, incarnation, timestamp, request: index, remark });
+                if self.table.look(client, incarnation, floor, timestamp) != Known::New {
+                    continue;
                 }
+                let Served { ending, result, remark } = match &mut served {
+                    _ if request.reconfigure => {
+                        let result =
+                            Reconfigure::result(self.reconfigure(operation, configuration, keychain));
+                        Served { ending: Ending::Done, result, remark: Bytes::new() }
+                    }
+                    Some(served) => served.next().expect("a task has all new operations of its batch"),
+                    None => self.stage.serve(&self.service, client, operation),
+                };
+                self.record(request, timestamp, operation, ending, result);
+                fresh.push(NewlyExecuted { client, incarnation, timestamp, request: index, remark });
             }
         }
-        if sequence.0.is_multiple_of((self.limits.checkpoint_period / DIGESTS_PER_PERIOD).max(1)) {
-            self.pages.digest_written(&self.scope);
-        }
+        assert!(served.is_none_or(|rest| rest.len() == 0), "a task has only new operations");
+        self.stage.digest();
+        fresh
     }
 
-    /// Switches to another version of the service.
-    fn migrate(&mut self, to: u32) {
-        let from = self.version();
-        // A build without the first version can belong to a new group, whose state is empty.
-        if self.pages.bytes() > 0 {
-            self.pages.begin();
-            let step = AssertUnwindSafe(|| self.service.migrate(from, to, &mut self.pages));
-            if catch_unwind(step).is_err() {
-                self.pages.undo();
-                self.failed = to;
-                return;
-            }
-        }
-        self.pages.version = Some(to);
-    }
-
-    /// Executes an operation, unless it was executed before or is not allowed. Returns the service's remark.
-    fn execute_once(
+    /// Adds an executed operation to the history and the client table.
+    fn record(
         &mut self,
         request: &Request,
         timestamp: Timestamp,
         operation: &Bytes,
-        configuration: &Configuration,
-        keychain: &Keychain,
-    ) -> Option<Bytes> {
-        let Request { client, incarnation, floor, .. } = *request;
-        if self.table.look(client, incarnation, floor, timestamp) != Known::New {
-            return None;
-        }
-        let (ending, result, remark) = if request.reconfigure {
-            let result = Reconfigure::result(self.reconfigure(operation, configuration, keychain));
-            (Ending::Done, result, Bytes::new())
-        } else {
-            self.serve(client, operation)
-        };
+        ending: Ending,
+        result: Bytes,
+    ) {
+        let Request { client, incarnation, .. } = *request;
         if self.last.0 != result {
             self.last = (result.clone(), outcome_digest(&self.scope, &result));
         }
@@ -248,7 +233,7 @@ impl<S: Service> Execution<S> {
             let offset = usize::try_from(timestamp.0 - request.first.0).expect("in the request");
             let named = request.named.get(offset).copied();
             let leaf = Leaf {
-                sequence: self.executed,
+                sequence: self.stage.sequence,
                 client,
                 incarnation,
                 timestamp,
@@ -258,40 +243,12 @@ impl<S: Service> Execution<S> {
             };
             position = self.history.append(leaf.digest(&self.scope));
         }
-        let sequence = self.executed;
+        let sequence = self.stage.sequence;
         self.table.record(
             client,
             timestamp,
             Executed { sequence, position, ending, digest, result: Some(result) },
         );
-        Some(remark)
-    }
-
-    fn context(&self, client: ClientId) -> Context {
-        Context { client, time: self.time, sequence: self.executed, version: self.version() }
-    }
-
-    /// Calls the service for an operation.
-    fn serve(&mut self, client: ClientId, operation: &Bytes) -> (Ending, Bytes, Bytes) {
-        let context = self.context(client);
-        self.pages.begin();
-        let execute = || self.service.execute_with_remark(&context, operation, &mut self.pages);
-        let executed = catch_unwind(AssertUnwindSafe(execute));
-        let remark = executed.as_ref().map(|(_, remark)| remark.clone()).unwrap_or_default();
-        let (ending, result) = self.ending(executed.map(|(result, _)| result));
-        if ending != Ending::Done {
-            self.pages.undo();
-        }
-        (ending, result, remark)
-    }
-
-    /// How an operation ended for which the service returned this result, or panicked.
-    fn ending(&self, outcome: std::thread::Result<Bytes>) -> (Ending, Bytes) {
-        match outcome {
-            Ok(result) if result.len() <= self.limits.reply_bytes_max as usize => (Ending::Done, result),
-            Ok(_) if self.scope.algorithm == DigestAlgorithm::Blake3 => (Ending::TooLarge, Bytes::new()),
-            Ok(_) | Err(_) => (Ending::Panicked, Bytes::new()),
-        }
     }
 
     /// Executes an order of the operator, if it is valid. The boundary is the first checkpoint at least L
@@ -309,27 +266,16 @@ impl<S: Service> Execution<S> {
         }
         order.check(configuration, keychain)?;
         let Limits { window, checkpoint_period, .. } = self.limits;
-        let boundary = Sequence((self.executed.0 + window).next_multiple_of(checkpoint_period));
+        let boundary = Sequence((self.stage.sequence.0 + window).next_multiple_of(checkpoint_period));
         self.pending = Some((order, boundary));
         Ok(boundary)
-    }
-
-    /// Answers a read from the state after the last executed batch.
-    pub(super) fn read(&self, client: ClientId, operation: &[u8]) -> (Ending, Bytes) {
-        let context = self.context(client);
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.service.read(&context, operation, &self.pages)));
-        match outcome {
-            Ok(Ok(result)) => self.ending(Ok(result)),
-            Ok(Err(_)) => (Ending::NotReadOnly, Bytes::new()),
-            Err(panic) => self.ending(Err(panic)),
-        }
     }
 
     /// Creates an image of the current state. The cost depends on the changes since the last image.
     pub(super) fn image(&mut self, configuration: &Configuration) -> Image {
         let summary = Summary {
-            executed: self.executed,
-            time: self.time,
+            executed: self.stage.sequence,
+            time: self.stage.time,
             operations: self.history.size(),
             order: self.pending.clone(),
             peaks: self.history.peaks(),
@@ -337,10 +283,11 @@ impl<S: Service> Execution<S> {
         };
         self.protocol.write(0, &summary.to_bytes());
         self.table.flush(&mut self.protocol);
-        let (protocol, service) = (self.protocol.snapshot(&self.scope), self.pages.snapshot(&self.scope));
+        let (protocol, service) =
+            (self.protocol.snapshot(&self.scope), self.stage.pages.snapshot(&self.scope));
         let next = summary.next(configuration);
         Image {
-            sequence: self.executed,
+            sequence: self.stage.sequence,
             digest: state_digest(&self.scope, &protocol.1, &service.1, next.as_ref()),
             next,
             protocol: protocol.0,
@@ -354,26 +301,26 @@ impl<S: Service> Execution<S> {
     /// Sets the initial state of the service, before the first batch. The agreed time continues from that of
     /// its backup.
     pub(super) fn begin_with(&mut self, configuration: &Configuration, mut service: State) -> Image {
-        assert_eq!(self.executed, Sequence(0), "a group that runs has a state");
+        assert_eq!(self.stage.sequence, Sequence(0), "a group that runs has a state");
         let version = initial_version(&service, self.service.versions());
-        self.time = std::mem::take(&mut service.time);
+        self.stage.time = std::mem::take(&mut service.time);
         self.missing = (!self.can_compute(version)).then_some(version);
         service.version = Some(version);
         service.forget_digests();
-        self.pages = service;
+        self.stage.pages = service;
         self.image(configuration)
     }
 
     /// The current pages of the service, and those of the protocol at the last checkpoint. All of them are
     /// hashed.
     pub(super) fn pages(&mut self) -> (Snapshot, Snapshot) {
-        (self.protocol.snapshot(&self.scope).0, self.pages.snapshot(&self.scope).0)
+        (self.protocol.snapshot(&self.scope).0, self.stage.pages.snapshot(&self.scope).0)
     }
 
     /// The size of these pages in bytes.
     #[cfg(feature = "sim")]
     pub(super) fn pages_bytes(&self) -> u64 {
-        self.protocol.bytes() + self.pages.bytes()
+        self.protocol.bytes() + self.stage.pages.bytes()
     }
 
     /// Replaces the state by these pages, if they are the certified ones.
@@ -404,8 +351,8 @@ impl<S: Service> Execution<S> {
         let root = history.root();
         self.table = Table::read(configuration.clients.len(), &self.limits, &protocol)?;
         service.version = Some(version);
-        (self.executed, self.time, self.history) = (executed, time, history);
-        (self.protocol, self.pages, self.pending) = (protocol, service, order);
+        (self.stage.sequence, self.stage.time, self.history) = (executed, time, history);
+        (self.protocol, self.stage.pages, self.pending) = (protocol, service, order);
         if let Some((order, boundary)) = self.pending.clone()
             && boundary == executed
             && order.number <= configuration.number

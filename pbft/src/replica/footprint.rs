@@ -53,6 +53,8 @@ impl<S: Service> Replica<S> {
         held.extend(self.views.footprint(n, window));
         held.push(self.leaving.footprint(n));
         held.extend(self.execution.table().footprint());
+        held.extend(self.backlog.footprint(limits));
+        held.extend(self.reads.footprint(limits));
         held.extend(self.transfer.footprint(n, self.execution.pages_bytes(), settings));
         held.extend(self.succeeding.footprint(configuration));
         held.extend(self.vouching.footprint(n, configuration.clients.len() as u64));

@@ -73,7 +73,7 @@ impl<S: Service> Replica<S> {
             return true;
         }
         self.actions.push_back(Action::Send { to: Principal::Replica(primary), message });
-        !self.admission.has(request)
+        !self.was_asked(request)
     }
 
     /// Takes the answer of a backup for a client.

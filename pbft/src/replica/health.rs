@@ -116,8 +116,8 @@ pub(super) struct Health {
     heard: Vec<(Option<Instant>, Option<Sequence>)>,
     /// Whether the group can't be repaired.
     halted: bool,
-    /// The last executed batch.
-    executed: Sequence,
+    /// The last committed batch.
+    committed: Sequence,
     /// Since when requests or batches have been waiting for execution.
     waits_since: Option<Instant>,
 }
@@ -130,7 +130,7 @@ impl Health {
             fetched: false,
             heard,
             halted: false,
-            executed: Sequence(0),
+            committed: Sequence(0),
             waits_since: None,
         }
     }
@@ -184,7 +184,7 @@ impl<S: Service> Replica<S> {
         let mut told: Vec<_> = self.health.heard.iter().filter_map(|(_, executed)| *executed).collect();
         told.sort_unstable_by(|a, b| b.cmp(a));
         let is_known = told.len() + 1 >= self.group.quorum() as usize;
-        is_known && told[self.group.f() as usize] <= self.executed()
+        is_known && told[self.group.f() as usize] <= self.committed()
     }
 
     /// Whether this replica serves its group and clients now, and if not, why.
@@ -238,21 +238,21 @@ impl<S: Service> Replica<S> {
     /// Updates since when something has been waiting for execution. Stops a state transfer that is no longer
     /// needed.
     pub(super) fn watch_progress(&mut self) {
-        let executed = self.executed();
+        let committed = self.committed();
         // Ignores requests that few replicas can check, because their clients are at fault and not the group.
         let ordered = self.is_primary() && !self.admission.is_empty();
-        let waits = self.waits_for_primary() || ordered;
+        let waits = (self.waits_for_primary() || ordered) && self.backlog.is_empty();
         let health = &mut self.health;
         if !waits {
             health.waits_since = None;
-        } else if health.waits_since.is_none() || executed != health.executed {
+        } else if health.waits_since.is_none() || committed != health.committed {
             health.waits_since = Some(self.now);
         }
-        health.executed = executed;
+        health.committed = committed;
         if !self.health.started && self.has_caught_up() {
             self.health.started = true;
         }
-        let overtaken = self.transfer.sequence().is_some_and(|sequence| sequence <= executed);
+        let overtaken = self.transfer.sequence().is_some_and(|sequence| sequence <= committed);
         if overtaken && !self.checkpoints.has_diverged() {
             self.transfer.stop();
         }

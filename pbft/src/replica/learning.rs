@@ -25,8 +25,9 @@ impl<S: Service> Replica<S> {
     /// Handles a COMMITTED.
     pub(super) fn on_committed(&mut self, from: ReplicaId, message: Committed) {
         let Committed { sequence, digest } = message;
-        let executed = self.executed();
-        let Some(slot) = self.log.slot_mut(sequence).filter(|slot| sequence > executed && !slot.is_settled())
+        let committed = self.committed();
+        let Some(slot) =
+            self.log.slot_mut(sequence).filter(|slot| sequence > committed && !slot.is_settled())
         else {
             return self.put_aside(Ignored::Stale);
         };
@@ -41,6 +42,7 @@ impl<S: Service> Replica<S> {
         let Some((digest, _)) = slot.attested.winner(needed) else { return };
         let heard = slot.proposal.as_ref().filter(|proposal| proposal.digest == digest);
         let heard = heard.map(|proposal| proposal.pre_prepare.batch.clone());
+        self.check_left_out(sequence);
         match heard.or_else(|| self.known_batch(sequence, &digest)) {
             Some(batch) => self.learn_batch(sequence, digest, batch),
             None => self.broadcast(Message::Want(Want { sequence, digest })),
@@ -56,10 +58,10 @@ impl<S: Service> Replica<S> {
 
     /// Records a batch that others have committed.
     pub(super) fn learn_batch(&mut self, sequence: Sequence, digest: Digest, batch: Batch) {
-        let executed = self.executed();
+        let committed = self.committed();
         let Some(slot) = self.log.slot_mut(sequence).filter(|slot| !slot.is_settled()) else { return };
         slot.known = Some(digest);
-        if sequence <= executed {
+        if sequence <= committed {
             return;
         }
         slot.learned = Learned::Written(batch.clone());

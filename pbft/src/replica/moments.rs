@@ -175,6 +175,9 @@ table! {
     leaving:        stays,            forgotten,                  stays,                lost;
     pace:           stays,            forgotten,                  stays,                lost;
     clocks:         stays,            of_members,                 stays,                lost;
+    distances:      stays,            of_members,                 stays,                lost;
+    excuses:        stays,            stays,                      stays,                lost;
+    left_out:       forgotten,        forgotten,                  stays,                lost;
     log:            Log::clear_votes, Log::renew,                 Log::follow,          kept;
     admission:      stays,            Admission::keep_seals,      stays,                lost;
     vouching:       stays,            forgotten,                  stays,                lost;
@@ -182,6 +185,9 @@ table! {
     gathering:      stays,            forgotten,                  stays,                lost;
     last_proposed:  forgotten,        forgotten,                  stays,                kept;
     execution:      stays,            Execution::replace_clients, stays,                kept;
+    backlog:        stays,            forgotten,                  forgotten,            kept;
+    reads:          stays,            forgotten,                  forgotten,            lost;
+    tickets:        stays,            stays,                      stays,                given;
     checkpoints:    stays,            Checkpoints::forget_votes,  Checkpoints::restart, kept;
     copies:         stays,            Copies::stop,               stays,                lost;
     transfer:       stays,            Transfer::renew,            stays,                lost;

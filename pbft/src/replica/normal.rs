@@ -1,11 +1,13 @@
 //! The normal case: pre-prepare, prepare, commit, execute in order (TOCS 4.3).
 
+use bytes::Bytes;
+
 use super::durable::AfterDurable;
 use super::execution::NewlyExecuted;
-use super::log::{Learned, Proposal, Vote};
+use super::log::{Proposal, Vote};
 use super::{Action, Ignored, Misbehaviour, Replica};
 use crate::crypto::{Digest, Principal};
-use crate::group::{ClientId, ReplicaId, Sequence, View};
+use crate::group::{ClientId, Incarnation, ReplicaId, Sequence, Timestamp, View};
 use crate::journal::Record;
 use crate::message::{
     Answer, Batch, Commit, LeafPath, Message, PrePrepare, Prepare, Reply, Seal, Sequenced, Speaker,
@@ -14,7 +16,7 @@ use crate::message::{
 use crate::service::{REMARK_BYTES_MAX, Service};
 
 /// A reply with more bytes of results than this is split, so that frames stay small.
-const REPLY_BYTES: usize = 1 << 18;
+pub(super) const REPLY_BYTES: usize = 1 << 18;
 
 impl<S: Service> Replica<S> {
     /// Handles the primary's proposal for a sequence number.
@@ -59,7 +61,8 @@ impl<S: Service> Replica<S> {
             return self.put_aside(Ignored::Unproven);
         }
         let doubts = self.unproven(batch, doubts);
-        if !doubts.is_empty() || !batch.is_whole() || !self.is_computable(batch.version) {
+        if !doubts.is_empty() || !batch.is_whole() || !self.is_computable(batch.version) || self.is_old(batch)
+        {
             return self.keep_back(message, digest, doubts);
         }
         self.accept(message, digest);
@@ -242,6 +245,7 @@ impl<S: Service> Replica<S> {
         let vote = slot.prepares.record(from, &digest);
         if vote == Vote::Counted {
             self.show_conflict(sequence, from);
+            self.ask_if_left_out(sequence);
         }
         let slot = self.log.slot_mut(sequence).expect("checked to be between the watermarks");
         match vote {
@@ -339,40 +343,8 @@ impl<S: Service> Replica<S> {
         self.execute_committed();
     }
 
-    /// Executes the committed batches up to the first gap.
-    pub(super) fn execute_committed(&mut self) {
-        loop {
-            let sequence = self.executed().next();
-            let Some(slot) = self.log.slot(sequence) else { return };
-            let batch = match (&slot.learned, &slot.proposal) {
-                (Learned::Durable(batch), _) => batch.clone(),
-                (_, Some(proposal)) if slot.committed => proposal.pre_prepare.batch.clone(),
-                _ => return,
-            };
-            let batch = self.without_failed_step(sequence, batch);
-            if !self.execution.admits(&batch) {
-                return; // the batch needs a newer build
-            }
-            let mut fresh = Vec::with_capacity(batch.requests.len());
-            self.execution.execute(sequence, &batch, &self.configuration, &self.keychain, &mut fresh);
-            self.note_failed_step(sequence, batch.version);
-            self.close_log();
-            self.retransmission.moved();
-            if !self.checkpoints.is_replaying() && self.may_answer() {
-                self.reply(&batch, &fresh);
-                if batch.seal {
-                    self.seal(sequence, &batch, &fresh);
-                }
-            }
-            self.on_progress(&batch, &fresh);
-            if sequence.0.is_multiple_of(self.configuration.limits.checkpoint_period) {
-                self.take_checkpoint();
-            }
-        }
-    }
-
     /// Sends the results of a batch, with one reply for consecutive requests of a client.
-    fn reply(&mut self, batch: &Batch, fresh: &[NewlyExecuted]) {
+    pub(super) fn reply(&mut self, batch: &Batch, fresh: &[NewlyExecuted]) {
         let gathers = self.is_worth_gathering(batch);
         for group in fresh.chunk_by(|a, b| (a.client, a.incarnation) == (b.client, b.incarnation)) {
             let (client, incarnation) = (group[0].client, group[0].incarnation);
@@ -387,16 +359,14 @@ impl<S: Service> Replica<S> {
             for operation in group {
                 let request = &batch.requests[operation.request];
                 let is_spared = request.body.spared(&self.group) == Some(self.me) && !self.is_primary();
-                if is_spared && !self.admission.has(request) {
+                if is_spared && !self.was_asked(request) {
                     continue; // the client has enough answers without this one, or will ask for it
                 }
                 let full = request.body.wants_full(&self.group, self.me);
                 let Some(answer) = self.execution.table().answer(client, operation.timestamp, full) else {
                     continue; // a later request of the same batch raised the floor above it
                 };
-                if (1..=REMARK_BYTES_MAX).contains(&operation.remark.len()) {
-                    self.send_remark(operation);
-                }
+                self.send_remark(client, incarnation, operation.timestamp, &operation.remark);
                 bytes += answer.weight();
                 answers.push(answer);
                 if bytes >= REPLY_BYTES {
@@ -409,10 +379,18 @@ impl<S: Service> Replica<S> {
     }
 
     /// Sends what the service remarked on an operation, ahead of the answer.
-    fn send_remark(&mut self, operation: &NewlyExecuted) {
-        let NewlyExecuted { client, incarnation, timestamp, .. } = *operation;
+    pub(super) fn send_remark(
+        &mut self,
+        client: ClientId,
+        incarnation: Incarnation,
+        timestamp: Timestamp,
+        remark: &Bytes,
+    ) {
+        if !(1..=REMARK_BYTES_MAX).contains(&remark.len()) {
+            return;
+        }
         let reply = Reply { view: self.views.active(), client, incarnation, answers: Vec::new() };
-        let bytes = wire::encode_remark(&reply, timestamp, &operation.remark);
+        let bytes = wire::added::encode_remark(&reply, timestamp, remark);
         let to = Principal::Client(client);
         let message = Message::Reply(reply).proven_as(bytes, &self.keychain, to);
         self.actions.push_back(Action::Send { to, message });
@@ -429,7 +407,7 @@ impl<S: Service> Replica<S> {
     }
 
     /// Signs the history's root after a sealed batch for the clients that asked for it.
-    fn seal(&mut self, sequence: Sequence, batch: &Batch, fresh: &[NewlyExecuted]) {
+    pub(super) fn seal(&mut self, sequence: Sequence, batch: &Batch, fresh: &[NewlyExecuted]) {
         let asked: Vec<_> =
             fresh.iter().filter(|operation| batch.requests[operation.request].body.receipt).collect();
         if asked.is_empty() {

@@ -6,14 +6,14 @@
 //! message delay, and the agreement on the batch at least two. The rules, as events:
 //!
 //! * *upon a proposal with a request that has waited here for more than twice the usual time of an agreement*:
-//!   the request was late.
+//!   the request was late. Time in which the primary was excused (`excuses`) does not count.
 //! * *when most requests were late, and the primary could have proposed more batches*: want the next view.
 //! * *when most are in batches with a wrong time* (`clock`): the same.
 //! * *when agreements mostly wait for a single vote, and took at most half as long under the primary before*: the same.
 //!   The primary may have delayed its batches to some backups, and not voted itself.
 //! * *after that*: observe the next primary for twice as long, because the network may be the reason. *Otherwise*:
 //!   observe the same one for half as long.
-//! * *when a batch is executed*: reduce the view time-out, but not below four times the usual time of an agreement.
+//! * *when a batch is committed*: reduce the view time-out, but not below four times the usual time of an agreement.
 //!
 //! So a primary that delays its batches is replaced after some seconds, and a group in which every primary is
 //! slow changes its view less and less often. A primary that proposes nothing at all is left earlier, when the
@@ -138,11 +138,11 @@ impl<S: Service> Replica<S> {
         let is_mistimed = self.is_mistimed(sequence, batch.time);
         for request in batch.requests.iter() {
             if let Some(waited) = self.admission.waited(self.now, request) {
-                self.pace.order(waited, is_mistimed);
+                self.pace.order(waited.min(self.now.since(self.excuses.latest())), is_mistimed);
             }
         }
         let in_flight = u32::try_from(self.settings.batches_in_flight).unwrap_or(u32::MAX);
-        self.pace.judge(self.now, self.settings.view_timeout, in_flight);
+        self.pace.judge(self.now, self.shortest_view_timeout(), in_flight);
     }
 
     /// Whether this replica should ask for another primary, because this one is too slow.
@@ -152,19 +152,19 @@ impl<S: Service> Replica<S> {
 
     /// How often the shortest view time-out has to double until enough agreements fit into it.
     pub(super) fn doublings_needed(&self) -> u32 {
-        let (least, shortest) = (self.pace.usual() * AGREEMENTS, self.settings.view_timeout);
+        let (least, shortest) = (self.pace.usual() * AGREEMENTS, self.shortest_view_timeout());
         let is_enough = |doublings: &u32| shortest.saturating_mul(1 << doublings) >= least;
         (0..DOUBLINGS_MAX).find(is_enough).unwrap_or(DOUBLINGS_MAX)
     }
 
-    /// A batch was proposed or executed, or got a vote.
-    pub(super) fn observe_progress(&mut self, executed: bool) {
-        let unfinished = u32::try_from(self.views.unfinished(self.executed())).unwrap_or(u32::MAX);
-        let next = self.log.slot(self.executed().next());
+    /// A batch was proposed or committed, or got a vote.
+    pub(super) fn observe_progress(&mut self, committed: bool) {
+        let unfinished = u32::try_from(self.views.unfinished(self.committed())).unwrap_or(u32::MAX);
+        let next = self.log.slot(self.committed().next());
         let most = self.group.quorum() - 1;
         let awaits_one = next.is_some_and(|slot| slot.prepared_durable && slot.has_commit_quorum(most));
         self.pace.pass(self.now, unfinished, awaits_one, self.settings.view_timeout_max);
-        self.pace.agreed.1 += u32::from(executed);
+        self.pace.agreed.1 += u32::from(committed);
     }
 }
 

@@ -133,7 +133,7 @@ impl<S: Service> Replica<S> {
         }
         for sequence in self.incomplete() {
             let Some(kept) = self.log.kept_back(sequence) else { continue };
-            if self.now.since(kept.since) < self.settings.status_period {
+            if self.now.since(kept.since) < self.status_period() {
                 continue; // they may still arrive
             }
             kept.lacking().for_each(|request| self.late.strike(request.body.client));

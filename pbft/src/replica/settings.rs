@@ -11,10 +11,10 @@ pub struct Settings {
     /// The Unix time, in nanoseconds, at this replica's [`Instant`](crate::Instant) zero. It counts until the first
     /// call of [`Replica::handle_clock`](crate::Replica::handle_clock). Default: 0. The `runtime` sets it.
     pub unix_at_zero: u64,
-    /// How far a batch's time may be ahead of the group's clocks. A primary whose batches keep being half as far
-    /// ahead or behind is replaced. Default: 10 s.
+    /// How far a batch's time may be ahead of the group's clocks, or behind them. A primary whose batches keep being
+    /// half as far off is replaced. Default: 10 s.
     pub time_ahead_max: Duration,
-    /// How many unfinished batches the primary may have. More of them hide latency; fewer make batches
+    /// How many uncommitted batches the primary may have. More of them hide latency; fewer make batches
     /// larger. Default: 4.
     pub batches_in_flight: u64,
     /// How many requests of one client may wait. Further ones are answered with `Busy`. Default: 1024.
@@ -23,13 +23,13 @@ pub struct Settings {
     /// additional room for unfinished batches. Default: 8 MiB.
     pub queue_bytes_max: usize,
     /// Time without progress until the replica asks others for missing messages. It doubles while there is no
-    /// progress, up to `status_idle`. Default: 50 ms.
+    /// progress, up to `status_idle`, and is at least two round trips between replicas. Default: 50 ms.
     pub status_period: Duration,
     /// Interval between STATUS messages when the group is idle. Default: 1 s.
     pub status_idle: Duration,
-    /// How long a backup waits for a request, while nothing is executed, before it wants another primary. This is
-    /// the shortest time: it doubles with each view that is left, and falls again only as far as the usual agreement
-    /// takes at most a quarter of it. Default: 250 ms.
+    /// How long a backup waits for a request, while nothing is committed, before it wants another primary. This is
+    /// the shortest time. It is at least five round trips between replicas, doubles with each view that is left, and falls
+    /// again only as far as the usual agreement takes at most a quarter of it. Default: 250 ms.
     pub view_timeout: Duration,
     /// The largest value of this time-out. Default: 8 s.
     pub view_timeout_max: Duration,

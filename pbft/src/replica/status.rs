@@ -10,7 +10,8 @@ use super::settings::Settings;
 use super::{Action, Ignored, Replica};
 use crate::crypto::Principal;
 use crate::group::{Group, ReplicaId, Sequence};
-use crate::message::{Commit, Committed, Message, Prepare, Progress, Status, wire};
+use crate::message::wire::added::{self, Timing};
+use crate::message::{Commit, Committed, Message, Prepare, Progress, Status, Unverified};
 use crate::service::Service;
 use crate::time::Instant;
 
@@ -25,7 +26,7 @@ pub(super) struct Retransmission {
     due: Instant,
     /// When the last STATUS was sent.
     told: Instant,
-    /// Whether a batch was executed or a checkpoint became stable since the last tick.
+    /// Whether a batch was committed or a checkpoint became stable since the last tick.
     moved: bool,
     /// The highest sequence number in a STATUS of another replica.
     ahead: Sequence,
@@ -61,7 +62,7 @@ impl Retransmission {
         self.moved = true;
     }
 
-    /// Makes the next STATUS due at once, because others may have missing messages.
+    /// Makes the next STATUS due soon, because others may have missing messages.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.patience = self.period;
         self.due = self.due.min(now + self.period);
@@ -74,6 +75,11 @@ impl Retransmission {
 }
 
 impl<S: Service> Replica<S> {
+    /// How long it may take until a message that is under way has an effect.
+    pub(super) fn status_period(&self) -> Duration {
+        self.settings.status_period.max(2 * self.distances.measured().unwrap_or_default())
+    }
+
     pub(super) fn status_due(&self) -> Instant {
         self.retransmission.due
     }
@@ -90,6 +96,7 @@ impl<S: Service> Replica<S> {
         self.ask_for_operations();
         self.relay_overdue();
         let waits = self.waits();
+        self.retransmission.period = self.status_period();
         let pace = &mut self.retransmission;
         let moved = std::mem::take(&mut pace.moved);
         if moved || !waits {
@@ -107,6 +114,7 @@ impl<S: Service> Replica<S> {
         }
         self.follow_whoever_left_alone();
         self.check_left_behind();
+
         self.ask_for_chosen();
         self.relay_oldest();
         self.start_view_timer();
@@ -117,11 +125,16 @@ impl<S: Service> Replica<S> {
     /// Sends a STATUS to all.
     pub(super) fn tell_status(&mut self) {
         self.retransmission.told = self.now;
-        let status = self.status();
-        let bytes = wire::encode_status(&status, self.own_clock_ms());
-        let to_all = Principal::Replica(self.me);
-        let message = Message::Status(status).proven_as(bytes, &self.keychain, to_all);
+        let timing = self.timing();
+        let message = self.status_with(&timing);
         self.actions.push_back(Action::Broadcast { message });
+    }
+
+    /// This replica's STATUS, which all others can check.
+    pub(super) fn status_with(&self, timing: &Timing) -> Unverified<Message> {
+        let status = self.status();
+        let bytes = added::encode_status(&status, timing);
+        Message::Status(status).proven_as(bytes, &self.keychain, Principal::Replica(self.me))
     }
 
     /// Whether there is unfinished work.
@@ -131,7 +144,7 @@ impl<S: Service> Replica<S> {
         self.transfer.is_active()
             || self.is_changing()
             || self.checkpoints.ahead().is_some()
-            || self.retransmission.ahead > self.executed()
+            || self.retransmission.ahead > self.committed()
             || self.checkpoints.vouched(self.log.low(), 1).is_some()
             || !self.admission.is_empty()
             || above.into_iter().any(|place| self.log.slot(Sequence(place)).is_some_and(Slot::is_touched))
@@ -140,7 +153,7 @@ impl<S: Service> Replica<S> {
     /// The last sequence number up to which nothing is left to do. Replicas have to agree again on batches
     /// that a new view adopted, even if they executed them before, because others may need their votes.
     fn settled(&self) -> Sequence {
-        let executed = self.executed();
+        let executed = self.committed();
         if self.is_changing() {
             return executed;
         }
@@ -171,14 +184,14 @@ impl<S: Service> Replica<S> {
 
     /// Handles a STATUS: sends the missing messages again that this replica may send.
     pub(super) fn on_status(&mut self, from: ReplicaId, message: &Status) {
-        let halted = self.is_halted();
+        let (halted, committed) = (self.is_halted(), self.committed());
         self.health.hear_progress(from, message.executed);
         if !halted {
             self.hear_wish(from, message.view, message.active);
         }
         let pace = &mut self.retransmission;
         let answered = &mut pace.answered[from.index()];
-        if answered.is_some_and(|at| self.now.since(at) < pace.period / 2) {
+        if answered.is_some_and(|at| self.now.since(at) < self.settings.status_period / 2) {
             return self.put_aside(Ignored::TooOften);
         }
         *answered = Some(self.now);
@@ -189,7 +202,7 @@ impl<S: Service> Replica<S> {
         // If the sender knows of later batches, this replica asks for them for a while.
         let heard = message.executed.0.saturating_add(message.slots.len() as u64);
         let ahead = Sequence(heard.min(self.log.high().0));
-        if ahead > pace.ahead.max(self.execution.executed()) {
+        if ahead > pace.ahead.max(committed) {
             pace.ahead = ahead;
             pace.wake(self.now);
         }

@@ -51,6 +51,8 @@ pub(super) struct Executed {
 pub(super) enum Known {
     /// Not executed yet, and allowed.
     New,
+    /// In a committed batch that is not executed yet (`backlog`).
+    Committed,
     /// Executed; the answer may still be stored.
     Executed,
     /// The client has confirmed the answer.

@@ -157,7 +157,7 @@ impl<S: Service> Replica<S> {
         if self.is_leading() || self.is_changing() {
             return;
         }
-        let period = self.settings.view_timeout;
+        let period = self.settings.view_timeout.max(self.status_period());
         let mut bytes = 0;
         for client in self.admission.overdue(self.now, period) {
             if bytes >= OVERDUE_BYTES {

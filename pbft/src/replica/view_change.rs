@@ -2,10 +2,10 @@
 //!
 //! The rules, as events:
 //!
-//! * *when a backup has waited for the view time-out without any execution*, either for a batch or for a
+//! * *when a backup has waited for the view time-out without any commit*, either for a batch or for a
 //!   request that is signed or has 2f+1 VOUCHes: want the next view. The same applies when the primary has
 //!   ignored a client for eight times as long (`turns`). The primary wants the next view, too, when its own
-//!   batches make no progress.
+//!   batches make no progress. Time that operations take does not count (`excuses`).
 //! * *when f+1 replicas want later views or have left for them*: leave for the lowest of them (`leaving`).
 //!   Mark the clients that blocked this view (`marks`). Record and sign which batches were prepared and
 //!   pre-prepared, and send this as VIEW-CHANGE.
@@ -54,6 +54,10 @@ use crate::time::Instant;
 
 /// How many view time-outs a client may wait for its turn while the primary serves others (`turns`).
 const PATIENCE: u32 = 8;
+/// The fewest round trips in a view time-out. A request may take half of one to the primary, one and a half to wait for
+/// the batches before it, and as long for its own.
+const ROUND_TRIPS: u32 = 5;
+
 /// The number of VIEW-CHANGEs that a replica may send within a view time-out, for each member of the group. A
 /// correct replica leaves a view when its own timer expires, which happens once in that time, or when that of
 /// another correct replica does.
@@ -89,7 +93,7 @@ pub(super) struct Views {
     /// Whether the replica entered the view since its last start. Only then is a wrong MAC the client's
     /// fault, and not an effect of the restart.
     is_witnessed: bool,
-    /// When the view timer expires.
+    /// When the view timer was started.
     timer: Option<Instant>,
     /// How often the time-out was doubled: once for each view that was left. Progress reduces it (`pace`).
     doublings: u32,
@@ -158,9 +162,9 @@ impl Views {
         self.proposed = self.proposed.max(sequence);
     }
 
-    /// The number of batches that were proposed in this view and not executed here.
-    pub(super) fn unfinished(&self, executed: Sequence) -> u64 {
-        self.proposed.0.saturating_sub(executed.0)
+    /// The number of batches that were proposed in this view and not committed here.
+    pub(super) fn unfinished(&self, committed: Sequence) -> u64 {
+        self.proposed.0.saturating_sub(committed.0)
     }
 
     /// A view begins. The replica enters it, unless it has left for a later one.
@@ -196,41 +200,51 @@ impl<S: Service> Replica<S> {
         self.view != self.views.active
     }
 
+    /// When the view timer expires.
     pub(super) fn view_due(&self) -> Option<Instant> {
-        self.views.timer
+        let since = self.views.timer?;
+        if self.is_changing() {
+            return Some(since + self.view_timeout());
+        }
+        // The primary gets a longer time-out, because it notices problems first, and its own wish changes
+        // nothing.
+        let timeout = self.view_timeout() * if self.is_primary() { PATIENCE / 2 } else { 1 };
+        Some(since.max(self.excuses.latest()) + timeout)
     }
 
-    fn view_timeout(&self) -> std::time::Duration {
-        let doubled = self.settings.view_timeout.saturating_mul(1 << self.views.doublings.min(16));
+    /// The view time-out before it doubles.
+    pub(super) fn shortest_view_timeout(&self) -> Duration {
+        self.settings.view_timeout.max(self.distances.round_trip() * ROUND_TRIPS)
+    }
+
+    fn view_timeout(&self) -> Duration {
+        let doubled = self.shortest_view_timeout().saturating_mul(1 << self.views.doublings.min(16));
         doubled.min(self.settings.view_timeout_max.max(self.settings.view_timeout))
     }
 
-    /// Whether requests or batches should be executed in this view. The primary counts only its own batches.
+    /// Whether requests or batches should be committed in this view. The primary counts only its own batches.
     /// If they make no progress, others may have left the view.
     pub(super) fn waits_for_primary(&self) -> bool {
         let requested = !self.is_primary() && self.admission.is_expecting();
         match self.boundary() {
             // All replicas have to reach the boundary. After that, they wait for a checkpoint and not for the
             // primary.
-            Some(end) => self.executed() < end,
-            None => self.views.unfinished(self.executed()) > 0 || requested,
+            Some(end) => self.committed() < end,
+            None => self.views.unfinished(self.committed()) > 0 || requested,
         }
     }
 
     /// Starts the view timer if it is not running.
     pub(super) fn start_view_timer(&mut self) {
-        if self.is_changing() || !self.waits_for_primary() {
-            return;
+        if !self.is_changing() && self.waits_for_primary() {
+            self.views.timer.get_or_insert(self.now);
         }
-        // The primary gets a longer time-out, because it notices problems first, and its own wish changes
-        // nothing.
-        let timeout = self.view_timeout() * if self.is_primary() { PATIENCE / 2 } else { 1 };
-        self.views.timer.get_or_insert(self.now + timeout);
     }
 
-    /// A batch was executed. This resets the timer, unless the batch executed nothing new, or the primary
-    /// ignores a client while it serves others.
+    /// The next batch was committed, with these new operations. This resets the timer, unless the batch has none
+    /// while a request waits.
     pub(super) fn on_progress(&mut self, batch: &Batch, fresh: &[NewlyExecuted]) {
+        self.retransmission.moved();
         self.observe_progress(true);
         self.prune_requests(batch);
         if !self.is_primary() {
@@ -243,14 +257,14 @@ impl<S: Service> Replica<S> {
             self.views.doublings = self.views.doublings.min(self.doublings_needed());
             self.views.timer = None;
         }
-        if !self.waits_for_primary() {
+        if !self.admission.is_expecting() || !self.waits_for_primary() {
             self.views.timer = None;
         }
         self.start_view_timer();
     }
 
     pub(super) fn on_view_tick(&mut self) {
-        let is_due = self.views.timer.is_some_and(|due| due <= self.now);
+        let is_due = self.view_due().is_some_and(|due| due <= self.now);
         if self.has_slow_primary() && !self.is_changing() && !self.transfer.is_active() {
             return self.want_next_view();
         }
@@ -390,9 +404,7 @@ impl<S: Service> Replica<S> {
             return;
         }
         let view_changes: Vec<_> = received.values().filter(|one| one.body.view == view).cloned().collect();
-        if self.views.timer.is_none() {
-            self.views.timer = Some(self.now + self.view_timeout());
-        }
+        self.views.timer.get_or_insert(self.now);
         if !self.is_primary() {
             return;
         }
@@ -488,13 +500,13 @@ impl<S: Service> Replica<S> {
     }
 
     /// Discards the batches of earlier views that were not committed, as the NEW-VIEW proves (`past`).
-    /// Returns those that were not executed.
+    /// Returns those that were not committed here.
     fn forget_refuted(&mut self, view: View, decision: &Decision) -> Vec<Batch> {
-        let executed = self.executed();
+        let committed = self.committed();
         let open = decision.base().max(self.log.low()).next().0..=self.log.high().0;
         let refuted = open.map(Sequence).filter_map(|sequence| {
             let batch = self.log.slot_mut(sequence)?.stored.refute(view, decision.chosen_at(sequence));
-            batch.filter(|_| sequence > executed)
+            batch.filter(|_| sequence > committed)
         });
         refuted.collect()
     }
@@ -546,7 +558,7 @@ impl<S: Service> Replica<S> {
         self.retransmission.hurry(self.now);
         self.ask_for_chosen();
         self.start_view_timer();
-        if decision.base() > self.executed() {
+        if decision.base() > self.committed() {
             // The batches up to there were discarded by the others, so the state has to be fetched.
             self.left_behind().into_iter().for_each(|certificate| self.start_transfer(certificate));
         }
@@ -658,7 +670,10 @@ impl<S: Service> Replica<S> {
         }
         if self.unbound().contains(&(sequence, digest)) {
             self.take_chosen(sequence, digest, batch);
-        } else if !self.complete(sequence, &digest, batch) && !attested {
+        } else if !self.accept_prepared(sequence, digest, &batch)
+            && !self.complete(sequence, &digest, batch)
+            && !attested
+        {
             self.put_aside(Ignored::Stale);
         }
     }

@@ -322,10 +322,21 @@ impl<S: Service> Replica<S> {
             self.log.slot_mut(sequence).expect("found above").doubted = None;
             return;
         };
-        let (is_whole, version) = (pre_prepare.batch.is_whole(), pre_prepare.batch.version);
-        if !is_whole || !self.is_computable(version) {
+        let batch = &pre_prepare.batch;
+        let slot = self.log.slot(sequence).expect("found above");
+        // With the primary, f+1 replicas have accepted the batch then, so a correct one found it fresh.
+        let is_accepted =
+            slot.proposed().is_some_and(|digest| slot.prepares.count(&digest) >= self.group.f());
+        let obstacle = if !batch.is_whole() {
+            Some(Ignored::Incomplete)
+        } else if !self.is_computable(batch.version) {
+            Some(Ignored::VersionAhead)
+        } else {
+            (self.is_old(batch) && !is_accepted).then_some(Ignored::TimeAhead)
+        };
+        if let Some(obstacle) = obstacle {
             self.log.kept_back_mut(sequence).expect("found above").pre_prepare = pre_prepare;
-            return self.count(if is_whole { Ignored::VersionAhead } else { Ignored::Incomplete });
+            return self.count(obstacle);
         }
         let digest =
             self.log.slot_mut(sequence).and_then(|slot| slot.doubted.take()).expect("found above").digest;

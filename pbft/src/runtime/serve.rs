@@ -1,10 +1,13 @@
 //! Runs a replica on its own thread.
 
+mod crew;
+mod exclusive;
 mod replay;
 mod status;
+mod wall;
 
-use self::replay::Replay;
 pub use self::status::{ReplicaDetails, ReplicaStatus};
+use self::{crew::Crew, exclusive::Exclusive, replay::Replay, wall::Wall};
 use std::{
     cell::RefCell,
     collections::BTreeMap,
@@ -238,11 +241,28 @@ impl ReplicaHandle {
 /// Starts a replica on its own thread, from its journal if it has one. Returns when the journal was replayed
 /// ([`ReplicaSetup::replay_max`]), or the initial state is in it. This does not block the caller's thread.
 ///
+/// The service executes one operation or read at a time. The replica's thread does that itself while they are quick.
+/// After a slow one, other threads take over, and the replica answers its peers meanwhile. If operations may take long,
+/// prefer [`start_parallel`].
+///
 /// # Errors
 /// When the setup is inconsistent, or the journal is invalid. The handle reports later failures.
 pub async fn start(
     setup: ReplicaSetup,
     service: impl Service + Send + 'static,
+) -> Result<ReplicaHandle, ServeFailed> {
+    start_parallel(setup, Exclusive::new(service)).await
+}
+
+/// Like [`start`], for a service that threads can share. Reads run beside operations and beside each other, each on a
+/// snapshot of the state. The replica's thread calls the service only for what is [quick](Service::is_quick), so it
+/// always answers its peers and clients.
+///
+/// # Errors
+/// As [`start`].
+pub async fn start_parallel(
+    setup: ReplicaSetup,
+    service: impl Service + Send + Sync + 'static,
 ) -> Result<ReplicaHandle, ServeFailed> {
     let (out, began) = oneshot::channel();
     let handle = launch(setup, service, move |outcome| drop(out.send(outcome)))?;
@@ -262,7 +282,7 @@ pub fn serve(
     service: impl Service + Send + 'static,
 ) -> Result<ReplicaHandle, ServeFailed> {
     let (out, began) = mpsc::channel();
-    let handle = launch(setup, service, move |outcome| drop(out.send(outcome)))?;
+    let handle = launch(setup, Exclusive::new(service), move |outcome| drop(out.send(outcome)))?;
     began.recv().map_err(|_| ServeFailed::Panicked)??;
     Ok(handle)
 }
@@ -270,7 +290,7 @@ pub fn serve(
 /// Starts the replica's thread, which reports through `began` whether it could start.
 fn launch(
     setup: ReplicaSetup,
-    service: impl Service + Send + 'static,
+    service: impl Service + Send + Sync + 'static,
     began: impl FnOnce(Result<(), ServeFailed>) + Send + 'static,
 ) -> Result<ReplicaHandle, ServeFailed> {
     if cfg!(panic = "abort") {
@@ -297,10 +317,11 @@ fn launch(
     let (alive, ended) = watch::channel(());
     let thread = thread::Builder::new().name(format!("pbft-replica-{index}")).spawn(move || {
         let _alive = alive;
-        match Shared::recover(setup, &chain, service, status_out, details_out) {
+        let service = Arc::new(service);
+        match Shared::recover(setup, &chain, Arc::clone(&service), status_out, details_out) {
             Ok((shared, listener, peers)) => {
                 began(Ok(()));
-                run(&Rc::new(shared), listener, &peers, stopped, asked)
+                run(&Rc::new(shared), service, listener, &peers, stopped, asked)
             }
             Err(error) => {
                 began(Err(error));
@@ -315,8 +336,9 @@ fn launch(
 type Backups = tokio::sync::mpsc::UnboundedReceiver<oneshot::Sender<Option<Backup>>>;
 
 /// Runs a replica on this thread until it is stopped or its disk fails.
-fn run<S: Service + 'static>(
-    shared: &Rc<Shared<S>>,
+fn run<S: Service + Send + Sync + 'static>(
+    shared: &Rc<Shared<Arc<S>>>,
+    service: Arc<S>,
     listener: std::net::TcpListener,
     peers: &watch::Receiver<AddressBook>,
     stopped: oneshot::Receiver<()>,
@@ -338,7 +360,7 @@ fn run<S: Service + 'static>(
             }
         });
         tokio::select! {
-            ended = drive(shared) => ended,
+            ended = drive(shared, service) => ended,
             _ = stopped => Ok(()), // stopped, or the handle was dropped
         }
     });
@@ -368,6 +390,7 @@ pub(super) struct Inner<S> {
     pub(super) routes: Routes,
     disk: Option<Disk>,
     replay: Replay,
+    wall: Wall,
     /// Records that were not passed to the journal's thread yet.
     records: Vec<(JournalPosition, Record)>,
     pub(super) incoming: Incoming,
@@ -445,6 +468,7 @@ impl<S: Service> Shared<S> {
             routes,
             disk,
             replay: Replay::new(setup.replay_max, replayed),
+            wall: Wall::new(crate::Instant::default(), clock.unix_at_start, wall::suspended()),
             records: Vec::new(),
             incoming: Incoming::default(),
             refused: BTreeMap::new(),
@@ -470,7 +494,13 @@ impl<S: Service> Shared<S> {
 }
 
 /// Feeds, polls and flushes the state machine until the disk fails.
-async fn drive<S: Service>(shared: &Shared<S>) -> Result<(), ServeFailed> {
+async fn drive<S: Service + Send + Sync + 'static>(
+    shared: &Shared<Arc<S>>,
+    service: Arc<S>,
+) -> Result<(), ServeFailed> {
+    shared.inner.borrow_mut().replica.hand_out_tasks();
+    let (crew, mut results) = Crew::new(service);
+    let mut done = Vec::new();
     let mut progress = shared.inner.borrow().disk.as_ref().map(Disk::progress);
     let (mut published, mut executed) = (tokio::time::Instant::now(), Sequence(0));
     let (mut stale, mut warned, mut alarm) = (true, false, Alarm::new());
@@ -479,6 +509,9 @@ async fn drive<S: Service>(shared: &Shared<S>) -> Result<(), ServeFailed> {
         let mut wake = shared.clock.at(due);
         if stale {
             wake = wake.min(published + STATUS_PERIOD);
+        }
+        if let Some(again) = crew.staff() {
+            wake = wake.min(again.into());
         }
         let synced = async {
             match &mut progress {
@@ -492,6 +525,7 @@ async fn drive<S: Service>(shared: &Shared<S>) -> Result<(), ServeFailed> {
                 let disk = shared.inner.borrow_mut().disk.take();
                 return Ok(disk.map_or(Ok(()), Disk::finish)?);
             },
+            Some(result) = results.recv() => done.push(result),
             () = shared.fed.notified() => {}
             () = alarm.ring(Some(wake)) => {}
         }
@@ -503,8 +537,14 @@ async fn drive<S: Service>(shared: &Shared<S>) -> Result<(), ServeFailed> {
             inner.replica.handle_stored(shared.clock.now(), stored);
             inner.feed(&shared.clock, |replica, now| replica.handle_durable(now, durable));
         }
+        for (finished, took) in done.drain(..).chain(std::iter::from_fn(|| results.try_recv().ok())) {
+            inner.replay.add(took);
+            inner.feed(&shared.clock, |replica, now| replica.handle_finished(now, finished));
+        }
         inner.replay.limit(&mut inner.replica);
-        inner.step(shared.clock.now());
+        let now = shared.clock.now();
+        inner.step(now);
+        std::iter::from_fn(|| inner.replica.poll_task(now)).for_each(|task| crew.take(task));
         if inner.replica.is_retired() && !std::mem::replace(&mut warned, true) {
             let (index, configuration) = (inner.replica.id(), inner.replica.configuration().number);
             tracing::warn!(%index, configuration, "this replica was replaced and no longer participates");
@@ -549,7 +589,7 @@ impl<S: Service> Inner<S> {
     /// it executes.
     fn feed(&mut self, clock: &Clock, input: impl FnOnce(&mut Replica<S>, crate::time::Instant)) {
         let (now, executed) = (clock.now(), self.replica.executed());
-        self.replica.handle_clock(now, Clock::unix());
+        self.replica.handle_clock(now, self.wall.read(now, Clock::unix(), wall::suspended));
         input(&mut self.replica, now);
         if self.replica.executed() > executed {
             self.replay.add(clock.now().since(now));

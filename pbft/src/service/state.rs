@@ -138,6 +138,11 @@ impl State {
         }
     }
 
+    /// A copy without what was noted about recent writes. It shares the pages.
+    pub(crate) fn fork(&self) -> Self {
+        Self { version: self.version, ..self.tree.clone().into() }
+    }
+
     /// The first empty page of a range.
     pub(crate) fn vacant(&self, pages: Range<u64>) -> Option<u64> {
         let (from, depth) = (pages.start, self.tree.depth);

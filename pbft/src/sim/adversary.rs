@@ -12,9 +12,9 @@ use bytes::Bytes;
 
 use crate::crypto::{Domain, Keychain, Kind, Principal};
 use crate::group::{Configuration, ReplicaId};
+use crate::message::wire::added::{self, Timing};
 use crate::message::{
-    Checkpoint, Message, Proof, Unverified, ViewChange, state_statement,
-    wire::{self, fields::Field as _},
+    Checkpoint, Message, Proof, Unverified, ViewChange, state_statement, wire::fields::Field as _,
 };
 use crate::time::Instant;
 
@@ -410,7 +410,8 @@ fn with_clock(
     clock_ms: u64,
 ) -> Unverified<Message> {
     let Message::Status(status) = &message.body else { return message };
-    let bytes = wire::encode_status(status, clock_ms);
+    let timing = Timing { clock_ms: Some(clock_ms), ..added::timing_in_status(&message.bytes) };
+    let bytes = added::encode_status(status, &timing);
     message.body.proven_as(bytes, keychain, to)
 }
 

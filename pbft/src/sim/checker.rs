@@ -25,6 +25,7 @@ pub mod linearizability;
 pub mod memory;
 pub mod promise;
 pub mod soundness;
+pub(super) mod time;
 pub mod validity;
 
 use agreement::Agreement;

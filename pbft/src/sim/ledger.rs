@@ -11,6 +11,8 @@ use crate::service::{Context, NotReadOnly, Service, State};
 /// and gives the number of all operations so far; it need not be ordered. Nor need one that ends in `odd?`,
 /// which gives 1 when that number is odd, and else 0: so a value can come back.
 ///
+/// An operation that ends in `say` has its name as a remark. Every fourth name is [quick](Service::is_quick).
+///
 /// Version 0 keeps the number of all operations in 8 bytes. Later versions add their own number to it. Each of
 /// them refuses the state of another one.
 #[derive(Clone, Copy, Debug, Default)]
@@ -81,6 +83,15 @@ impl Service for Ledger {
         result.put_u64(count);
         result.put_u64(all);
         result.freeze()
+    }
+
+    fn execute_with_remark(&self, context: &Context, operation: &[u8], state: &mut State) -> (Bytes, Bytes) {
+        let remark = operation.get(..8).filter(|_| operation.ends_with(b"say"));
+        (self.execute(context, operation, state), Bytes::copy_from_slice(remark.unwrap_or_default()))
+    }
+
+    fn is_quick(&self, operation: &[u8]) -> bool {
+        operation.get(7).is_some_and(|last| last % 4 == 0)
     }
 
     fn read(&self, _: &Context, operation: &[u8], state: &State) -> Result<Bytes, NotReadOnly> {

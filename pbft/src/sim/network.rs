@@ -35,6 +35,8 @@ pub(super) struct Network {
     pub(super) weather: Weather,
     /// The faults that happen in certain rounds of the protocol.
     pub(super) fuzz: Fuzz,
+    /// The longest lasting delay of a link, and the seed for those of all links.
+    pub(super) distance: (Duration, u64),
     cut: BTreeSet<(Principal, Principal)>,
     /// The additional delays of slow links.
     slow: BTreeMap<(Principal, Principal), Duration>,
@@ -42,7 +44,13 @@ pub(super) struct Network {
 
 impl Network {
     pub(super) fn new(weather: Weather) -> Self {
-        Self { weather, fuzz: Fuzz::default(), cut: BTreeSet::new(), slow: BTreeMap::new() }
+        Self {
+            weather,
+            fuzz: Fuzz::default(),
+            distance: Default::default(),
+            cut: BTreeSet::new(),
+            slow: BTreeMap::new(),
+        }
     }
 
     pub(super) fn cut(&mut self, from: Principal, to: Principal) {
@@ -63,13 +71,18 @@ impl Network {
         self.cut.contains(&(from, to))
     }
 
+    fn distance(&self, from: Principal, to: Principal) -> Duration {
+        let ((most, seed), (from, to)) = (self.distance, (super::number(from), super::number(to)));
+        Random::new(seed ^ from.min(to) << 16 ^ from.max(to)).between(most / 2, most)
+    }
+
     /// The delays after which the copies of a message arrive.
     pub(super) fn fate(&self, random: &mut Random, from: Principal, to: Principal) -> [Option<Duration>; 2] {
         if self.is_cut(from, to) || random.chance(self.weather.loss) {
             return [None, None];
         }
         let Weather { delay_min, delay_max, duplication, .. } = self.weather;
-        let longer = self.slow.get(&(from, to)).copied().unwrap_or_default();
+        let longer = self.slow.get(&(from, to)).copied().unwrap_or_default() + self.distance(from, to);
         let first = longer + random.between(delay_min, delay_max);
         let second = random.chance(duplication).then(|| longer + random.between(delay_min, delay_max * 2));
         [Some(first), second]

@@ -43,6 +43,8 @@ pub(super) struct Node<S> {
     pub(super) strayed: bool,
     /// Whether another replica has sent messages with its identity, so that it may be accused.
     pub(super) impersonated: bool,
+    /// How many times as long as usual its tasks take; `None` for a random factor.
+    pub(super) slowness: Option<u32>,
     /// The versions that its build supports; `None` for those of the cluster's service.
     pub(super) versions: Option<RangeInclusive<u32>>,
 }
@@ -69,6 +71,7 @@ impl<S: Service + Clone> Node<S> {
             strays: Rc::default(),
             strayed: false,
             impersonated: false,
+            slowness: None,
             versions: None,
         }
     }
@@ -78,7 +81,7 @@ impl<S: Service + Clone> Node<S> {
         self.replica.as_ref().map_or(self.origin.latest(), Replica::configuration)
     }
 
-    fn witness(&self, service: &S) -> Witness<S> {
+    pub(super) fn witness(&self, service: &S) -> Witness<S> {
         let (seen, strays) = (Rc::clone(&self.seen), Rc::clone(&self.strays));
         let versions = self.versions.clone().unwrap_or_else(|| service.versions());
         Witness { service: service.clone(), seen, strays, versions }
@@ -217,7 +220,9 @@ impl<S: Service + Clone> Cluster<S> {
     pub(super) fn held_up(&self, at: Instant, event: &Event) -> Option<Instant> {
         let node = match event {
             Event::Deliver { to: Principal::Replica(id), .. } => id.index(),
-            Event::Synced { node, .. } | Event::WakeReplica { node, .. } => *node,
+            Event::Synced { node, .. } | Event::Finish { node, .. } | Event::WakeReplica { node, .. } => {
+                *node
+            }
             Event::Deliver { .. } | Event::WakeClient { .. } | Event::ExpireKeys => return None,
         };
         let until = self.nodes[node].paused_until;

@@ -228,6 +228,10 @@ struct Run {
     newest: Option<u32>,
     /// Acknowledged operations, each with its batch; 0 if a former group executed it.
     done: Vec<(ClientId, u64, Sequence)>,
+    /// The number of answered operations whose remark was lost.
+    unremarked: u64,
+    /// For how long replicas were suspended, which makes what they know of other clocks as old.
+    unaware: Duration,
     report: Report,
 }
 
@@ -241,15 +245,15 @@ impl Run {
         let mut report = Report::default();
         report.faults.add("runs on real keys", u64::from(terms.real_keys));
         let newest = events.iter().filter_map(|event| match event {
-            Event::Step(_) => None,
+            Event::Step(_) | Event::Distance(_) | Event::Work(_) | Event::Calm => None,
             Event::Build { newest, .. } => Some(*newest),
             _ => Some(0),
         });
         let (mut setup, newest) = (terms.setup(), newest.max());
         if newest.is_some() {
             setup.with_operator();
-            setup.settings.unix_at_zero = operator::BEGIN;
         }
+        setup.settings.unix_at_zero = operator::BEGIN;
         Self {
             cluster: Cluster::new(setup, Ledger),
             hosts: (0..terms.clients).map(|_| host()).collect(),
@@ -257,6 +261,8 @@ impl Run {
             operator: Operator::default(),
             newest,
             done: Vec::new(),
+            unremarked: 0,
+            unaware: Duration::ZERO,
             report,
         }
     }
@@ -283,7 +289,7 @@ impl Run {
         for tenth in 1..=600 {
             self.upgrade();
             self.submit_all();
-            self.cluster.run_for(Duration::from_millis(100));
+            self.cluster.run_for(self.tick());
             self.collect()?;
             if self.open() == 0 && self.operator.is_idle() && self.is_converged() {
                 return self.finish();
@@ -298,6 +304,30 @@ impl Run {
         }
         let places = self.cluster.replica_ids().map(|id| Some(self.cluster.replica(id)?.executed().0));
         Err(Reason::Stuck { open: self.open(), places: places.collect() })
+    }
+
+    /// The step in which a run waits for its end, 600 times at most.
+    fn tick(&self) -> Duration {
+        let work = self.cluster.work.map_or(Duration::ZERO, |(_, most)| most);
+        Duration::from_millis(100) + 2 * self.cluster.network.distance.0 + work / 8
+    }
+
+    /// Waits for all answers, and checks what holds as long as nothing fails.
+    fn check_calm(&mut self) -> Result<(), Reason> {
+        for _ in 0..600 {
+            if self.open() > 0 {
+                self.perform(&Step::Wait(self.tick()))?;
+            }
+        }
+        let mut replicas = self.cluster.replica_ids().filter_map(|id| self.cluster.replica(id));
+        assert!(
+            replicas.all(|replica| replica.view().0 == 0),
+            "a correct primary was deposed in a calm period"
+        );
+        assert!(self.open() == 0 && self.unremarked == 0, "an answer or a remark was lost in a calm period");
+        let error = self.cluster.times.error;
+        assert!(error < Duration::from_millis(200), "the agreed time was off by {error:?} in a calm period");
+        Ok(())
     }
 
     fn perform(&mut self, step: &Step) -> Result<(), Reason> {
@@ -376,6 +406,7 @@ impl Run {
             operation.put_slice(b"all?");
         } else {
             operation.put_bytes(b'.', size);
+            operation.put_slice(if has_remark(name) { b"say" } else { b"" });
         }
         let wanted = Wanted { name, operation: operation.freeze(), options };
         self.hosts[client.index()].backlog.push_back(wanted);
@@ -454,6 +485,7 @@ impl Run {
                 self.operator.lose_order(ClientId(client));
             }
         }
+        let remarks = self.cluster.take_remarks();
         for (client, outcome) in self.cluster.take_outcomes() {
             if self.operator.hear(client, &outcome) {
                 continue;
@@ -465,6 +497,12 @@ impl Run {
                 continue;
             }
             self.done.push((client, name, outcome.sequence));
+            match remarks.iter().find(|(to, request, _)| (*to, *request) == (client, outcome.request)) {
+                Some((.., remark)) => {
+                    assert_eq!(remark[..], name.to_be_bytes(), "a client believed a wrong remark")
+                }
+                None => self.unremarked += u64::from(has_remark(name)),
+            }
             let count = outcome.result().and_then(|result| result.get(..8)?.try_into().ok());
             let count = count.map_or(0, u64::from_be_bytes);
             if outcome.ending == Ending::Done && count != 1 {
@@ -489,8 +527,11 @@ impl Run {
         Ok(())
     }
 
-    /// Adds the counts of the cluster to the report.
+    /// Checks the times of the cluster, and adds its counts to the report.
     fn add_counts(&mut self) {
+        // Clocks whose speed is wrong add to the limit.
+        let (error, limit) = (self.cluster.times.error, self.cluster.setup.settings.time_ahead_max * 3 / 2);
+        assert!(error <= limit + self.unaware, "the agreed time was off by {error:?}");
         let counts = self.cluster.counts();
         self.report.hash ^= self.cluster.hash();
         self.report.events += counts.events;
@@ -522,3 +563,8 @@ impl Run {
 
 /// A disk that takes longer than this for a sync is slow.
 const SLOW: Duration = Duration::from_millis(10);
+
+/// Whether the service is asked for a remark on the operation with this name.
+fn has_remark(name: u64) -> bool {
+    name.is_multiple_of(5)
+}

@@ -39,6 +39,10 @@
 //! pause 2 31200us                this replica's process is suspended
 //! suspend 2 31200us              its whole machine is suspended: only the system's clock goes on
 //! date 2 ahead=-3600000ms        its system's clock is set this far from the right time; `stands` at the end stops it
+//! distance 150000us              every link takes between half and all of this longer, also after the faults have ended
+//! work 900000us                  operations are executed as tasks, which take up to this long, or twice as long
+//! calm                           nothing has failed so far: waits for all answers, and checks that they have their
+//!                                remarks, that the first primary leads, and that the agreed time is right
 //! ```
 //!
 //! A failing course is [shortened](super::shorten) and printed in this form, so that it can be run again.
@@ -165,6 +169,12 @@ pub enum Event {
         /// Whether it goes on.
         runs: bool,
     },
+    /// Every link takes between half and all of this longer from now on.
+    Distance(Duration),
+    /// From now on, operations are executed as tasks, which take up to this long on the fastest replica.
+    Work(Duration),
+    /// Nothing has failed so far, which the group has to show.
+    Calm,
 }
 
 /// The parameters of a run's group.

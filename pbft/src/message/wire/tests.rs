@@ -7,8 +7,8 @@ use crate::group::{CLIENTS_MAX, Incarnation, Sequence, Timestamp, View};
 use crate::message::succession::Reconfigure;
 use crate::message::{
     Answer, Body, Busy, Certificate, Checkpoint, Claim, Commit, Committed, Configured, Content, Data, Doubt,
-    Ending, Fetch, LeafPath, MetaData, Page, PageCursor, PrePrepare, Prepare, Reply, Seal, Space, Versions,
-    Vouch, Want,
+    Ending, Fetch, LeafPath, MetaData, Page, PageCursor, PrePrepare, Prepare, Reply, Seal, Space, Status,
+    Versions, Vouch, Want,
 };
 use crate::service::Branch;
 
@@ -340,12 +340,19 @@ fn fields_out_of_range_are_named() {
 }
 
 #[test]
-fn a_status_tells_its_sender_s_clock_in_a_field_that_earlier_versions_skip() {
+fn a_status_tells_its_timing_in_fields_that_earlier_versions_skip() {
+    use added::{ECHOES_MAX, Stamp, Timing, encode_status, timing_in_status};
     let (view, sequence) = (View(1), Sequence(2));
     let status = Status { view, active: view, stable: sequence, executed: sequence, slots: Bytes::new() };
-    let bytes = encode_status(&status, 300);
-    assert_eq!(&bytes[..], [8, 1, 16, 2, 24, 2, 40, 1, 48, 172, 2]);
-    assert_eq!((clock_in_status(&bytes), clock_in_status(&status.encode())), (Some(300), None));
+    let stamp = Some(Stamp { epoch: 3, micros: 4 });
+    let timing = Timing { clock_ms: Some(300), stamp, echoes: vec![(ReplicaId(5), 6)] };
+    let bytes = encode_status(&status, &timing);
+    assert_eq!(&bytes[..], [8, 1, 16, 2, 24, 2, 40, 1, 48, 172, 2, 56, 3, 64, 4, 74, 5, 5, 0, 0, 0, 6]);
+    assert_eq!((timing_in_status(&bytes), timing_in_status(&status.encode())), (timing, Timing::default()));
+    let (stamp, echoes) =
+        (Some(Stamp { epoch: u64::MAX, micros: u64::MAX }), vec![(ReplicaId(126), 0); ECHOES_MAX]);
+    let longest = encode_status(&status, &Timing { clock_ms: Some(u64::MAX / 1_000_000), stamp, echoes });
+    assert!(longest.len() <= status.length() + 64, "others would take it for padded");
     assert_eq!(decode_body(Kind::Status as u32, bytes), Ok(Message::Status(status)));
 }
 

@@ -71,6 +71,9 @@ pub struct ReplicaDetails {
     /// By how many milliseconds the clock of each replica is ahead of the time that the group's clocks agree on
     /// ([`Replica::clock_offsets_ms`](crate::Replica::clock_offsets_ms)). Changes below 100 ms are not shown.
     pub clock_offsets_ms: BTreeMap<ReplicaId, i64>,
+    /// For how many more seconds the time that the service sees stands still, because the clocks were ahead
+    /// ([`Replica::time_ahead`](crate::Replica::time_ahead)).
+    pub time_ahead_s: u64,
 }
 
 /// The least change of a clock's offset that is shown. Messages may take as long.
@@ -156,6 +159,10 @@ impl<S: Service> Inner<S> {
             details.condition = replica.condition(now);
             details.missing_version = replica.missing_version();
             details.oldest_version = replica.oldest_version();
+            details.time_ahead_s = replica.time_ahead(now).as_secs();
+            if let (0, ahead_s @ 1..) = (before.time_ahead_s, details.time_ahead_s) {
+                tracing::warn!(replica = %replica.id(), ahead_s, "the agreed time stands still until the clocks reach it");
+            }
             *details != before
         });
         self.status.send_if_modified(|known| {

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use std::time::Duration;
+
 use super::super::schedule::Event;
 use super::{Cluster, Ledger, Reason, Run};
 use crate::backup::Backup;
@@ -94,6 +96,18 @@ impl Run {
     pub(super) fn change(&mut self, event: &Event) -> Result<(), Reason> {
         let kind = match event {
             Event::Step(_) => unreachable!("it changes nothing"),
+            Event::Distance(delay) => {
+                self.cluster.set_distance(*delay);
+                "distant members"
+            }
+            Event::Work(most) => {
+                self.cluster.set_work(Duration::ZERO, *most);
+                "slow operations"
+            }
+            Event::Calm => {
+                self.check_calm()?;
+                "calm periods"
+            }
             Event::Replace(id) => {
                 self.operator.replace(Principal::Replica(*id));
                 "replaced replicas"
@@ -137,10 +151,12 @@ impl Run {
             }
             Event::Pause(id, duration) => {
                 self.cluster.pause(*id, *duration);
+                self.unaware += *duration;
                 "pauses"
             }
             Event::Suspend(id, duration) => {
                 self.cluster.suspend(*id, *duration);
+                self.unaware += *duration;
                 "suspended machines"
             }
             Event::Date { replica, ahead_ms, runs } => {
@@ -188,9 +204,11 @@ impl Run {
         let is_liar = |id: &ReplicaId| self.cluster.adversary(*id).is_some();
         let liars: Vec<_> = self.cluster.replica_ids().filter(is_liar).collect();
         let weather = self.cluster.network.weather.clone();
+        let (distance, work) = (self.cluster.network.distance, self.cluster.work);
         let builds: Vec<_> = self.cluster.nodes.iter().map(|node| node.versions.clone()).collect();
         self.cluster = Cluster::begin_with(setup, Ledger, Some(backup.clone().into_state()));
         self.cluster.set_weather(weather);
+        (self.cluster.network.distance, self.cluster.work) = (distance, work);
         liars.into_iter().for_each(|id| self.cluster.corrupt(id));
         for (id, versions) in self.cluster.replica_ids().zip(builds) {
             versions.into_iter().for_each(|versions| self.cluster.install(id, versions));

@@ -19,6 +19,8 @@ pub(in crate::sim) struct Draw {
     /// The faulty replicas, at most f: Byzantine ones, those whose clocks are wrong by hours, and those that
     /// will stay down.
     faulty: Vec<ReplicaId>,
+    /// The longest delay of a link. Pauses grow with it, so that faults hit all phases of the protocol.
+    distance: Duration,
 }
 
 /// Generates a course of [`Scheme::Faults`](super::Scheme::Faults).
@@ -26,6 +28,7 @@ pub(super) fn faults(seed: u64, operations: u64) -> Course {
     let mut draw = Draw::begin(seed);
     let mut changes = Changes::begin(seed, &draw.terms);
     draw.terms.real_keys = draw.random.chance(10);
+    changes.surroundings(&mut draw);
     draw.weather(80);
     draw.disks();
     draw.clocks();
@@ -62,6 +65,35 @@ impl Changes {
         let mut random = Random::new(seed ^ 0x3c6e_f372_fe94_f82b);
         let happen = random.chance(330);
         Self { random, happen, builds: vec![0; 3 * terms.f as usize + 1], made: Vec::new() }
+    }
+
+    /// Draws how far apart the members are, up to a round trip of 300 ms, and how long operations take, up to 4 s. Some
+    /// of these runs begin with a calm period.
+    fn surroundings(&mut self, draw: &mut Draw) {
+        // Each order of magnitude is about as likely as the others.
+        let mut some = |most: u64| {
+            Duration::from_micros((most / 2 + self.random.below(most / 2 + 1)) >> self.random.below(6))
+        };
+        let (distance, work) = (some(150_000), some(2_000_000));
+        let (is_far, is_slow) = (self.random.chance(250), self.random.chance(330));
+        if is_far {
+            draw.distance = distance;
+            self.made.push((0, Event::Distance(distance)));
+        }
+        if is_slow {
+            self.made.push((0, Event::Work(work)));
+        }
+        if (is_far || is_slow) && self.random.chance(330) {
+            for _ in 0..=self.random.below(8) {
+                draw.work();
+                draw.pause();
+                if self.random.chance(200) {
+                    self.made.push((draw.steps.len(), Event::Backup(ReplicaId(0)))); // brings a checkpoint forward
+                }
+            }
+            self.made.push((draw.steps.len(), Event::Calm));
+            draw.operations /= 2;
+        }
     }
 
     /// Randomly adds a change after the steps so far.
@@ -147,7 +179,15 @@ impl Draw {
             view_timeout: Duration::from_millis(60 + random.below(400)),
             bundle: 1 + random.below_u32(8),
         };
-        Self { random, terms, steps: Vec::new(), operations: 0, names: 0, faulty: Vec::new() }
+        Self {
+            random,
+            terms,
+            steps: Vec::new(),
+            operations: 0,
+            names: 0,
+            faulty: Vec::new(),
+            distance: Duration::ZERO,
+        }
     }
 
     pub(in crate::sim) fn end(self) -> Schedule {
@@ -276,7 +316,8 @@ impl Draw {
     }
 
     pub(in crate::sim) fn pause(&mut self) {
-        self.steps.push(Step::Wait(Duration::from_micros(100 + self.random.below(60_000))));
+        let most = 60_000 + 3 * u64::try_from(self.distance.as_micros()).expect("below a second");
+        self.steps.push(Step::Wait(Duration::from_micros(100 + self.random.below(most))));
     }
 
     /// Randomly causes or ends a fault.
@@ -378,6 +419,6 @@ mod tests {
         let never = |pair: &(String, String)| !pairs.contains(pair);
         let all = kinds.iter().flat_map(|one| kinds.iter().map(move |other| (one.clone(), other.clone())));
         assert_eq!(all.filter(never).collect::<Vec<_>>(), []);
-        assert_eq!(kinds.len(), 24, "{kinds:?}");
+        assert_eq!(kinds.len(), 27, "{kinds:?}");
     }
 }

@@ -49,6 +49,9 @@ impl fmt::Display for Event {
             Self::Lose(id) => write!(f, "lose {id}"),
             Self::ReplaceClient(id) => write!(f, "replace c{id}"),
             Self::Build { replica, newest } => write!(f, "build {replica} newest={newest}"),
+            Self::Distance(delay) => write!(f, "distance {}", Micros(*delay)),
+            Self::Work(most) => write!(f, "work {}", Micros(*most)),
+            Self::Calm => write!(f, "calm"),
             Self::Backup(id) => write!(f, "backup {id}"),
             Self::Begin(id) => write!(f, "begin {id}"),
             Self::Spoil { client, replicas } => write!(f, "spoil c{client} {}", List(replicas)),
@@ -233,6 +236,12 @@ impl Terms {
 /// A change of the group.
 fn change(terms: &Terms, line: &str) -> Option<Event> {
     let words: Vec<_> = line.split_whitespace().collect();
+    match words[..] {
+        ["distance", delay] => return micros(delay).map(Event::Distance),
+        ["work", most] => return micros(most).map(Event::Work),
+        ["calm"] => return Some(Event::Calm),
+        _ => {}
+    }
     let (verb, rest) = words.split_first()?;
     let (who, rest) = rest.split_first()?;
     match (*verb, rest, terms.client(who)) {

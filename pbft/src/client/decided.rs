@@ -1,0 +1,96 @@
+//! What a client keeps of operations after their outcomes: enough to check late answers, and the remarks.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::tally::Verdict;
+use super::{Client, ClientAction, RequestId};
+use crate::group::{ReplicaId, Sequence, Timestamp};
+use crate::message::{Answer, Content, outcome_digest};
+use crate::time::Instant;
+
+/// The number of outcomes that are kept in each way.
+const KEPT: usize = 64;
+/// How long a sample is kept.
+const SAMPLE_TIME: Duration = Duration::from_secs(10);
+
+/// The agreed outcomes of some finished operations.
+#[derive(Debug, Default)]
+pub(super) struct Decided {
+    /// By timestamp modulo [`KEPT`].
+    places: Vec<Place>,
+    /// The remarks that are not empty, oldest first: the last [`KEPT`], and those of all outcomes that the driver has not
+    /// taken yet.
+    remarks: VecDeque<(Timestamp, Bytes)>,
+}
+
+#[derive(Debug, Default)]
+struct Place {
+    last: Option<(Timestamp, Verdict)>,
+    /// An outcome that is kept for a while, because under load a liar could always answer later than the last ones.
+    sample: Option<(Timestamp, Verdict)>,
+    sampled: Instant,
+}
+
+fn index(timestamp: Timestamp) -> usize {
+    usize::try_from(timestamp.0 % KEPT as u64).expect("is below it")
+}
+
+impl Decided {
+    fn verdict(&self, timestamp: Timestamp) -> Option<Verdict> {
+        let Place { last, sample, .. } = self.places.get(index(timestamp))?;
+        last.iter().chain(sample).find(|(known, _)| *known == timestamp).map(|(_, verdict)| *verdict)
+    }
+}
+
+impl Client {
+    /// What the service remarked on an operation ([`execute_with_remark`](crate::Service::execute_with_remark)). Ask
+    /// before you feed more messages. Empty if there is no remark, or if it was lost.
+    #[must_use]
+    pub fn remark(&self, request: RequestId) -> Bytes {
+        let found = self.decided.remarks.iter().rfind(|(timestamp, _)| *timestamp == request.0);
+        found.map(|(_, remark)| remark.clone()).unwrap_or_default()
+    }
+
+    /// Keeps the outcome of an operation.
+    pub(super) fn keep(&mut self, timestamp: Timestamp, verdict: Verdict, remark: Bytes) {
+        let Decided { places, remarks } = &mut self.decided;
+        if places.len() <= index(timestamp) {
+            places.resize_with(index(timestamp) + 1, Place::default);
+        }
+        let place = &mut places[index(timestamp)];
+        place.last = Some((timestamp, verdict));
+        if place.sample.is_none() || self.now.since(place.sampled) >= SAMPLE_TIME {
+            (place.sample, place.sampled) = (place.last, self.now);
+        }
+        if self.actions.is_empty() {
+            remarks.drain(..remarks.len().saturating_sub(KEPT));
+        }
+        if !remark.is_empty() {
+            remarks.push_back((timestamp, remark));
+        }
+    }
+
+    /// Compares a late answer with the operation's outcome.
+    pub(super) fn on_late_answer(&mut self, from: ReplicaId, answer: &Answer) {
+        self.ignored += 1;
+        let Some(verdict) = self.decided.verdict(answer.timestamp) else { return };
+        let Answer { sequence, position, ending, .. } = *answer;
+        // A read may be answered from another state, and also after it was ordered.
+        let is_read = verdict.sequence == Sequence(0);
+        if is_read != (sequence == Sequence(0)) || is_read && position != verdict.position {
+            return;
+        }
+        let digest = match &answer.content {
+            Content::Full(result) => outcome_digest(self.keychain.scope(), result),
+            Content::Digest(digest) => *digest,
+        };
+        if verdict != (Verdict { sequence, position, ending, digest }) {
+            self.actions.push_back(ClientAction::Disagreed { replica: from, sequence: verdict.sequence });
+        } else if !is_read {
+            self.repliers.heard_last(from);
+        }
+    }
+}

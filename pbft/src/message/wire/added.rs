@@ -1,0 +1,114 @@
+//! Fields that the types of their messages lack, because programs construct these types. Builds that do not know a field
+//! ignore it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::fields::{Encoded, Reader, put_content, put_number};
+use crate::group::{ReplicaId, Sequence, Timestamp};
+use crate::message::{Reply, Request, Status};
+
+/// The fields of a STATUS.
+const CLOCK: u8 = 6;
+const EPOCH: u8 = 7;
+const MICROS: u8 = 8;
+const ECHOES: u8 = 9;
+/// The fields of a REPLY.
+const REMARK: u8 = 5;
+const READING: u8 = 6;
+/// The field of a REQUEST.
+const PIN: u8 = 11;
+
+/// The most echoes in a STATUS. With more, other builds would take it for padded.
+pub(crate) const ECHOES_MAX: usize = 6;
+/// How often a replica tells a client that it is still reading.
+pub(crate) const READING_PERIOD: Duration = Duration::from_millis(100);
+
+/// When a replica sent a STATUS. Each later STATUS of the replica has a higher stamp, also after a restart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stamp {
+    /// The epoch of its session key.
+    pub(crate) epoch: u64,
+    /// The time of its process, in microseconds.
+    pub(crate) micros: u64,
+}
+
+/// What a STATUS tells about time. Earlier builds send less, or nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Timing {
+    /// What the sender's clock shows, in milliseconds since the Unix epoch.
+    pub(crate) clock_ms: Option<u64>,
+    pub(crate) stamp: Option<Stamp>,
+    /// For some replicas: the microseconds of their last stamp plus those since it arrived, modulo 2^32.
+    pub(crate) echoes: Vec<(ReplicaId, u32)>,
+}
+
+fn number(bytes: &Bytes, field: u8) -> Option<u64> {
+    Reader::new("message", bytes).find(field)?.number("added field").ok()
+}
+
+fn content<T: Encoded>(bytes: &Bytes, field: u8) -> Option<T> {
+    let mut fields = Reader::new("message", bytes);
+    fields.find(field)?.content("added field", &fields).and_then(T::read).ok()
+}
+
+/// The encoded body of a STATUS with its timing.
+pub(crate) fn encode_status(status: &Status, timing: &Timing) -> Bytes {
+    let mut out = status.encode().to_vec();
+    timing.clock_ms.into_iter().for_each(|clock_ms| put_number(CLOCK, clock_ms, &mut out));
+    if let Some(Stamp { epoch, micros }) = timing.stamp {
+        put_number(EPOCH, epoch, &mut out);
+        put_number(MICROS, micros, &mut out);
+    }
+    let echo = |(replica, micros): &(ReplicaId, u32)| {
+        [u8::try_from(replica.0).expect("at most 127")].into_iter().chain(micros.to_be_bytes())
+    };
+    put_content(ECHOES, &timing.echoes.iter().flat_map(echo).collect::<Bytes>(), &mut out);
+    out.into()
+}
+
+/// The timing in an encoded STATUS.
+pub(crate) fn timing_in_status(bytes: &Bytes) -> Timing {
+    let stamp =
+        number(bytes, EPOCH).zip(number(bytes, MICROS)).map(|(epoch, micros)| Stamp { epoch, micros });
+    let echoes = content::<Bytes>(bytes, ECHOES).unwrap_or_default();
+    let echo = |[replica, micros @ ..]: &[u8; 5]| (ReplicaId((*replica).into()), u32::from_be_bytes(*micros));
+    Timing { clock_ms: number(bytes, CLOCK), stamp, echoes: echoes.as_chunks().0.iter().map(echo).collect() }
+}
+
+/// The encoded body of a REPLY with the service's remark on an operation.
+pub(crate) fn encode_remark(reply: &Reply, timestamp: Timestamp, remark: &Bytes) -> Bytes {
+    let mut out = reply.encode().to_vec();
+    put_content(REMARK, &(timestamp, remark.clone()), &mut out);
+    out.into()
+}
+
+/// The remark in an encoded REPLY, with its operation.
+pub(crate) fn remark_in_reply(bytes: &Bytes) -> Option<(Timestamp, Bytes)> {
+    content(bytes, REMARK)
+}
+
+/// The encoded body of a REPLY with the reads that its sender is working on, and the batches whose states they see.
+pub(crate) fn encode_reading(reply: &Reply, reads: Vec<(Timestamp, Sequence)>) -> Bytes {
+    let mut out = reply.encode().to_vec();
+    put_content(READING, &(reads,), &mut out);
+    out.into()
+}
+
+/// The reads that the sender of an encoded REPLY is working on.
+pub(crate) fn reading_in_reply(bytes: &Bytes) -> Vec<(Timestamp, Sequence)> {
+    content(bytes, READING).map(|(reads,)| reads).unwrap_or_default()
+}
+
+/// The encoded body of a read that is to see the state after a batch.
+pub(crate) fn encode_pinned(request: &Request, position: Sequence) -> Bytes {
+    let mut out = request.encode().to_vec();
+    put_number(PIN, position.0, &mut out);
+    out.into()
+}
+
+/// The batch that an encoded read is pinned to.
+pub(crate) fn pin_in_request(bytes: &Bytes) -> Option<Sequence> {
+    number(bytes, PIN).map(Sequence)
+}

@@ -1,0 +1,264 @@
+//! Committed batches that wait to be executed.
+//!
+//! Ordering never waits for execution, except at the high watermark. So a primary has no reason to be busy, and
+//! everything that judges it counts commits. The rules, as events:
+//!
+//! * *when the next batch is committed*: execute it at once if no other one waits and its operations are
+//!   [quick](Service::is_quick), or if the driver takes no tasks. Otherwise add it to the backlog. From then on, its
+//!   requests do not wait for the primary, and later views do not concern it.
+//! * *while no batch is out*: hand out the first one of the backlog as a [`Task`], with a snapshot of the state.
+//! * *upon its result*: take over its state, record its operations, and answer the clients.
+//! * *when a state is installed or a configuration begins*: discard the backlog, and ignore the result of the task.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::Replica;
+use super::execution::NewlyExecuted;
+use super::log::Learned;
+use super::table::{Known, Table};
+use super::task::{Done, Finished, Served, Stage, Task, Ticket, Work};
+use crate::group::{ClientId, Incarnation, Sequence, Timestamp};
+use crate::message::{Batch, Request, Unverified};
+use crate::service::Service;
+use crate::time::Instant;
+
+/// The batches after the last executed one that are committed, without a gap.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// Each with the operations that it will execute; at most L.
+    batches: VecDeque<(Batch, Vec<NewlyExecuted>)>,
+    /// What the client table will say of the clients of these batches.
+    clients: BTreeMap<ClientId, Ahead>,
+    /// The task of the first batch, and since when it is out.
+    out: Option<(Ticket, Instant)>,
+}
+
+/// A client with requests in the backlog.
+#[derive(Debug, Default)]
+struct Ahead {
+    incarnation: Incarnation,
+    floor: Timestamp,
+    /// Its committed operations from the floor on; at most `client_window`.
+    timestamps: BTreeSet<Timestamp>,
+    /// The last batch with one of its requests.
+    last: Sequence,
+    /// Whether it has sent one of them to this replica, and so expects its answer.
+    has_asked: bool,
+}
+
+impl Backlog {
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    /// The status of an operation, as [`Table::look`] will tell it after the backlog.
+    pub(super) fn look(&self, table: &Table, request: &Request, timestamp: Timestamp) -> Known {
+        let Request { client, incarnation, floor, .. } = *request;
+        match self.clients.get(&client).filter(|ahead| ahead.incarnation >= incarnation) {
+            None => table.look(client, incarnation, floor, timestamp),
+            Some(ahead) if ahead.incarnation > incarnation => Known::Closed,
+            Some(ahead) => match table.look(client, incarnation, floor.max(ahead.floor), timestamp) {
+                Known::New if ahead.timestamps.contains(&timestamp) => Known::Committed,
+                known => known,
+            },
+        }
+    }
+
+    /// Whether any operation of a request can still be ordered.
+    pub(super) fn is_open(&self, table: &Table, request: &Request) -> bool {
+        request.timestamps().any(|timestamp| self.look(table, request, timestamp) == Known::New)
+    }
+
+    /// A client has sent a request to this replica that is in the backlog.
+    pub(super) fn note_asked(&mut self, client: ClientId) {
+        self.clients.entry(client).and_modify(|ahead| ahead.has_asked = true);
+    }
+
+    /// Notes the requests of the next batch, and returns the operations that it will execute.
+    fn plan(&mut self, table: &Table, sequence: Sequence, batch: &Batch) -> Vec<NewlyExecuted> {
+        let mut fresh = Vec::with_capacity(batch.requests.len());
+        for (index, Unverified { body: request, .. }) in batch.requests.iter().enumerate() {
+            let Request { client, incarnation, floor, first, .. } = *request;
+            if !table.has(client) || floor > first {
+                continue;
+            }
+            let ahead = self.clients.entry(client).or_default();
+            ahead.last = sequence;
+            if incarnation > ahead.incarnation {
+                ahead.timestamps.clear();
+            }
+            (ahead.incarnation, ahead.floor) = (incarnation, floor).max((ahead.incarnation, ahead.floor));
+            while ahead.timestamps.first().is_some_and(|lowest| *lowest < ahead.floor) {
+                ahead.timestamps.pop_first();
+            }
+            for timestamp in request.timestamps() {
+                if self.look(table, request, timestamp) == Known::New {
+                    self.clients.entry(client).or_default().timestamps.insert(timestamp);
+                    let remark = bytes::Bytes::new();
+                    fresh.push(NewlyExecuted { client, incarnation, timestamp, request: index, remark });
+                }
+            }
+        }
+        fresh
+    }
+
+    #[cfg(feature = "sim")]
+    pub(super) fn footprint(&self, limits: &crate::group::Limits) -> [super::footprint::Held; 2] {
+        use super::footprint::Held;
+        let timestamps = self.clients.values().map(|ahead| ahead.timestamps.len()).max().unwrap_or(0);
+        [
+            Held::new("committed batches", self.batches.len(), limits.window),
+            Held::new("committed operations of one client", timestamps, limits.client_window.into()),
+        ]
+    }
+}
+
+impl<S: Service> Replica<S> {
+    /// From now on, the replica calls its service only for [quick](Service::is_quick) operations. For all others it
+    /// hands out [tasks](Self::poll_task), and goes on ordering and answering while they run. Without this, it
+    /// executes each batch and each read in the call that makes it possible.
+    pub fn hand_out_tasks(&mut self) {
+        self.tickets.get_or_insert_default();
+    }
+
+    /// The next task, if there is one. Poll for them whenever you poll for actions.
+    pub fn poll_task(&mut self, now: Instant) -> Option<Task> {
+        self.begin_step(now);
+        self.batch_task().or_else(|| self.reads.poll_task())
+    }
+
+    /// Handles the result of a task.
+    pub fn handle_finished(&mut self, now: Instant, finished: Finished) {
+        self.begin_step(now);
+        match finished.done {
+            Done::Read(served) => self.on_read_finished(finished.ticket, served),
+            Done::Batch(stage, served) => {
+                let Some((_, since)) = self.backlog.out.take_if(|(ticket, _)| *ticket == finished.ticket)
+                else {
+                    return;
+                };
+                self.excuses.task_took(now, now.since(since), self.configuration.limits.window);
+                if !self.is_halted() {
+                    let (batch, _) = self.backlog.batches.pop_front().expect("its batch is the first one");
+                    self.execute(&batch, Some((*stage, served)), false);
+                    self.execute_committed();
+                }
+            }
+        }
+        self.watch_progress();
+        self.conclude();
+    }
+
+    /// The last batch up to which all are committed here. Those after [`executed`](Self::executed) wait for their
+    /// tasks.
+    #[must_use]
+    pub fn committed(&self) -> Sequence {
+        Sequence(self.executed().0 + self.backlog.batches.len() as u64)
+    }
+
+    /// Whether this replica calls the service itself for an operation.
+    pub(super) fn runs_at_once(&self, operation: &[u8]) -> bool {
+        self.tickets.is_none() || self.execution.service().is_quick(operation)
+    }
+
+    fn is_quick(&self, batch: &Batch) -> bool {
+        let mut operations = batch.requests.iter().flat_map(|request| &request.body.operations);
+        self.tickets.is_none()
+            || batch.version <= self.version() && operations.all(|one| self.runs_at_once(one))
+    }
+
+    /// Whether the client of a request in the batch that was just executed has sent it to this replica, too.
+    pub(super) fn was_asked(&self, request: &Unverified<Request>) -> bool {
+        let ahead = self.backlog.clients.get(&request.body.client);
+        ahead.is_some_and(|ahead| ahead.has_asked) || self.admission.has(request)
+    }
+
+    /// Executes the committed batches up to the first gap, or adds them to the backlog.
+    pub(super) fn execute_committed(&mut self) {
+        while let Some((batch, _)) = self.backlog.batches.front().filter(|_| self.backlog.out.is_none())
+            && self.is_quick(batch)
+            && self.execution.admits(batch)
+        {
+            let (batch, _) = self.backlog.batches.pop_front().expect("found above");
+            self.execute(&batch, None, false);
+        }
+        while let Some(batch) = self.next_committed() {
+            if !self.backlog.is_empty() || !self.is_quick(&batch) {
+                self.add_to_backlog(batch);
+            } else if self.execution.admits(&batch) {
+                self.execute(&batch, None, true);
+            } else {
+                return; // the batch needs a newer build
+            }
+        }
+    }
+
+    fn next_committed(&self) -> Option<Batch> {
+        let sequence = self.committed().next();
+        let slot = self.log.slot(sequence)?;
+        let batch = match (&slot.learned, &slot.proposal) {
+            (Learned::Durable(batch), _) => batch,
+            (_, Some(proposal)) if slot.committed => &proposal.pre_prepare.batch,
+            _ => return None,
+        };
+        Some(self.without_failed_step(sequence, batch.clone()))
+    }
+
+    fn add_to_backlog(&mut self, batch: Batch) {
+        let fresh = self.backlog.plan(self.execution.table(), self.committed().next(), &batch);
+        for request in batch.requests.iter().filter(|request| self.admission.has(request)) {
+            self.backlog.note_asked(request.body.client);
+        }
+        self.backlog.batches.push_back((batch.clone(), Vec::new()));
+        self.on_progress(&batch, &fresh);
+        self.backlog.batches.back_mut().expect("pushed above").1 = fresh;
+    }
+
+    fn batch_task(&mut self) -> Option<Task> {
+        let (batch, fresh) = self.backlog.batches.front().filter(|_| self.backlog.out.is_none())?;
+        if self.is_halted() || !self.execution.admits(batch) {
+            return None;
+        }
+        let operation = |one: &NewlyExecuted| {
+            let request = &batch.requests[one.request].body;
+            let offset = usize::try_from(one.timestamp.0 - request.first.0).expect("in the request");
+            (!request.reconfigure).then(|| (one.client, request.operations[offset].clone()))
+        };
+        let work =
+            Work::Batch { version: batch.version, operations: fresh.iter().filter_map(operation).collect() };
+        let mut stage = self.execution.stage().fork();
+        stage.advance(batch.time);
+        let ticket = self.tickets.as_mut()?.draw();
+        self.backlog.out = Some((ticket, self.now));
+        Some(Task { ticket, stage, work })
+    }
+
+    /// Executes the next batch, unless a task has `done` that, and draws the consequences. `is_news`: the batch was
+    /// not in the backlog.
+    fn execute(&mut self, batch: &Batch, done: Option<(Stage, Vec<Served>)>, is_news: bool) {
+        self.keep_stage_for_reads();
+        if done.is_none() && !self.checkpoints.is_replaying() {
+            self.excuses.execute_inline(self.now);
+        }
+        let fresh = self.execution.execute(batch, done, &self.configuration, &self.keychain);
+        let sequence = self.executed();
+        self.note_failed_step(sequence, batch.version);
+        self.close_log();
+        if !self.checkpoints.is_replaying() && self.may_answer() {
+            self.reply(batch, &fresh);
+            if batch.seal {
+                self.seal(sequence, batch, &fresh);
+            }
+        }
+        if is_news {
+            self.on_progress(batch, &fresh);
+        } else {
+            self.backlog.clients.retain(|_, ahead| ahead.last > sequence);
+            self.start_view_timer(); // the batch may have set a boundary
+        }
+        self.start_pinned_reads();
+        if sequence.0.is_multiple_of(self.configuration.limits.checkpoint_period) {
+            self.take_checkpoint();
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Whether a STATUS is fresh, and how far away the other replicas are.
+//!
+//! Every replica can check a STATUS, so a faulty one can pass on old ones of the others. The rules, as events:
+//!
+//! * *with every STATUS*: send a stamp that is higher than all former ones. Echo the last stamps of some others, each
+//!   with the time since it arrived added.
+//! * *upon a STATUS whose stamp is not higher than the last one of its sender*: ignore it. Otherwise, its clock would
+//!   hold back the agreed time, and its sender's real ones would exceed their rate limit.
+//! * *upon the first stamp of a replica, or of its next process*: echo it at once.
+//! * *upon an echo of this replica's stamp*: the time since then is a round trip to the sender.
+//!
+//! Time-outs follow from the round trip to the nearest 2f other replicas, which f faulty ones can't make longer than
+//! that to a correct one. Until it is known, the replica assumes the longest one. A primary that is much farther away
+//! than these looks like one that delays its batches, and may be replaced by a nearer one.
+
+use std::time::Duration;
+
+use super::moments::OfMembers;
+use super::{Action, Ignored, Replica};
+use crate::crypto::Principal;
+use crate::group::{Group, ReplicaId};
+use crate::message::wire::added::{ECHOES_MAX, Stamp, Timing};
+use crate::service::Service;
+use crate::time::Instant;
+
+/// The longest round trip that time-outs follow at once. Beyond it, they double with each view that is left.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
+/// Older stamps are not echoed, and later echoes belong to an earlier process or one that was suspended.
+const ECHO_TIME: Duration = Duration::from_secs(4);
+
+/// The stamps of all replicas, and the round trips to them.
+#[derive(Debug)]
+pub(super) struct Distances {
+    peers: Vec<Peer>,
+    /// The microseconds of this replica's last stamp.
+    stamped: u64,
+    /// The replica whose stamp is echoed next.
+    turn: usize,
+    /// The round trip to the nearest 2f others, once it is known.
+    quorum: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Peer {
+    /// Its highest stamp, and when that arrived.
+    stamp: Option<(Stamp, Instant)>,
+    round_trip: Option<Duration>,
+}
+
+impl Distances {
+    pub(super) fn new(group: &Group) -> Self {
+        Self { peers: vec![Peer::default(); group.n() as usize], stamped: 0, turn: 0, quorum: None }
+    }
+
+    /// The round trip to the nearest 2f other replicas, if it is known.
+    pub(super) fn measured(&self) -> Option<Duration> {
+        self.quorum
+    }
+
+    /// The same, or the longest one.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.quorum.unwrap_or(ROUND_TRIP_MAX)
+    }
+}
+
+impl OfMembers for Distances {
+    fn forget(&mut self, replaced: ReplicaId) {
+        self.peers[replaced.index()] = Peer::default();
+    }
+}
+
+/// Microseconds modulo 2^32.
+fn wrapped(micros: u64) -> u32 {
+    u32::try_from(micros % (1 << 32)).expect("below 2^32")
+}
+
+impl<S: Service> Replica<S> {
+    /// The timing for the next STATUS.
+    pub(super) fn timing(&mut self) -> Timing {
+        let (now, distances) = (self.now, &mut self.distances);
+        distances.stamped = (now.0 / 1000).max(distances.stamped + 1);
+        let epoch = self.keychain.announcement().map_or(0, |key| key.epoch);
+        let stamp = Some(Stamp { epoch, micros: distances.stamped });
+        let peers = self.group.replicas().zip(&distances.peers).collect::<Vec<_>>();
+        let (before, from) = peers.split_at(distances.turn);
+        let echo = |(id, peer): &(ReplicaId, &Peer)| {
+            let (stamp, at) = peer.stamp.filter(|(_, at)| now.since(*at) < ECHO_TIME)?;
+            Some((*id, wrapped(stamp.micros.wrapping_add(now.0.saturating_sub(at.0) / 1000))))
+        };
+        let echoes: Vec<_> = from.iter().chain(before).filter_map(echo).take(ECHOES_MAX).collect();
+        distances.turn = echoes.last().map_or(0, |(id, _)| id.index() + 1);
+        Timing { clock_ms: Some(self.own_clock_ms()), stamp, echoes }
+    }
+
+    /// Handles the timing of a STATUS; returns whether the rest of it has to be handled.
+    pub(super) fn hear_timing(&mut self, from: ReplicaId, timing: &Timing) -> bool {
+        let (now, peer) = (self.now, &mut self.distances.peers[from.index()]);
+        let last = peer.stamp.map(|(stamp, _)| stamp);
+        if let Some(stamp) = timing.stamp {
+            if last.is_some_and(|last| stamp <= last) {
+                self.put_aside(Ignored::Repeated);
+                return false;
+            }
+            peer.stamp = Some((stamp, now));
+        }
+        if let Some((_, echo)) = timing.echoes.iter().find(|(id, _)| *id == self.me) {
+            // It is negative if the sender's clock runs faster.
+            let micros = wrapped(now.0 / 1000).wrapping_sub(*echo).cast_signed();
+            let length = Duration::from_micros(micros.unsigned_abs().into());
+            if length < ECHO_TIME {
+                let trip = if micros < 0 { Duration::ZERO } else { length.min(ROUND_TRIP_MAX) };
+                peer.round_trip = Some(peer.round_trip.map_or(trip, |before| (before + trip) / 2));
+                let mut trips: Vec<_> =
+                    self.distances.peers.iter().filter_map(|peer| peer.round_trip).collect();
+                trips.sort_unstable();
+                self.distances.quorum = trips.get(self.group.quorum() as usize - 2).copied();
+            }
+        }
+        if timing.stamp.is_some_and(|stamp| last.is_none_or(|last| last.epoch < stamp.epoch)) {
+            self.echo(from);
+        }
+        if let Some(clock_ms) = timing.clock_ms {
+            self.hear_clock(from, clock_ms, timing.stamp.is_some());
+        }
+        timing.clock_ms.is_some() || timing.stamp.is_none()
+    }
+
+    /// Sends a replica a STATUS only for its echo, which has no clock.
+    fn echo(&mut self, to: ReplicaId) {
+        let (now, period) = (self.now, self.settings.status_period);
+        if !self.is_halted() && self.allowances[to.index()].echo.take(now, period, 1, 1) {
+            self.distances.turn = to.index();
+            let timing = Timing { clock_ms: None, ..self.timing() };
+            let message = self.status_with(&timing);
+            self.actions.push_back(Action::Send { to: Principal::Replica(to), message });
+        }
+    }
+}

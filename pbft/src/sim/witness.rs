@@ -1,0 +1,79 @@
+//! The service of a simulated replica, which records what it executes.
+
+use std::cell::{Cell, RefCell};
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use crate::group::{ClientId, Sequence};
+use crate::service::{Context, NotReadOnly, Service, State};
+
+/// An executed operation, as the service saw it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Executed {
+    /// The batch.
+    pub sequence: Sequence,
+    /// The client.
+    pub client: ClientId,
+    /// The operation.
+    pub operation: Bytes,
+    /// The result; `None` if the service panicked.
+    pub result: Option<Bytes>,
+}
+
+/// A service that records the executed operations.
+#[derive(Debug)]
+pub(super) struct Witness<S> {
+    pub(super) service: S,
+    pub(super) seen: Rc<RefCell<Vec<Executed>>>,
+    /// Whether the next operation is executed incorrectly.
+    pub(super) strays: Rc<Cell<bool>>,
+    pub(super) versions: RangeInclusive<u32>,
+}
+
+/// A page that only incorrect executions write.
+const STRAY_PAGE: u64 = (1 << 30) - 1;
+
+impl<S: Service> Service for Witness<S> {
+    fn versions(&self) -> RangeInclusive<u32> {
+        self.versions.clone()
+    }
+
+    fn migrate(&self, from: u32, to: u32, state: &mut State) {
+        self.service.migrate(from, to, state);
+    }
+
+    fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
+        self.execute_with_remark(context, operation, state).0
+    }
+
+    fn execute_with_remark(&self, context: &Context, operation: &[u8], state: &mut State) -> (Bytes, Bytes) {
+        if self.strays.take() {
+            state.write(STRAY_PAGE, &context.sequence.0.to_be_bytes());
+        }
+        let index = self.seen.borrow().len();
+        self.seen.borrow_mut().push(Executed {
+            sequence: context.sequence,
+            client: context.client,
+            operation: Bytes::copy_from_slice(operation),
+            result: None,
+        });
+        let (result, remark) = self.service.execute_with_remark(context, operation, state);
+        self.seen.borrow_mut()[index].result = Some(result.clone());
+        (result, remark)
+    }
+
+    fn read_with_remark(
+        &self,
+        context: &Context,
+        operation: &[u8],
+        state: &State,
+    ) -> Result<(Bytes, Bytes), NotReadOnly> {
+        self.service.read_with_remark(context, operation, state)
+    }
+
+    fn is_quick(&self, operation: &[u8]) -> bool {
+        self.service.is_quick(operation)
+    }
+}

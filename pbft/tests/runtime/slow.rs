@@ -1,0 +1,119 @@
+//! Tests operations and reads that do not return until the test lets them.
+
+use std::sync::{Condvar, Mutex};
+
+use quorate_pbft::{View, runtime::start_parallel};
+
+use super::*;
+
+const READ: Options = Options { read_only: true, receipt: false };
+
+/// Counts its operations. Those that say `wait`, and such reads, wait until the gate opens.
+#[derive(Default)]
+struct Gate {
+    is_open: Mutex<bool>,
+    opened: Condvar,
+    /// The number of calls that have come to it, on all replicas.
+    came: watch::Sender<usize>,
+}
+
+impl Gate {
+    fn pass(&self, operation: &[u8]) {
+        if operation == b"wait" {
+            self.came.send_modify(|came| *came += 1);
+            drop(self.opened.wait_timeout_while(self.is_open.lock().unwrap(), PATIENCE, |is_open| !*is_open));
+        }
+    }
+
+    fn open(&self) {
+        *self.is_open.lock().unwrap() = true;
+        self.opened.notify_all();
+    }
+
+    async fn has(&self, calls: usize) {
+        timeout(PATIENCE, self.came.subscribe().wait_for(|came| *came >= calls)).await.unwrap().unwrap();
+    }
+}
+
+impl Service for Gate {
+    fn execute(&self, _: &Context, operation: &[u8], state: &mut State) -> Bytes {
+        self.pass(operation);
+        let count = state.page(0).first().map_or(1, |count| count + 1);
+        state.write(0, &[count]);
+        vec![count].into()
+    }
+
+    fn read_with_remark(
+        &self,
+        _: &Context,
+        operation: &[u8],
+        state: &State,
+    ) -> Result<(Bytes, Bytes), NotReadOnly> {
+        self.pass(operation);
+        Ok((Bytes::copy_from_slice(state.page(0)), Bytes::copy_from_slice(operation)))
+    }
+}
+
+/// A group whose replicas share a gate, and a client that is connected to all of them.
+async fn group() -> (Cluster, Client, Arc<Gate>) {
+    let (mut cluster, gate) = (Cluster::new(false, TransportSettings::default()), Arc::<Gate>::default());
+    for (index, identity) in (0..).map(ReplicaId).zip(KEYS.replicas.clone()) {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        cluster.book.send_modify(|book| book.set(index, listener.local_addr().unwrap()));
+        let (peers, seed) = (cluster.book.subscribe(), cluster.rng.next_seed());
+        let setup = ReplicaSetup::new(configuration(), index, identity, listener, peers, seed);
+        cluster.replicas.push(Some(start_parallel(setup, Arc::clone(&gate)).await.unwrap()));
+    }
+    let mut setup = cluster.client_setup(0);
+    setup.settings.read_timeout = PATIENCE; // other tests keep the processors busy
+    let client = Client::connect(setup).unwrap();
+    client.status().wait_for(|status| status.connected.len() == 4).await.unwrap();
+    for index in 0..4 {
+        cluster.until(index, |status| status.connected.len() == 3 && status.clients == 1).await;
+    }
+    (cluster, client, gate)
+}
+
+/// The result, whether it was ordered, and the remark.
+fn ask(
+    client: &Client,
+    operation: &'static str,
+    options: Options,
+) -> tokio::task::JoinHandle<(Bytes, bool, Bytes)> {
+    let client = client.clone();
+    tokio::spawn(async move {
+        let (reply, _, remark) =
+            client.invoke_with_remark(operation.into(), options, PATIENCE).await.unwrap();
+        (reply.result, reply.sequence > Sequence(0), remark)
+    })
+}
+
+#[tokio::test]
+async fn reads_and_writes_pass_more_slow_reads_than_there_are_processors() {
+    let (_cluster, client, gate) = group().await;
+    let count = thread::available_parallelism().unwrap().get() + 1;
+    let slow: Vec<_> = (0..count).map(|_| ask(&client, "wait", READ)).collect();
+    gate.has(4 * count).await;
+    assert_eq!(ask(&client, "quick", READ).await.unwrap(), (Bytes::new(), false, "quick".into()));
+    assert_eq!(ask(&client, "quick", Options::default()).await.unwrap().0, [1][..]);
+    gate.open();
+    for read in slow {
+        assert_eq!(read.await.unwrap(), (Bytes::new(), false, "wait".into()), "it saw the state before");
+    }
+    assert_eq!(*gate.came.borrow(), 4 * count, "each replica has executed each read once");
+}
+
+#[tokio::test]
+async fn replicas_answer_reads_and_replace_their_primary_while_they_execute() {
+    let (mut cluster, client, gate) = group().await;
+    let slow = ask(&client, "wait", Options::default());
+    gate.has(4).await;
+    assert_eq!(ask(&client, "quick", READ).await.unwrap(), (Bytes::new(), false, "quick".into()));
+    let primary = cluster.status(0).borrow().primary.index();
+    let (view, backup) = (cluster.status(primary).borrow().view, (primary + 1) % 4);
+    cluster.replicas[primary] = None;
+    let next = ask(&client, "quick", Options::default());
+    cluster.until(backup, |status| status.view >= View(view.0 + 1) && !status.changing).await;
+    gate.open();
+    assert_eq!([slow.await.unwrap().0, next.await.unwrap().0], [[1], [2]].map(|count| count.to_vec()));
+}
