@@ -14,6 +14,10 @@ pub(super) fn describe() {
     describe_gauge!("quorate_replica_view", "Current PBFT view of the replica");
     describe_gauge!("quorate_replica_executed", "Number of the last batch that the replica executed");
     describe_gauge!("quorate_replica_peers", "Number of other replicas to which the replica is connected");
+    describe_gauge!(
+        "quorate_replica_time_ahead_seconds",
+        "How long the agreed time will stand still, because the clocks were ahead"
+    );
     describe_gauge!("quorate_replica_state_entries", "Number of entries in the state that the replica keeps");
     describe_gauge!("quorate_replica_state_bytes", "Length of all keys and values in that state");
     describe_counter!("quorate_replica_refused_total", "Messages that the replica refused, by kind");
@@ -34,6 +38,7 @@ impl PodMetrics<'_> {
         self.set("quorate_replica_view", number(status.view));
         self.set("quorate_replica_executed", number(status.last_executed));
         self.set("quorate_replica_peers", f64::from(status.connected_peers));
+        self.set("quorate_replica_time_ahead_seconds", number(status.time_ahead_s));
         if let (Some(entries), Some(bytes)) = (status.state_entries, status.state_bytes) {
             self.set("quorate_replica_state_entries", number(entries));
             self.set("quorate_replica_state_bytes", number(bytes));

@@ -219,6 +219,9 @@ pub struct ProcessStatus {
     /// The length of all keys and values in the state that a replica keeps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_bytes: Option<u64>,
+    /// For how many more seconds the time that a replica's function sees stands still, because the clocks were ahead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_ahead_s: Option<u64>,
 }
 
 /// One queue.

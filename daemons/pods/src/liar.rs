@@ -36,10 +36,14 @@ impl<S> Liar<S> {
         });
         Ok(Self { service, lies })
     }
-}
 
-fn lie(result: &Bytes) -> Bytes {
-    [&result[..], &[0x55]].concat().into()
+    /// What it makes of a result and its remark.
+    fn told(&self, (result, remark): (Bytes, Bytes)) -> (Bytes, Bytes) {
+        if !self.lies.load(Ordering::Relaxed) {
+            return (result, remark);
+        }
+        ([&result[..], &[0x55]].concat().into(), Bytes::from_static(b"a lie"))
+    }
 }
 
 impl<S: Service> Service for Liar<S> {
@@ -56,15 +60,23 @@ impl<S: Service> Service for Liar<S> {
     }
 
     fn execute_with_remark(&self, context: &Context, operation: &[u8], state: &mut State) -> (Bytes, Bytes) {
-        let (result, remark) = self.service.execute_with_remark(context, operation, state);
-        if !self.lies.load(Ordering::Relaxed) {
-            return (result, remark);
-        }
-        (lie(&result), Bytes::from_static(b"a lie"))
+        self.told(self.service.execute_with_remark(context, operation, state))
     }
 
     fn read(&self, context: &Context, operation: &[u8], state: &State) -> Result<Bytes, NotReadOnly> {
-        let result = self.service.read(context, operation, state)?;
-        Ok(if self.lies.load(Ordering::Relaxed) { lie(&result) } else { result })
+        self.read_with_remark(context, operation, state).map(|(result, _)| result)
+    }
+
+    fn read_with_remark(
+        &self,
+        context: &Context,
+        operation: &[u8],
+        state: &State,
+    ) -> Result<(Bytes, Bytes), NotReadOnly> {
+        self.service.read_with_remark(context, operation, state).map(|truth| self.told(truth))
+    }
+
+    fn is_quick(&self, operation: &[u8]) -> bool {
+        self.service.is_quick(operation)
     }
 }

@@ -6,5 +6,6 @@ mod call;
 pub mod liar;
 pub mod program;
 pub mod replica;
+mod room;
 mod state;
 pub mod worker;

@@ -2,6 +2,7 @@
 
 use crate::{
     call::execute,
+    room::{Room, calls_at_once},
     state::{StateModule, StateSize},
 };
 use bytes::Bytes;
@@ -17,14 +18,10 @@ use quorate_pbft::{Context, NotReadOnly, Service, State, crypto::SeedRng};
 use quorate_request::{FunctionLimits, code};
 use quorate_wasm::{ENGINE, Module, Surroundings, World};
 use sha2::{Digest as _, Sha256};
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::SystemTime,
-};
+use std::{sync::Arc, time::SystemTime};
 
-/// Calls that may use more memory than this run one after another. In Kubernetes, a pod's memory limit has room for one
-/// of them.
-const LARGE: u32 = 64 << 20;
+/// The longest operation of a built-in function that is certainly quick, in bytes.
+const QUICK_BYTES: usize = 256;
 
 /// A function as its pods execute it.
 #[derive(Clone)]
@@ -49,8 +46,7 @@ struct DeployedModule {
     limits: FunctionLimits,
     /// The set, so that no other one has the same random numbers.
     set: String,
-    /// Locked during a call that may use much memory.
-    large: Mutex<()>,
+    room: Room,
 }
 
 impl Program {
@@ -88,7 +84,7 @@ impl Program {
             export: file.export.clone(),
             limits: file.limits,
             set: spec.set.clone(),
-            large: Mutex::default(),
+            room: Room::default(),
         };
         Ok(Self { function, code: Code::Deployed(Arc::new(deployed)) })
     }
@@ -107,9 +103,29 @@ impl Program {
         }
     }
 
+    fn deployed(&self) -> Option<&DeployedModule> {
+        match &self.code {
+            Code::Deployed(deployed) => Some(deployed),
+            Code::BuiltIn(_) | Code::State(_) => None,
+        }
+    }
+
     /// Whether its results may depend on the time or on random numbers.
     pub(crate) fn sees_the_world(&self) -> bool {
-        matches!(&self.code, Code::Deployed(deployed) if deployed.module.sees_the_world())
+        self.deployed().is_some_and(|deployed| deployed.module.sees_the_world())
+    }
+
+    /// How many of its operations a process executes at once.
+    pub(crate) fn calls_at_once(&self) -> usize {
+        calls_at_once(&self.deployed().map(|deployed| deployed.limits).unwrap_or_default())
+    }
+
+    /// Whether an operation with operands of this length certainly takes only microseconds. The work of the other
+    /// built-in functions depends on the values, and a deployed one may run until its fuel is used up.
+    pub(crate) fn is_quick_with(&self, bytes: usize) -> bool {
+        use BuiltIn::{Abs, Add, Ceil, Div, Floor, Max, Min, Mul, Sub};
+        bytes <= QUICK_BYTES
+            && matches!(self.code, Code::BuiltIn(Add | Sub | Mul | Div | Min | Max | Abs | Floor | Ceil))
     }
 
     /// The operation as the replicas order it; `None` if it belongs to another function or module.
@@ -208,8 +224,6 @@ impl DeployedModule {
     /// The answer and the log are the same on every replica that sees the same world, because functions have no state,
     /// and their fuel is counted.
     fn execute(&self, call: &Call<'_>, world: &World) -> (Answer, Bytes) {
-        let _alone =
-            (self.limits.memory > LARGE).then(|| self.large.lock().unwrap_or_else(PoisonError::into_inner));
         let executed = execute(&self.module, call, world, Surroundings::default());
         (executed.answer, executed.log)
     }
@@ -246,20 +260,33 @@ impl Service for Program {
         if let Code::State(module) = &self.code {
             return module.execute(context, operation, state);
         }
+        let _place = self.deployed().and_then(|deployed| deployed.room.enter_ordered(&deployed.limits));
         let world = self.agreed_world(context, state);
         self.answer_and_log(operation, &world)
     }
 
     fn read(&self, context: &Context, operation: &[u8], state: &State) -> Result<Bytes, NotReadOnly> {
+        self.read_with_remark(context, operation, state).map(|(answer, _)| answer)
+    }
+
+    fn read_with_remark(
+        &self,
+        context: &Context,
+        operation: &[u8],
+        state: &State,
+    ) -> Result<(Bytes, Bytes), NotReadOnly> {
         if let Code::State(module) = &self.code {
             return Ok(module.read(context, operation, state));
         }
         if self.sees_the_world() {
             return Err(NotReadOnly);
         }
-        let (answer, log) = self.answer_and_log(operation, &World::default());
-        // Only the answers of ordered operations come with a log.
-        if log.is_empty() { Ok(answer) } else { Err(NotReadOnly) }
+        let _place = self.deployed().map(|deployed| deployed.room.enter(&deployed.limits));
+        Ok(self.answer_and_log(operation, &World::default()))
+    }
+
+    fn is_quick(&self, operation: &[u8]) -> bool {
+        self.is_quick_with(operation.len())
     }
 }
 

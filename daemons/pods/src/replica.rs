@@ -62,7 +62,7 @@ pub fn run_to_play(spec: PodSpec, attachment: Attachment) -> Running<Result<(), 
     Box::pin(run_program(spec, attachment, Liar::on_signal))
 }
 
-async fn run_program<S: Service + Send + 'static>(
+async fn run_program<S: Service + Send + Sync + 'static>(
     spec: PodSpec,
     attachment: Attachment,
     wrap: impl FnOnce(Program) -> io::Result<S>,
@@ -81,7 +81,7 @@ async fn run_program<S: Service + Send + 'static>(
 pub async fn run_as(
     spec: PodSpec,
     attachment: Attachment,
-    service: impl Service + Send + 'static,
+    service: impl Service + Send + Sync + 'static,
     adjust: impl FnOnce(&mut ReplicaSetup),
 ) -> Result<(), ReplicaError> {
     let ports = ports(&spec, attachment.peers, attachment.ended).await?;
@@ -132,7 +132,7 @@ async fn serve_as(
     spec: PodSpec,
     (listener, transport, peers, mut ended): Ports,
     send: impl Fn(&FromPod),
-    (service, size): (impl Service + Send + 'static, Option<Arc<StateSize>>),
+    (service, size): (impl Service + Send + Sync + 'static, Option<Arc<StateSize>>),
     adjust: impl FnOnce(&mut ReplicaSetup),
 ) -> Result<(), ReplicaError> {
     let index =
@@ -159,7 +159,7 @@ async fn serve_as(
         setup.state = Some(initial_state(&spec, path)?);
     }
     adjust(&mut setup);
-    let mut handle = runtime::start(setup, service).await?;
+    let mut handle = runtime::start_parallel(setup, service).await?;
     let (reporter, health) = tonic_health::server::health_reporter();
     send(&listening);
     // The replica takes part in consensus from here on. Whether enough replicas do is the worker's readiness.
@@ -282,7 +282,7 @@ impl Replica for StatusOf {
         &self,
         _: Request<ReplicaStatusRequest>,
     ) -> Result<Response<ReplicaStatusResponse>, Status> {
-        let status = self.status.borrow().clone();
+        let (status, details) = (self.status.borrow().clone(), self.details.borrow().clone());
         let ignored = status.ignored.into_iter().map(|(kind, count)| (format!("{kind:?}"), count));
         let refused = status.refused.into_iter().map(|(kind, count)| (kind.to_owned(), count));
         let size = self.size.as_ref().and_then(|size| size.get());
@@ -294,9 +294,10 @@ impl Replica for StatusOf {
             stable: status.stable.0,
             connected_peers: u32::try_from(status.connected.len()).unwrap_or(u32::MAX),
             refused: ignored.chain(refused).collect(),
-            readiness: self.details.borrow().condition.to_owned(),
+            readiness: details.condition.to_owned(),
             state_entries: size.map(|(entries, _)| entries),
             state_bytes: size.map(|(_, bytes)| bytes),
+            time_ahead_s: details.time_ahead_s,
         }))
     }
 }

@@ -7,14 +7,17 @@
 //! The module is a part of the state, so another version becomes current with one operation on all replicas, and a
 //! replica that restarts executes each operation with the module that was current then.
 
-use crate::call::{Executed, execute, limits_of};
+use crate::{
+    call::{Executed, execute, limits_of},
+    room::Room,
+};
 use bytes::Bytes;
 use quorate_core::function::{
     Answer,
     state::{CallId, ENTRIES as LIST, InstalledCode, MIGRATE, StateCall, StateEntries, StateOperation},
 };
 use quorate_dag::{Limits, Value};
-use quorate_pbft::{Context, SortedMap, State};
+use quorate_pbft::{Context, Sequence, SortedMap, State};
 use quorate_wasm::{
     CallError, Changes, Entries, Input, Module, Signature, Surroundings, VALUE_BYTES_MAX, World,
 };
@@ -56,22 +59,29 @@ pub(crate) struct StateModule {
     /// The module that was used last. Compiling it takes long.
     compiled: Mutex<Arc<Module>>,
     size: Arc<StateSize>,
+    room: Room,
 }
 
 /// The size of a state when its replica last used it, for other threads. A replica that has just copied its state has not
 /// used it yet.
 #[derive(Debug, Default)]
-pub(crate) struct StateSize(Mutex<Option<(u64, u64)>>);
+pub(crate) struct StateSize(Mutex<Option<(Sequence, Totals)>>);
 
 impl StateSize {
-    fn note(&self, state: &State) {
-        let Totals { entries, bytes, .. } = Totals::of(state);
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((entries, bytes));
+    /// Reads may see earlier states than the last operation.
+    fn note(&self, context: &Context, state: &State) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.is_none_or(|(sequence, _)| sequence <= context.sequence) {
+            *known = Some((context.sequence, Totals::of(state)));
+        }
     }
 
     /// The number of entries, and the length of their keys and values.
     pub(crate) fn get(&self) -> Option<(u64, u64)> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .map(|(_, totals)| (totals.entries, totals.bytes))
     }
 }
 
@@ -165,7 +175,7 @@ fn installed(state: &State) -> Option<InstalledCode> {
 
 impl StateModule {
     pub(crate) fn new(set: String, module: Module) -> Self {
-        Self { set, compiled: Mutex::new(Arc::new(module)), size: Arc::default() }
+        Self { set, compiled: Mutex::new(Arc::new(module)), size: Arc::default(), room: Room::default() }
     }
 
     pub(crate) fn size(&self) -> Arc<StateSize> {
@@ -181,29 +191,31 @@ impl StateModule {
             }
             None => (Answer::Invalid.to_bytes(), Bytes::new()),
         };
-        self.size.note(state);
+        self.size.note(context, state);
         answered
     }
 
-    /// The encoded answer to an operation that was not ordered.
-    pub(crate) fn read(&self, context: &Context, operation: &[u8], state: &State) -> Bytes {
-        self.size.note(state);
+    /// The encoded answer to an operation that was not ordered, and the function's log.
+    pub(crate) fn read(&self, context: &Context, operation: &[u8], state: &State) -> (Bytes, Bytes) {
+        self.size.note(context, state);
+        let needs_order = (Answer::NeedsOrder.to_bytes(), Bytes::new());
         let Some(StateOperation::Call(asked)) = StateOperation::from_bytes(operation) else {
-            return Answer::NeedsOrder.to_bytes();
+            return needs_order;
         };
         if let Some(answer) = ANSWERS.get(state, &asked.id.to_bytes()) {
-            return answer.into_owned().into();
+            return (answer.into_owned().into(), Bytes::new());
         }
+        let _place = self.room.enter(&asked.call.limits);
         let Executed { answer, log, changes, saw_time } = self.run(context, &asked, state);
-        // The agreed time is old if nothing was ordered for a while, and only ordered operations have a log.
-        let is_pure = changes.is_empty() && log.is_empty() && !saw_time;
-        if is_pure { answer } else { Answer::NeedsOrder }.to_bytes()
+        // The agreed time is old if nothing was ordered for a while.
+        if changes.is_empty() && !saw_time { (answer.to_bytes(), log) } else { needs_order }
     }
 
     fn call(&self, context: &Context, asked: &StateCall<'_>, state: &mut State) -> (Bytes, Bytes) {
         if let Some(answer) = ANSWERS.get(state, &asked.id.to_bytes()) {
             return (answer.into_owned().into(), Bytes::new());
         }
+        let _place = self.room.enter_ordered(&asked.call.limits);
         let Executed { mut answer, log, changes, .. } = self.run(context, asked, state);
         // Calls without an effect can be repeated.
         if changes.is_empty() {

@@ -1,8 +1,10 @@
 //! The worker: it receives a stream of operations of one function and executes them itself or through the
 //! replicas of its set.
 //!
-//! An unreplicated worker (`replication = "none"`) executes operations itself. A replicated one is the PBFT
-//! client of its set: the replicas order and execute every operation, and 2f+1 equal replies form the answer.
+//! An unreplicated worker (`replication = "none"`) executes operations itself, side by side. A replicated one is the
+//! PBFT client of its set, and 2f+1 equal replies form the answer. The result of a pure function does not depend on the
+//! order of its calls, so each replica executes a call as soon as it arrives: that takes one round trip and no journal.
+//! An order is needed for receipts, which prove a position in the history, and for functions that see the agreed time.
 //! Both count the operations in flight over all streams and answer BUSY if all slots are occupied.
 //!
 //! The gRPC health service has two entries: the whole server (`""`) is serving as long as the process works,
@@ -14,7 +16,6 @@ mod invoke;
 mod outcome;
 mod replicated;
 mod state;
-mod unordered;
 
 pub use error::WorkerError;
 
@@ -32,10 +33,13 @@ use quorate_pbft::runtime::Client;
 use replicated::{Connect, Replicas};
 use state::StateCalls;
 use std::sync::Arc;
-use tokio::{net::TcpListener, sync::watch, task::LocalSet};
+use tokio::{
+    net::TcpListener,
+    sync::{Semaphore, watch},
+    task::LocalSet,
+};
 use tonic::{server::NamedService, service::Routes};
 use tonic_health::ServingStatus;
-use unordered::Unordered;
 
 /// Runs a worker with all its connections on this thread until its attachment ends.
 ///
@@ -81,13 +85,13 @@ async fn serve_with(
     let program = Program::of(&spec)?;
     let (address, network) = (listener.local_addr()?, spec.network()?);
     let executor = match spec.replication {
-        Replication::None => Executor::Plain,
+        Replication::None => Executor::Plain(Semaphore::new(program.calls_at_once())),
         Replication::Byzantine { .. } => {
             let replicas = Replicas::connect(&spec, &network, peers, connect)?;
             if program.function().keeps_state() {
                 Executor::State(replicas, StateCalls::of(&spec)?)
             } else {
-                Executor::Replicated(replicas, Unordered::of(&program))
+                Executor::Replicated(replicas)
             }
         }
     };

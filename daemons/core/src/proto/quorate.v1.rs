@@ -184,6 +184,9 @@ pub struct ReplicaStatusResponse {
     pub state_entries: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "10")]
     pub state_bytes: ::core::option::Option<u64>,
+    /// For how many more seconds the agreed time stands still, because the clocks were ahead.
+    #[prost(uint64, tag = "11")]
+    pub time_ahead_s: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckpointRequest {}

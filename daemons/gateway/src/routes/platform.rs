@@ -86,6 +86,7 @@ fn of_daemon(daemon: DaemonRecord) -> ProcessStatus {
         view: None,
         primary: None,
         state_bytes: None,
+        time_ahead_s: None,
     }
 }
 
@@ -108,6 +109,7 @@ fn of_member(daemon: &str, set: &SetRecord, member: &Member) -> ProcessStatus {
         view: None,
         primary: None,
         state_bytes: None,
+        time_ahead_s: None,
     }
 }
 
@@ -142,6 +144,7 @@ fn of_replica(
         view: view.map(|status| status.view),
         primary: view.map(|status| status.leads),
         state_bytes: view.and_then(|status| status.state_bytes),
+        time_ahead_s: view.map(|status| status.time_ahead_s).filter(|seconds| *seconds > 0),
         ..member
     }
 }

@@ -89,7 +89,8 @@ impl Replica {
     }
 
     fn read(&self, node: u32, export: &'static str) -> Answer {
-        let answer = self.module.read(&self.context(), &self.asked(node, export).to_bytes(), &self.state);
+        let (answer, _) =
+            self.module.read(&self.context(), &self.asked(node, export).to_bytes(), &self.state);
         Answer::from_bytes(&answer).expect("an answer")
     }
 }

@@ -4,7 +4,6 @@ use super::{
     outcome::{failure, outcome_of},
     replicated::Replicas,
     state::StateCalls,
-    unordered::Unordered,
 };
 use crate::program::Program;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
@@ -21,10 +20,10 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::{
-    sync::{mpsc, watch},
+    sync::{Semaphore, mpsc, watch},
     task::spawn_blocking,
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -34,15 +33,12 @@ use tonic::{Request, Response, Status, Streaming};
 /// read from this stream.
 const RESPONSES: usize = 16;
 
-/// The time after which the outcomes of a part of a batch are sent.
-const PART: Duration = Duration::from_millis(1);
-
 /// The executor of operations.
 pub(super) enum Executor {
-    /// This process.
-    Plain,
+    /// This process, with a permit for each operation that may run at once.
+    Plain(Semaphore),
     /// The replicas of its set.
-    Replicated(Replicas, Unordered),
+    Replicated(Replicas),
     /// The replicas of its set, which keep the state of a module.
     State(Replicas, StateCalls),
 }
@@ -50,8 +46,8 @@ pub(super) enum Executor {
 impl Executor {
     fn replicas(&self) -> Option<&Replicas> {
         match self {
-            Self::Plain => None,
-            Self::Replicated(replicas, _) | Self::State(replicas, _) => Some(replicas),
+            Self::Plain(_) => None,
+            Self::Replicated(replicas) | Self::State(replicas, _) => Some(replicas),
         }
     }
 
@@ -195,27 +191,16 @@ impl Stream {
                 request = requests.next() => {
                     // An error means that the connection has ended, which the client notices, too.
                     let Some(Ok(request)) = request else { return };
-                    match &*self.executor {
-                        Executor::Plain => {
-                            if self.execute(request).await.is_err() {
-                                return;
-                            }
-                        }
-                        Executor::Replicated(..) => {
-                            for operation in request.operations {
-                                match self.invoke(&operation) {
-                                    Ok(invocation) => running.push(invocation),
-                                    Err(refusal) => done.push(*refusal),
-                                }
-                            }
-                        }
-                        Executor::State(..) => {
-                            for operation in request.operations {
-                                match self.slots.take() {
-                                    Some(slot) => running.push(self.call_state(operation, slot)),
-                                    None => done.push(busy(operation.tag)),
-                                }
-                            }
+                    for operation in request.operations {
+                        let Some(slot) = self.slots.take() else {
+                            done.push(busy(operation.tag));
+                            continue;
+                        };
+                        let bytes = operation.left.len() + operation.right.len();
+                        if matches!(*self.executor, Executor::Plain(_)) && self.program.is_quick_with(bytes) {
+                            done.push(execute(&self.program, &operation));
+                        } else {
+                            running.push(self.start(operation, slot));
                         }
                     }
                 }
@@ -231,73 +216,21 @@ impl Stream {
         }
     }
 
-    /// Lets the replicas execute an operation.
-    fn invoke(
-        &self,
-        operation: &proto::Operation,
-    ) -> Result<BoxFuture<'static, proto::Outcome>, Box<proto::Outcome>> {
-        let tag = operation.tag;
-        let agreed =
-            self.program.agreed(operation).ok_or_else(|| Box::new(invalid(&self.program, operation)))?;
-        let slot = self.slots.take().ok_or_else(|| Box::new(busy(tag)))?;
-        let patience = Duration::from_millis(operation.patience_ms.into());
-        let (executor, receipt) = (Arc::clone(&self.executor), operation.receipt);
-        Ok(Box::pin(async move {
-            let Executor::Replicated(replicas, unordered) = &*executor else {
-                unreachable!("it has replicas without state")
-            };
-            let (since, options) =
-                (Instant::now(), Options { receipt, read_only: unordered.suffices(receipt) });
-            let outcome = match replicas.invoke(agreed, options, patience).await {
-                Ok((answer, proof, log)) => {
-                    unordered.learn(since.elapsed(), &log);
-                    let repeatable = unordered.is_pure();
-                    proto::Outcome { repeatable, ..outcome_of(tag, answer, proof, log) }
-                }
-                Err((kind, detail)) => failure(tag, kind, detail),
-            };
-            drop(slot);
-            outcome
-        }))
-    }
-
-    /// Lets the replicas of a module that keeps state execute an operation.
-    fn call_state(&self, operation: proto::Operation, slot: Slot) -> BoxFuture<'static, proto::Outcome> {
-        let executor = Arc::clone(&self.executor);
+    /// Starts an operation, which has its slot until it ends.
+    fn start(&self, operation: proto::Operation, slot: Slot) -> BoxFuture<'static, proto::Outcome> {
+        let (executor, program) = (Arc::clone(&self.executor), self.program.clone());
         Box::pin(async move {
-            let Executor::State(replicas, calls) = &*executor else { unreachable!("it keeps state") };
-            let outcome = calls.call(replicas, &operation).await;
-            drop(slot);
-            outcome
-        })
-    }
-
-    /// Executes a batch in this process, in parts, so that long operations don't delay the first outcomes.
-    async fn execute(&self, request: InvokeRequest) -> Result<(), Gone> {
-        let mut operations = request.operations.into_iter();
-        while operations.len() > 0 {
-            let (program, slots) = (self.program.clone(), Arc::clone(&self.slots));
-            let execute = move || {
-                let (since, mut outcomes) = (Instant::now(), Vec::new());
-                while since.elapsed() < PART
-                    && let Some(asked) = operations.next()
-                {
-                    outcomes.push(outcome(&program, &slots, &asked));
+            let _slot = slot;
+            match &*executor {
+                Executor::Plain(permits) => {
+                    let (_permit, tag) = (permits.acquire().await, operation.tag);
+                    let executed = spawn_blocking(move || execute(&program, &operation)).await;
+                    executed.unwrap_or_else(|error| failure(tag, Kind::Unavailable, error.to_string()))
                 }
-                (operations, outcomes)
-            };
-            let outcomes;
-            (operations, outcomes) = if self.program.function().is_built_in() {
-                execute()
-            } else {
-                // A deployed function may run until its fuel is used up, and health probes must still be
-                // answered.
-                spawn_blocking(execute).await.map_err(|_| Gone)?
-            };
-            self.send(outcomes).await?;
-            tokio::task::yield_now().await;
-        }
-        Ok(())
+                Executor::Replicated(replicas) => invoke(&program, replicas, &operation).await,
+                Executor::State(replicas, calls) => calls.call(replicas, &operation).await,
+            }
+        })
     }
 
     async fn send(&self, outcomes: Vec<proto::Outcome>) -> Result<(), Gone> {
@@ -308,9 +241,21 @@ impl Stream {
     }
 }
 
-/// Executes one operation.
-fn outcome(program: &Program, slots: &Arc<Slots>, asked: &proto::Operation) -> proto::Outcome {
-    let Some(_slot) = slots.take() else { return busy(asked.tag) };
+/// Lets the replicas execute an operation of a function without state.
+async fn invoke(program: &Program, replicas: &Replicas, asked: &proto::Operation) -> proto::Outcome {
+    let Some(agreed) = program.agreed(asked) else { return invalid(program, asked) };
+    let is_pure = !program.sees_the_world();
+    let options = Options { receipt: asked.receipt, read_only: is_pure };
+    match replicas.invoke(agreed, options, Duration::from_millis(asked.patience_ms.into())).await {
+        Ok((answer, proof, log)) => {
+            proto::Outcome { repeatable: is_pure, ..outcome_of(asked.tag, answer, proof, log) }
+        }
+        Err((kind, detail)) => failure(asked.tag, kind, detail),
+    }
+}
+
+/// Executes an operation in this process.
+fn execute(program: &Program, asked: &proto::Operation) -> proto::Outcome {
     if asked.receipt {
         return no_receipt(asked.tag);
     }

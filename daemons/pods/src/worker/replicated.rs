@@ -1,6 +1,6 @@
 //! The PBFT client of a replicated worker.
 
-use super::{error::WorkerError, unordered};
+use super::error::WorkerError;
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
 use quorate_core::{
@@ -24,6 +24,10 @@ use tokio::sync::watch;
 
 /// The worker is the only client in the genesis of its set.
 const ME: ClientId = ClientId(0);
+
+/// How long the replicas may be silent about a call until it is submitted again, to be ordered. They often share their
+/// processors with many other pods.
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Where the client runs: on a thread of its own, or on the worker's.
 pub(super) type Connect = fn(ClientSetup) -> Result<Client, ClientFailed>;
@@ -98,7 +102,7 @@ impl Replicas {
         let life = Incarnation(spec.incarnation);
         let mut setup = ClientSetup::new(latest, ME, spec.identity()?, life, pod::address_book(peers), seed);
         setup.transport.protection = network.protection(&spec.set);
-        setup.settings.read_timeout = unordered::PATIENCE;
+        setup.settings.read_timeout = READ_TIMEOUT;
         let client = connect(setup)?;
         let members = Arc::new(Mutex::new(members));
         let (status, wrong) = (client.status(), WrongAnswers::default());

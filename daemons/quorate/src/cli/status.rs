@@ -9,6 +9,7 @@ use super::{
 };
 use clap::Args;
 use quorate_gateway::api::{ProcessStatus, QueueStatus};
+use std::{collections::BTreeMap, time::Duration};
 
 #[derive(Args, Debug)]
 pub(crate) struct Status {
@@ -26,10 +27,11 @@ impl Status {
         }
         let queues = client.queues().await?;
         print(&format!(
-            "platform at {}\n\n{}\n{}",
+            "platform at {}\n\n{}\n{}{}",
             client.url(),
             of_processes(&processes),
-            of_queues(&queues)
+            of_queues(&queues),
+            of_times(&processes)
         ))
     }
 }
@@ -65,6 +67,16 @@ fn of_processes(processes: &[ProcessStatus]) -> String {
     // Most platforms have no function that keeps state.
     let shown = if keep_state { header.len() } else { header.len() - 1 };
     columns(&header[..shown], rows.iter().map(|row| &row[..shown]))
+}
+
+/// A line for each set whose agreed time is ahead of the clocks.
+fn of_times(processes: &[ProcessStatus]) -> String {
+    let ahead = processes.iter().filter_map(|process| Some((process.set.as_ref()?, process.time_ahead_s?)));
+    let line = |(set, seconds)| {
+        let rest = humantime::format_duration(Duration::from_secs(seconds));
+        format!("\nThe time of {set} stands still for another {rest}, because the clocks were ahead.\n")
+    };
+    ahead.collect::<BTreeMap<_, _>>().into_iter().map(line).collect()
 }
 
 /// The size of a state in a unit that suits it.
@@ -114,6 +126,7 @@ mod tests {
             view,
             primary,
             state_bytes: None,
+            time_ahead_s: None,
         };
         let shown = of_processes(&[
             process("worker", None, None, None),

@@ -30,6 +30,7 @@ fn process(set: &str, daemon: &str, index: Option<u32>, state: &str) -> ProcessS
         view: index.map(|_| 3),
         primary: index.map(|index| index == 3),
         state_bytes: index.map(|_| 2048),
+        time_ahead_s: None,
     }
 }
 
