@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::client::{Client, ClientAction, ClientSettings, Options, Outcome, RequestId, SubmitRefused};
-use crate::crypto::{Authenticator, Domain, Kind, Principal, PublicKey, TAG_BYTES};
+use crate::crypto::{Authenticator, Principal, PublicKey, TAG_BYTES};
 use crate::evidence::Evidence;
 use crate::group::{ClientId, Incarnation, ReplicaId, Timestamp};
 use crate::membership::Chain;
@@ -588,11 +588,15 @@ impl<S: Service + Clone> Cluster<S> {
     }
 
     fn check_committed(&mut self, id: ReplicaId, record: &Record) {
-        let scope = self.nodes[id.index()].configuration().scope();
         let (sequence, digest) = match record {
             Record::Committed { sequence, digest, .. } => (*sequence, *digest),
             Record::Learned { sequence, batch } => {
-                (*sequence, scope.digest(Domain::new(Kind::Batch, 0), &[&batch.bytes]))
+                // The record may have waited for the page store while the next configuration began.
+                let current = self.nodes[id.index()].configuration();
+                if *sequence <= current.start {
+                    return;
+                }
+                (*sequence, batch.digest(&current.scope()))
             }
             _ => return,
         };

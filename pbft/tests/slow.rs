@@ -175,6 +175,20 @@ fn a_slow_read_that_replicas_begin_in_different_states_is_not_ordered() {
 }
 
 #[test]
+fn a_replica_that_is_ahead_reads_the_pinned_state_in_place_of_one_that_is_lost() {
+    let mut group = Group::new(SECOND, [1; 4]);
+    (0..4).for_each(|id| group.cluster.slow(CLIENT, replica(id), id * 10 * MILLISECOND));
+    group.submit(0, false, READ);
+    for _ in 0..10 {
+        group.submit(1, true, Options::default());
+        group.run_for(10 * MILLISECOND);
+    }
+    group.cluster.cut(replica(1), CLIENT);
+    let [(_, outcome)] = &group.run_for(2 * SECOND)[..] else { panic!("the read has one outcome") };
+    assert_eq!((outcome.sequence, outcome.agreed.has(ReplicaId(3))), (Sequence(0), true));
+}
+
+#[test]
 fn one_replica_that_reads_for_ever_does_not_keep_a_client_waiting() {
     let mut group = Group::new(100 * MILLISECOND, [1, 1, 1, 100_000]);
     group.cluster.cut(CLIENT, replica(2));

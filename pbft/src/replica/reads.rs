@@ -31,6 +31,9 @@ const SLOW: Duration = Duration::from_millis(10);
 /// How long states are kept after a slow read, and how long a pinned read waits for a batch to be committed.
 const PINNING: Duration = Duration::from_secs(1);
 
+/// The open reads of a client may have this many times the bytes of its waiting requests, because they stay longer.
+const QUEUES: usize = 4;
+
 /// An operation of a client.
 type ReadId = (ClientId, Incarnation, Timestamp);
 
@@ -109,12 +112,13 @@ impl<S: Service> Replica<S> {
             return self.put_aside(Ignored::Stale);
         }
         let Request { client, incarnation, .. } = request.body;
-        let position = added::pin_in_request(&request.bytes).unwrap_or(self.executed());
+        let pin = added::pin_in_request(&request.bytes);
+        let position = pin.unwrap_or(self.executed());
         let mut room = self.configuration.limits.reply_bytes_max as usize;
         for (timestamp, operation) in request.body.iter() {
             let id = (client, incarnation, timestamp);
             let Some(stage) = self.stage_after(position).filter(|_| self.runs_at_once(operation)) else {
-                self.open_read(id, operation, position);
+                self.open_read(id, operation, pin);
                 continue;
             };
             let served = stage.read(self.execution.service(), client, operation);
@@ -132,19 +136,21 @@ impl<S: Service> Replica<S> {
         all.take_while(|stage| stage.sequence >= sequence).find(|stage| stage.sequence == sequence)
     }
 
-    fn open_read(&mut self, id: ReadId, operation: &Bytes, position: Sequence) {
+    fn open_read(&mut self, id: ReadId, operation: &Bytes, pin: Option<Sequence>) {
+        let position = pin.unwrap_or(self.executed());
         let is_early = position > self.executed() && position <= self.log.high();
         if self.tickets.is_none() || !is_early && self.stage_after(position).is_none() {
             return self.put_aside(Ignored::Stale);
         }
         let reads = &mut self.reads;
-        if reads.latest.get(&id).is_some_and(|known| reads.open[known].position >= position) {
+        if reads.latest.get(&id).is_some_and(|known| pin.is_none_or(|pin| pin == reads.open[known].position))
+        {
             return self.put_aside(Ignored::Repeated);
         }
         // Each read of a client's window may be pinned once.
         let (count, bytes) = reads.load.entry(id.0).or_default();
         let most = 2 * self.configuration.limits.client_window as usize;
-        if *count >= most || *bytes >= self.settings.queue_bytes_max.saturating_mul(self.group.n() as usize) {
+        if *count >= most || *bytes >= self.settings.queue_bytes_max.saturating_mul(QUEUES) {
             return self.put_aside(Ignored::TooOften);
         }
         (*count, *bytes) = (*count + 1, *bytes + operation.len());
