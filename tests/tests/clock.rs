@@ -1,6 +1,6 @@
 //! A platform on a machine whose clock is set while it runs, by `libfaketime`.
 
-use quorate_tests::{NONE, Platform};
+use quorate_tests::{BYZANTINE, NONE, Platform, eventually, ledger};
 use std::{fs, path::PathBuf};
 
 /// The library that changes what a process reads from the system's clock.
@@ -32,5 +32,24 @@ async fn setting_the_clock_changes_no_answer() {
         let read = platform.get(&format!("/v1/expressions/{id}")).await.json();
         assert_eq!(read["result"], answer["result"], "{set}: {read}");
     }
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn the_status_tells_that_a_function_s_time_stands_still() {
+    let tomorrow = Platform::up_with(BYZANTINE, |command| {
+        command.env("LD_PRELOAD", library()).env("FAKETIME", "+1d").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+    });
+    let platform = tomorrow.await;
+    platform.data.answer(&["deploy", ledger::MODULE]).await;
+    assert_eq!(platform.post("/v1/functions/account.open?wait=60", "ada 70").await.status, 200);
+    assert!(!platform.data.answer(&["status"]).await.contains("stands still"));
+
+    let platform = Platform::up_on(platform.stop().await, BYZANTINE).await;
+    let warning = "The time of account-s1-0 stands still for another 23h 5";
+    eventually("the warning", async || {
+        platform.data.answer(&["status"]).await.contains(warning).then_some(())
+    })
+    .await;
     platform.stop().await;
 }

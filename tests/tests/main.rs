@@ -13,6 +13,7 @@ mod logs;
 mod pages;
 mod play;
 mod receipts;
+mod slow;
 mod state;
 mod stored;
 mod tls;
