@@ -39,6 +39,7 @@
 //! | write a service | [`Service`], [`State`] |
 //! | keep a sorted map in the state | [`SortedMap`] |
 //! | run a group over TCP with tokio | `runtime` (feature `runtime`, on by default) |
+//! | run slow operations and reads side by side | `runtime::start_parallel`, [`Task`] |
 //! | drive the state machines yourself | [`Replica`], [`Client`], [`Action`] |
 //! | describe a group | [`Configuration`], [`Limits`] |
 //! | replace a member whose disk is lost | [`membership`] |
@@ -60,8 +61,8 @@
 //!   messages in time. The other replicas replace a primary that crashes, hangs, lies, ignores a client or
 //!   delays its batches, and the next primary continues with all committed and prepared batches. A silent
 //!   primary is replaced after [`Settings::view_timeout`] (250 ms), and after twice as long for each view without
-//!   progress, up to [`Settings::view_timeout_max`] (8 s). The group remembers a longer time-out if its disks or
-//!   network need it. A primary that delays its batches or gives them a wrong time is replaced after some seconds.
+//!   progress, up to [`Settings::view_timeout_max`] (8 s). The time-out is longer if the round trips between replicas
+//!   or their disks need it, and the time that operations take does not count. A primary that delays its batches or gives them a wrong time is replaced after some seconds.
 //!   A faulty client whose requests only some replicas can authenticate causes at most one view change. A replica
 //!   that was paused or disconnected takes part again as soon as it receives messages. Clocks may be wrong, and may
 //!   be set at any time.
