@@ -113,9 +113,16 @@ impl Stored {
     /// Has the replicas of `add` order an operation after those in their journals, and sign it with their former keys.
     async fn sign_with_former_keys(&self) {
         let body = r#"{"expression": "3+5", "receipt": true}"#;
-        let (_, answer) = self.post("signed", "/v1/expressions?wait=60", body).await;
-        let answer: Value = serde_json::from_slice(&answer).expect("JSON");
-        let receipt = self.get(&format!("/v1/receipts/{}", answer["id"].as_str().expect("an id"))).await;
+        // On a busy machine, the autoscaler adds a second set, which has new keys.
+        let mut receipt = Value::Null;
+        for attempt in 0..100 {
+            let (_, answer) = self.post(&format!("signed-{attempt}"), "/v1/expressions?wait=60", body).await;
+            let answer: Value = serde_json::from_slice(&answer).expect("JSON");
+            receipt = self.get(&format!("/v1/receipts/{}", answer["id"].as_str().expect("an id"))).await;
+            if receipt.to_string().contains("add-0") {
+                break;
+            }
+        }
         let data = &self.platform.data;
         data.file("receipt.json", &receipt.to_string());
         let said = data.answer(&["verify", "receipt.json", "--keys", &self.release.file("keys.json")]).await;
