@@ -173,8 +173,9 @@ fn net() -> Net<Timekeeper> {
 
 /// By how much the time that the next operation sees is ahead of the real one, in nanoseconds.
 fn ahead(net: &mut Net<Timekeeper>) -> i64 {
+    let asked = BEGINNING + net.now.0;
     let time = net.ask(b"now?", Duration::from_secs(1)).expect("the group answers");
-    i64::from_be_bytes(time[..].try_into().expect("eight bytes")) - (BEGINNING + net.now.0).cast_signed()
+    i64::from_be_bytes(time[..].try_into().expect("eight bytes")) - asked.cast_signed()
 }
 
 #[test]
@@ -200,7 +201,12 @@ fn old_statuses_that_a_backup_passes_on_do_not_hold_the_time_back() {
             {
                 net.replicas[victim].handle_message(net.now, message.clone());
             }
-            assert!(ahead(&mut net).abs() < SECOND / 10 || net.now < Instant(2 * SECOND.unsigned_abs()));
+            let ahead = ahead(&mut net);
+            assert!(
+                ahead.abs() < SECOND / 10 || net.now < Instant(2 * SECOND.unsigned_abs()),
+                "{ahead} ns at {:?} for {victims:?}",
+                net.now
+            );
         }
         assert!(net.replicas.iter().all(|replica| replica.view() == View(0)));
     }

@@ -117,6 +117,12 @@ fn a_group_that_began_with_a_backup_can_restart() {
     succeeds(include_str!("schedules/restarts_after_a_backup.txt"));
 }
 
+/// One backup after the other executes more slowly than the rest, and misses the batches beyond its window.
+#[test]
+fn backups_whose_windows_open_late_keep_their_primary() {
+    succeeds(include_str!("schedules/windows_that_open_late.txt"));
+}
+
 #[test]
 fn members_can_be_replaced_with_real_keys() {
     succeeds(

@@ -177,6 +177,9 @@ fn a_slow_read_that_replicas_begin_in_different_states_is_not_ordered() {
 #[test]
 fn a_replica_that_is_ahead_reads_the_pinned_state_in_place_of_one_that_is_lost() {
     let mut group = Group::new(SECOND, [1; 4]);
+    // After a slow read, replicas keep their states for a while.
+    group.submit(0, false, READ);
+    assert_eq!(group.run_for(SECOND + 10 * MILLISECOND).len(), 1);
     (0..4).for_each(|id| group.cluster.slow(CLIENT, replica(id), id * 10 * MILLISECOND));
     group.submit(0, false, READ);
     for _ in 0..10 {

@@ -486,8 +486,15 @@ impl<S: Service> Replica<S> {
         let sequence = certificate.sequence;
         self.append(Record::Stable(certificate.clone()), None);
         self.checkpoints.settle(certificate);
+        let was_held_up = self.committed() >= self.log.high() && self.tickets.is_some();
         self.log.advance(sequence);
         self.retransmission.moved();
+        if was_held_up {
+            // Faster replicas have gone on, and this one has ignored their messages. The primary must not be blamed
+            // for that.
+            self.retransmission.hurry(self.now);
+            self.tell_status();
+        }
         self.copy_if_due(sequence);
         self.adopt_chosen();
     }
