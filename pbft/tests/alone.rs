@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_pbft::{
     Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Group, Incarnation, Instant,
-    JournalPosition, Limits, Options, Replica, ReplicaId, Sequence, Settings, Timestamp, View,
+    JournalPosition, Limits, Options, Record, Replica, ReplicaId, Sequence, Settings, Timestamp, View,
     crypto::{Digest, Domain, Identity, Keychain, Kind, Principal, SeedRng, Signature},
-    membership::{Reconfigure, ReconfigureRefused, Succession},
+    membership::{Chain, Reconfigure, ReconfigureRefused, Succession},
     message::{
         Answer, Batch, Body, Claim, Commit, Committed, Content, Ending, Message, PrePrepare, Prepare, Reply,
         Request, Unverified, ViewChange, wire,
@@ -604,4 +604,23 @@ fn a_mac_is_valid_only_in_its_configuration() {
     assert!(!is_valid(&sender, &receiver));
     sender.succeed(configuration.scope(), configuration.public_keys());
     assert!(is_valid(&sender, &receiver));
+}
+
+/// A faulty primary has proposed another batch to the others.
+#[test]
+fn a_restarted_backup_waits_for_a_proposed_request_whose_place_another_batch_gets() {
+    let mut backup = Alone::backup();
+    let ((lost, _), (batch, digest)) = (backup.batch([nth(0, 1)]), backup.batch([nth(1, 1)]));
+    let (sequence, configuration) = (Sequence(1), group(2));
+    let journal =
+        [(JournalPosition(1), Record::PrePrepared(PrePrepare { view: View(0), sequence, batch: lost }))];
+    let (keys, chain) = (keys(&configuration, replica(ME)), Chain::new(configuration));
+    let restarted = Replica::recover(&chain, ReplicaId(ME), keys, Ledger, without_journal(), journal);
+    backup.replica = restarted.expect("it wrote that");
+    backup.ask(nth(0, 1));
+    [0, 1].into_iter().for_each(|from| backup.hear(from, Message::Committed(Committed { sequence, digest })));
+    backup.hear(1, Message::Body(Body { sequence, batch }));
+    assert_eq!(backup.replica.executed(), sequence);
+    backup.pass(VIEW_TIMEOUT);
+    assert!(backup.wants_next_view());
 }

@@ -286,3 +286,17 @@ fn only_operations_move_the_time_and_replicas_show_for_how_long_it_stands() {
         assert!(net.replicas.iter().all(|replica| replica.time_ahead(net.now).as_secs() == stands));
     }
 }
+
+/// The primary hears no clock but its own.
+#[test]
+fn a_primary_whose_times_are_only_just_accepted_is_replaced() {
+    let mut net = net();
+    net.filter(|_, to, message| to != 0 || !matches!(message, Message::Status(_)));
+    net.replicas[0].handle_clock(net.now, BEGINNING - 7 * SECOND.unsigned_abs());
+    assert!(ahead(&mut net) < -6 * SECOND);
+    for _ in 0..30 {
+        net.run_for(Duration::from_secs(1));
+        ahead(&mut net);
+    }
+    assert!(ahead(&mut net).abs() < SECOND / 10);
+}

@@ -86,7 +86,9 @@ fn a_crashed_primary_is_replaced_within_some_round_trips() {
 fn a_checkpoint_that_is_brought_forward_holds_up_nobody() {
     for delay in DELAYS {
         let mut net = Net::new(Setup::new(1, 1), [Ledger; 4], None);
-        net.fate = Box::new(move |_, _, _| Some(delay));
+        // With equal delays, all batches in flight would be committed at the same time.
+        let mut parts = [4, 2, 3, 4, 3, 2, 2].into_iter().cycle();
+        net.fate = Box::new(move |_, _, _| Some(delay * parts.next()? / 4));
         net.ask(b"12345678", 2 * SECOND).expect("the group answers");
         net.replicas.iter_mut().for_each(Replica::hurry_checkpoint);
         net.ask(b"12345678", 9 * delay).expect("a request waits only for the batches before it");
