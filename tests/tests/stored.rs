@@ -59,7 +59,10 @@ impl Release {
     }
 
     async fn up_on(self, data: Data) -> Stored {
-        Stored { release: self, platform: Platform::up_on(data, &self.text("quorate.toml")).await }
+        // On a busy machine, the autoscaler would add a second set of `add`, whose keys are new.
+        let config = self.text("quorate.toml").replace("pods_max = 2\n", "");
+        let config = config.replace("[functions.add]\n", "[functions.add]\npods_max = 1\n");
+        Stored { release: self, platform: Platform::up_on(data, &config).await }
     }
 
     /// What `quorate verify` says about the receipt.
@@ -113,16 +116,9 @@ impl Stored {
     /// Has the replicas of `add` order an operation after those in their journals, and sign it with their former keys.
     async fn sign_with_former_keys(&self) {
         let body = r#"{"expression": "3+5", "receipt": true}"#;
-        // On a busy machine, the autoscaler adds a second set, which has new keys.
-        let mut receipt = Value::Null;
-        for attempt in 0..100 {
-            let (_, answer) = self.post(&format!("signed-{attempt}"), "/v1/expressions?wait=60", body).await;
-            let answer: Value = serde_json::from_slice(&answer).expect("JSON");
-            receipt = self.get(&format!("/v1/receipts/{}", answer["id"].as_str().expect("an id"))).await;
-            if receipt.to_string().contains("add-0") {
-                break;
-            }
-        }
+        let (_, answer) = self.post("signed", "/v1/expressions?wait=60", body).await;
+        let answer: Value = serde_json::from_slice(&answer).expect("JSON");
+        let receipt = self.get(&format!("/v1/receipts/{}", answer["id"].as_str().expect("an id"))).await;
         let data = &self.platform.data;
         data.file("receipt.json", &receipt.to_string());
         let said = data.answer(&["verify", "receipt.json", "--keys", &self.release.file("keys.json")]).await;
