@@ -59,9 +59,9 @@ impl Release {
     }
 
     async fn up_on(self, data: Data) -> Stored {
-        // On a busy machine, the autoscaler would add a second set of `add`, whose keys are new.
+        // The autoscaler would remove the idle set of `add`, or add a second one. Another set has other keys.
         let config = self.text("quorate.toml").replace("pods_max = 2\n", "");
-        let config = config.replace("[functions.add]\n", "[functions.add]\npods_max = 1\n");
+        let config = config.replace("[functions.add]\n", "[functions.add]\npods_min = 1\npods_max = 1\n");
         Stored { release: self, platform: Platform::up_on(data, &config).await }
     }
 
