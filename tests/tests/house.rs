@@ -103,9 +103,9 @@ fn no_source_file_is_too_long_to_read() {
 #[test]
 fn daemons_read_the_system_clock_only_for_dates() {
     const DATES: [&str; 6] = [
-        "daemons/core/src/deployed.rs",
-        "daemons/core/src/tls/authority.rs",
-        "daemons/core/src/token.rs",
+        "daemons/records/src/deployed.rs",
+        "daemons/transport/src/tls/authority.rs",
+        "daemons/transport/src/token.rs",
         "daemons/engines/src/clock.rs",
         "daemons/pods/src/program.rs", // functions see it
         "daemons/scheduler/src/logs.rs",

@@ -1,12 +1,12 @@
 //! Cases against replicas: collects accusations and decides when they suffice for a conviction.
 
 use super::witnesses::WitnessReport;
-use quorate_core::{
+use quorate_engines::store::{Store, StoreError};
+use quorate_pbft::{Configuration, Group, MisbehaviourProof, ReplicaId};
+use quorate_records::{
     fault::{FAULTS, FailureMode, Fault, FaultProof, PROOFS, Testimony},
     set::{Member, SetRecord},
 };
-use quorate_engines::store::{Store, StoreError};
-use quorate_pbft::{Configuration, Group, MisbehaviourProof, ReplicaId};
 use std::collections::BTreeMap;
 
 /// The kinds of misbehaviour that only a primary can show.
@@ -164,14 +164,17 @@ fn add(list: &mut Vec<String>, one: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::{config::Replication, hex, proto::Accusation, set::SetState};
+    use quorate_config::Replication;
     use quorate_dag::BuiltIn;
+    use quorate_formats::hex;
     use quorate_pbft::{
         GroupId, Sequence,
         crypto::{Digest, Domain, Identity, Keychain, Kind, Principal, SeedRng},
         evidence::{Lie, SignedState},
         message::state_statement,
     };
+    use quorate_records::set::SetState;
+    use quorate_transport::proto::Accusation;
 
     struct Fixture {
         set: SetRecord,

@@ -5,7 +5,7 @@
 //! primary, 3 for a backup. The admin pauses dispatching to the set's worker, writes the fault to the store
 //! and publishes it on the event bus. The cluster service then replaces the member.
 //!
-//! The admin can't detect Byzantine replicas itself. Other pods accuse them ([`quorate_core::witness`]), and
+//! The admin can't detect Byzantine replicas itself. Other pods accuse them ([`quorate_transport::witness`]), and
 //! the admin decides whether the evidence suffices (`cases`). A convicted replica is published as a fault,
 //! too, and its set is replaced.
 
@@ -15,19 +15,21 @@ mod probe;
 mod witnesses;
 
 use cases::Cases;
-use quorate_core::{
-    config::Config,
-    fault::{FailureMode, Fault, keep},
-    network::Network,
-    retry::Retries,
-    set::{LOST, Member, MemberState, SETS, SetRecord, SetState},
-    shutdown::{self, Running, Shutdown},
-};
+use quorate_config::Config;
 use quorate_engines::{
     Engine,
     queue::{QueueError, QueueName},
     store::{Change, Revision, StoreError},
 };
+use quorate_process::{
+    retry::Retries,
+    shutdown::{self, Running, Shutdown},
+};
+use quorate_records::{
+    fault::{FailureMode, Fault, keep},
+    set::{LOST, Member, MemberState, SETS, SetRecord, SetState},
+};
+use quorate_transport::network::Network;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,

@@ -2,7 +2,8 @@
 //! their ports change with each incarnation and a scraper could not find them.
 
 use metrics::{describe_counter, describe_gauge};
-use quorate_core::{proto::ReplicaStatusResponse, telemetry};
+use quorate_process::telemetry;
+use quorate_transport::proto::ReplicaStatusResponse;
 
 /// The label with the pod's name.
 const POD: &str = "pod";

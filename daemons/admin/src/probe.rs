@@ -1,11 +1,11 @@
 //! Liveness probes. There is one task for each ready pod.
 
 use super::pod_metrics::PodMetrics;
-use quorate_core::{
-    config::Timeouts,
+use quorate_config::Timeouts;
+use quorate_records::set::{MemberState, SetRecord};
+use quorate_transport::{
     network::Network,
     proto::{ReplicaStatusRequest, replica_client::ReplicaClient},
-    set::{MemberState, SetRecord},
     tls::Name,
 };
 use std::{
@@ -181,7 +181,7 @@ pub(super) fn channel(network: &Network, pod: &str, address: &str) -> Option<Cha
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::proto::{
+    use quorate_transport::proto::{
         ReplicaStatusResponse,
         replica_server::{Replica, ReplicaServer},
     };

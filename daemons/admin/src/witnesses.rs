@@ -1,9 +1,9 @@
 //! Receives accusations against Byzantine replicas. There is one task for each witness.
 
-use quorate_core::{
+use quorate_records::set::{MemberState, SetRecord};
+use quorate_transport::{
     network::Network,
     proto::{Accusation, MESSAGE_BYTES_MAX, WatchRequest, witness_client::WitnessClient},
-    set::{MemberState, SetRecord},
 };
 use std::{collections::HashMap, time::Duration};
 use tokio::{sync::mpsc, task::JoinHandle};

@@ -2,17 +2,17 @@
 
 use crate::flaky::Flaky;
 use quorate_admin as admin;
-use quorate_core::{
-    config::{Config, Durability, Replication},
-    fault::{FAULTS, Fault},
-    network::Network,
-    set::{MemberState, SetRecord, SetState},
-};
+use quorate_config::{Config, Durability, Replication};
 use quorate_dag::BuiltIn;
 use quorate_engines::{
     sqlite,
     store::{Change, Revision},
 };
+use quorate_records::{
+    fault::{FAULTS, Fault},
+    set::{MemberState, SetRecord, SetState},
+};
+use quorate_transport::network::Network;
 use std::{
     sync::{
         Arc,

@@ -10,24 +10,24 @@ mod totals;
 
 pub use scaled::AutoscalerError;
 
-use quorate_core::{
-    config::Config,
-    function::Function,
-    network::Network,
-    proto::{
-        AHEAD_WIDTH, SamplesRequest, ScaleRequest, cluster_client::ClusterClient,
-        scheduler_client::SchedulerClient,
-    },
-    set::{DAEMONS, DESIRED, DaemonRecord, SETS, SetRecord},
-    shutdown::{self, Running, Shutdown},
-    tls::Role,
-};
+use quorate_config::Config;
 use quorate_engines::{
     Engine,
     queue::{Depth, QueueName},
     store::{Entry, StoreError},
 };
+use quorate_formats::function::Function;
+use quorate_process::shutdown::{self, Running, Shutdown};
+use quorate_records::set::{DAEMONS, DESIRED, DaemonRecord, SETS, SetRecord};
 use quorate_scaler::{Expected, Observation, Seconds};
+use quorate_transport::{
+    network::Network,
+    proto::{
+        AHEAD_WIDTH, SamplesRequest, ScaleRequest, cluster_client::ClusterClient,
+        scheduler_client::SchedulerClient,
+    },
+    tls::Role,
+};
 use scaled::ScaledFunction;
 use std::{
     collections::{BTreeMap, HashMap, btree_map},

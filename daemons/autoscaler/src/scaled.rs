@@ -5,12 +5,12 @@ use super::{
     totals::{Sample, TICK},
 };
 use metrics::{Counter, counter};
-use quorate_core::{
-    config::{FunctionConfig, Scaling},
-    function::Function,
+use quorate_config::{FunctionConfig, Scaling};
+use quorate_formats::function::Function;
+use quorate_process::telemetry;
+use quorate_records::{
     scaling::ScalingStatus,
     set::{SCALING, SCALING_STATES, SetRecord, SetState},
-    telemetry,
 };
 use quorate_scaler::{
     Fallback, InvalidLimits, Limited, LimitedState, Limits, Observation, Policy, Reason, Ruling, Seconds,
@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn changes_flips_and_start_delays_are_reported() {
-        let recorder = quorate_core::telemetry::Metrics::default();
+        let recorder = quorate_process::telemetry::Metrics::default();
         metrics::with_local_recorder(&recorder, || {
             let mut scaled =
                 ScaledFunction::new(quorate_dag::BuiltIn::Add.into(), &FunctionConfig::default())

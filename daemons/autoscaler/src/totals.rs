@@ -1,7 +1,7 @@
 //! The differences between successive counters of the schedulers.
 
-use quorate_core::proto::FunctionSample;
 use quorate_scaler::Expected;
+use quorate_transport::proto::FunctionSample;
 use std::{collections::HashMap, time::Duration};
 
 /// The interval between two samples.

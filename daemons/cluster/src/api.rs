@@ -8,20 +8,21 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use quorate_core::{
+use quorate_engines::{Engine, store::StoreError};
+use quorate_formats::{environment::EnvironmentKey, function::Function};
+use quorate_process::shutdown::Shutdown;
+use quorate_records::{
     deployed,
-    environment::EnvironmentKey,
-    function::Function,
+    set::{Member, MemberState, SetRecord, SetState},
+};
+use quorate_transport::{
     identity::Identities,
     network::Incoming,
     proto::{
         self,
         cluster_server::{Cluster as ClusterApi, ClusterServer},
     },
-    set::{Member, MemberState, SetRecord, SetState},
-    shutdown::Shutdown,
 };
-use quorate_engines::{Engine, store::StoreError};
 use serde_json::json;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot};

@@ -5,12 +5,12 @@ pub mod kubernetes;
 pub mod process;
 
 use async_trait::async_trait;
-use quorate_core::{
+use quorate_pbft::{Configuration, membership::Reconfigure};
+use quorate_transport::{
     identity::{Identities, IdentityError, SetKeys},
     pod::{FromPod, PodSpec, ToPod},
     tls::Role,
 };
-use quorate_pbft::{Configuration, membership::Reconfigure};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -76,6 +76,14 @@ pub trait Backend: Send + Sync + 'static {
     /// When the backend can't be reached.
     async fn has_data(&self, spec: &PodSpec) -> Result<bool, BackendError> {
         Ok(spec.journal().exists())
+    }
+
+    /// Deletes the journals of a group's former members, after all of its current `replicas` have become ready.
+    ///
+    /// # Errors
+    /// When the backend can't be reached.
+    async fn forget_former(&self, _replicas: &[PodSpec]) -> Result<(), BackendError> {
+        Ok(())
     }
 
     /// Provides the keys of a set with the given number of replicas for its pods. `identities` generates

@@ -1,9 +1,7 @@
 //! Computes the changes that lead from the existing sets to the desired number.
 
-use quorate_core::{
-    function::Function,
-    set::{SetRecord, SetState},
-};
+use quorate_formats::function::Function;
+use quorate_records::set::{SetRecord, SetState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A change to the worker sets.
@@ -67,7 +65,8 @@ fn number(name: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::{config::Replication, set::MemberState};
+    use quorate_config::Replication;
+    use quorate_records::set::MemberState;
 
     fn set(name: &str, state: SetState) -> SetRecord {
         let function = Function::from_name(name.split('-').next().unwrap()).unwrap();

@@ -17,22 +17,26 @@ use crate::{
     backend::{Backend, BackendError, PodDaemon, PodEvent, Stop},
     reconcile::{self, Change},
 };
-use quorate_core::{
-    config::{Config, Replication},
-    deployed,
-    fault::Fault,
-    function::Function,
-    identity::{Identities, IdentityError},
-    network::Network,
-    retry::Retries,
-    set::{CONDEMNED, DESIRED, LOST, MemberState, SETS, SetRecord, SetState, keeps_state},
-    shutdown::{self, Running, Shutdown},
-    tls::Role,
-};
+use quorate_config::{Config, Replication};
 use quorate_engines::{
     Engine,
     queue::{Message, Queue, QueueError, QueueName},
     store::{Revision, StoreError},
+};
+use quorate_formats::function::Function;
+use quorate_process::{
+    retry::Retries,
+    shutdown::{self, Running, Shutdown},
+};
+use quorate_records::{
+    deployed,
+    fault::Fault,
+    set::{CONDEMNED, DESIRED, LOST, MemberState, SETS, SetRecord, SetState, keeps_state},
+};
+use quorate_transport::{
+    identity::{Identities, IdentityError},
+    network::Network,
+    tls::Role,
 };
 use quorate_wasm::ENGINE;
 use std::{

@@ -9,19 +9,21 @@ use quorate_cluster::{
     self as cluster, Setup,
     backend::{Backend, BackendError, PodDaemon, PodEvent, RunningPod, Stop},
 };
-use quorate_core::{
-    config::{Config, Durability, Replication},
-    deployed::{self, ExportedFunction, NewEnvironment, NewVersion},
-    fault::{FailureMode, Fault},
-    network::Network,
-    pod::{FromPod, PodSpec, ToPod},
-    set::{DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
-};
+use quorate_config::{Config, Durability, Replication};
 use quorate_dag::BuiltIn;
 use quorate_engines::{Engine, queue::QueueName, sqlite, store::Change};
 use quorate_gateway::client::Client;
 use quorate_pbft::{ReplicaId, membership::Reconfigure};
+use quorate_records::{
+    deployed::{self, ExportedFunction, NewEnvironment, NewVersion},
+    fault::{FailureMode, Fault},
+    set::{DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
+};
 use quorate_request::FunctionLimits;
+use quorate_transport::{
+    network::Network,
+    pod::{FromPod, PodSpec, ToPod},
+};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -277,7 +279,7 @@ async fn a_set_is_replaced_if_its_group_does_not_replace_a_replica_without_journ
     let set = service.sets_when(ordered).await.remove(0);
     let ordered = set.succession.as_ref().unwrap();
     assert_eq!(ordered.pod, "add-0-replica-2");
-    let order = Reconfigure::from_bytes(&quorate_core::hex::decode(&ordered.order).unwrap()).unwrap();
+    let order = Reconfigure::from_bytes(&quorate_formats::hex::decode(&ordered.order).unwrap()).unwrap();
     assert!(order.replaces(ReplicaId(2)) && order.replacements.len() == 1);
     assert_eq!(order.number, 1);
     // The old set serves until the new one is ready.

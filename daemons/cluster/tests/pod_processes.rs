@@ -6,7 +6,7 @@ use quorate_cluster::backend::{
     Backend, PodDaemon, PodEvent, RunningPod, Stop,
     process::{PodCommand, PodProcesses, PodReport, ProcessBackend, Program},
 };
-use quorate_core::pod::{FromPod, PodSpec, ToPod};
+use quorate_transport::pod::{FromPod, PodSpec, ToPod};
 use std::{os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
 
 /// A pod that reports its address, repeats its input and ends when its input ends.

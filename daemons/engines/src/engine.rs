@@ -1,5 +1,7 @@
 //! Queues, records and store together, and the steps of a request that change both a record and a queue.
 
+pub use quorate_request::Durability;
+
 use crate::{
     queue::{Handle, Queue, QueueError, QueueName, Queues},
     records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
@@ -8,7 +10,7 @@ use crate::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_request::{Outcome, Record};
-use serde::{Deserialize, Serialize};
+
 use std::sync::{Arc, Weak};
 use uuid::Uuid;
 
@@ -144,16 +146,6 @@ pub struct Conclusion<'a> {
     pub inbound: &'a dyn Queue,
     /// The handle of the request's message on that queue.
     pub handle: &'a Handle,
-}
-
-/// The failures that acknowledged writes survive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Durability {
-    /// Power failures: every commit is synced to disk.
-    Disk,
-    /// Crashes of any process, but not power failures.
-    Process,
 }
 
 /// Why [`Engine::accept`] or [`Engine::conclude`] failed.

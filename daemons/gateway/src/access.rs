@@ -6,10 +6,8 @@ use axum::{
     extract::{FromRequestParts, MatchedPath, Request},
     http::{HeaderMap, Method, header, request::Parts},
 };
-use quorate_core::{
-    config::{Access as Rule, Config},
-    token::{Scope, Token, TokenError, Tokens},
-};
+use quorate_config::{Access as Rule, Config};
+use quorate_transport::token::{Scope, Token, TokenError, Tokens};
 use std::{
     collections::HashMap,
     convert::Infallible,

@@ -1,12 +1,12 @@
 //! The bodies of the gateway's HTTP API, for server and client. The OpenAPI document is generated from these
 //! types.
 
-use quorate_core::hex;
+use quorate_formats::hex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-pub use quorate_core::{
+pub use quorate_records::{
     fault::{InjectedFault, Injection},
     function_log::{LogEntry, LogPart},
     receipt::{SignedResult, VerifiedReceipt},

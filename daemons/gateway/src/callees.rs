@@ -1,7 +1,7 @@
 //! The current versions of called functions, which the gateway remembers for a moment.
 
-use quorate_core::deployed::KnownFunctions;
 use quorate_engines::store::{Store, StoreError};
+use quorate_records::deployed::KnownFunctions;
 use quorate_request::Callee;
 use std::{
     collections::BTreeMap,
@@ -77,8 +77,8 @@ impl Callees {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use quorate_core::deployed::{self, ExportedFunction, NewEnvironment, NewVersion};
     use quorate_engines::{Durability, sqlite};
+    use quorate_records::deployed::{self, ExportedFunction, NewEnvironment, NewVersion};
     use quorate_request::FunctionLimits;
 
     #[tokio::test]

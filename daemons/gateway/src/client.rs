@@ -20,7 +20,8 @@ use hyper::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, LOCATION, RETRY_AFTER},
 };
 use hyper_util::rt::TokioIo;
-use quorate_core::{environment::VariableChanges, tls::public};
+use quorate_formats::environment::VariableChanges;
+use quorate_transport::tls::public;
 use rustls::pki_types::ServerName;
 use serde::de::DeserializeOwned;
 use std::{collections::BTreeMap, path::Path, time::Duration};

@@ -12,12 +12,14 @@ use crate::{
     waiters::Waiters,
 };
 use axum::http::HeaderMap;
-use quorate_core::{config::Config, network::Network, shutdown::Shutdown};
+use quorate_config::Config;
 use quorate_engines::{
     Engine,
     queue::{Queue, QueueName},
 };
+use quorate_process::shutdown::Shutdown;
 use quorate_request::Failure;
+use quorate_transport::network::Network;
 use std::{sync::Arc, time::Instant};
 use tower_http::cors::CorsLayer;
 

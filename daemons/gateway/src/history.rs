@@ -4,11 +4,12 @@
 //! each gateway keeps the last hour in memory.
 
 use crate::{api::ScalingStatus, entries::parsed};
-use quorate_core::{retry::Retries, set::SCALING, shutdown::Shutdown};
 use quorate_engines::{
     Engine,
     store::{Change, StoreError},
 };
+use quorate_process::{retry::Retries, shutdown::Shutdown};
+use quorate_records::set::SCALING;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},

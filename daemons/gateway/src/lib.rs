@@ -41,16 +41,13 @@ use callees::Callees;
 use gateway::Gateway;
 use history::ScalingHistory;
 use metrics::Metrics;
-use quorate_core::{
-    config::Config,
-    network::Network,
-    shutdown::{Running, Shutdown},
-    tls::TlsError,
-};
+use quorate_config::Config;
 use quorate_engines::{
     Engine,
     queue::{QueueError, QueueName},
 };
+use quorate_process::shutdown::{Running, Shutdown};
+use quorate_transport::{network::Network, tls::TlsError};
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use waiters::Waiters;

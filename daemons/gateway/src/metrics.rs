@@ -3,8 +3,8 @@
 use metrics::{
     Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
-use quorate_core::function::Function;
 use quorate_engines::queue::Depth;
+use quorate_formats::function::Function;
 use quorate_request::Record;
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub(super) fn new() -> Self {
-        quorate_core::telemetry::metrics();
+        quorate_process::telemetry::metrics();
         describe_histogram!(
             "quorate_expression_duration_seconds",
             Unit::Seconds,

@@ -11,12 +11,12 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use quorate_core::{
-    set::SETS,
+use quorate_engines::Engine;
+use quorate_process::{
     shutdown::{Running, Shutdown},
     telemetry,
 };
-use quorate_engines::Engine;
+use quorate_records::set::SETS;
 use std::{sync::Arc, time::Duration};
 use tokio::net::TcpListener;
 

@@ -13,11 +13,9 @@ use hyper_util::{
     server::graceful::{GracefulShutdown, Watcher},
     service::TowerToHyperService,
 };
-use quorate_core::{
-    config::GatewayConfig,
-    shutdown::Shutdown,
-    tls::{TlsError, public},
-};
+use quorate_config::GatewayConfig;
+use quorate_process::shutdown::Shutdown;
+use quorate_transport::tls::{TlsError, public};
 use rustix::process::{Resource, getrlimit};
 use std::{
     net::{IpAddr, SocketAddr},

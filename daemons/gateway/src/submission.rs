@@ -2,14 +2,12 @@
 
 use super::problem::{self, DIGITS, MALFORMED_BODY, MALFORMED_PARAMETER, NO_SIGNERS};
 use crate::api::{Parameter, Problem, Submission};
-use quorate_core::{
-    config::{Config, Replication},
-    deployed, expression,
-    function::Function,
-};
+use quorate_config::{Config, Replication, expression};
 use quorate_dag::{
     Costs, ErrorKind, Evaluation, Expression, ExpressionError, Parameters, Value, expression_field,
 };
+use quorate_formats::function::Function;
+use quorate_records::deployed;
 use quorate_request::{Callee, Request};
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,8 +1,8 @@
 //! Wakes HTTP requests that wait for a result: by the notifications on this gateway's outbound queue, or directly with
 //! the outcome, if the scheduler is in the same process.
 
-use quorate_core::shutdown::Shutdown;
 use quorate_engines::{Listener, queue::Queue};
+use quorate_process::shutdown::Shutdown;
 use quorate_request::Outcome;
 use serde::Deserialize;
 use std::{

@@ -13,10 +13,7 @@ mod tokens;
 use crate::flaky::Flaky;
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use quorate_core::{
-    config::{Config, Durability, Replication},
-    network::Network,
-};
+use quorate_config::{Config, Durability, Replication};
 use quorate_dag::{BuiltIn, Expression, Limits, Parameters, Value};
 use quorate_engines::{
     Conclusion, Engine,
@@ -30,6 +27,7 @@ use quorate_gateway::{
     client::{Client, ClientError},
 };
 use quorate_request::{Failure, Outcome, Request};
+use quorate_transport::network::Network;
 use std::{
     net::SocketAddr,
     path::Path,

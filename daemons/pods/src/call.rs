@@ -1,8 +1,8 @@
 //! A call of a deployed function, with or without state: converts its operands, limits, result and error.
 
 use bytes::Bytes;
-use quorate_core::function::{Answer, Call};
 use quorate_dag::{Limits, Value};
+use quorate_formats::function::{Answer, Call};
 use quorate_request::FunctionLimits;
 use quorate_wasm::{CallError, Changes, Input, Module, Output, Surroundings, World};
 

@@ -1,6 +1,6 @@
 //! The pods of a platform: a function's worker, and a PBFT replica that executes the function. Each is a
 //! separate process, which receives its specification from the process that started it
-//! ([`quorate_core::pod`]).
+//! ([`quorate_transport::pod`]).
 
 mod call;
 pub mod liar;

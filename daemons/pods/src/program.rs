@@ -6,16 +6,18 @@ use crate::{
     state::{StateModule, StateSize},
 };
 use bytes::Bytes;
-use quorate_core::{
+use quorate_dag::BuiltIn;
+use quorate_formats::{
     environment::Environment,
     function::{Answer, Call, Function, Operation, answer_of},
     hex,
+};
+use quorate_pbft::{Context, NotReadOnly, Service, State, crypto::SeedRng};
+use quorate_request::{FunctionLimits, code};
+use quorate_transport::{
     pod::{ModuleFile, PodSpec, SpecError},
     proto,
 };
-use quorate_dag::BuiltIn;
-use quorate_pbft::{Context, NotReadOnly, Service, State, crypto::SeedRng};
-use quorate_request::{FunctionLimits, code};
 use quorate_wasm::{ENGINE, Module, Surroundings, World};
 use sha2::{Digest as _, Sha256};
 use std::{sync::Arc, time::SystemTime};
@@ -293,7 +295,7 @@ impl Service for Program {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::environment::{EnvironmentKey, VariableChanges};
+    use quorate_formats::environment::{EnvironmentKey, VariableChanges};
 
     #[test]
     fn a_pod_with_other_variables_than_its_set_does_not_start() {

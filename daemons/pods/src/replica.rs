@@ -6,9 +6,14 @@
 
 use crate::{liar::Liar, program::Program, state::StateSize};
 use bytes::Bytes;
-use quorate_core::{
-    backup,
-    config::Durability,
+use quorate_formats::backup;
+use quorate_pbft::{
+    Backup, Readiness, ReplicaId, Sequence, Service, State,
+    runtime::{self, JournalSetup, ReplicaDetails, ReplicaSetup, ReplicaStatus, ServeFailed, SyncPolicy},
+};
+use quorate_process::shutdown::Running;
+use quorate_request::Durability;
+use quorate_transport::{
     identity,
     pod::{self, Attachment, FromPod, PodSpec, SpecError},
     proto::{
@@ -16,13 +21,8 @@ use quorate_core::{
         backups_server::{Backups, BackupsServer},
         replica_server::{Replica, ReplicaServer},
     },
-    shutdown::Running,
     tls::Role,
     witness,
-};
-use quorate_pbft::{
-    Backup, Readiness, ReplicaId, Sequence, Service, State,
-    runtime::{self, JournalSetup, ReplicaDetails, ReplicaSetup, ReplicaStatus, ServeFailed, SyncPolicy},
 };
 use std::{
     io::{self, Write},

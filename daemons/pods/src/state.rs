@@ -12,11 +12,11 @@ use crate::{
     room::Room,
 };
 use bytes::Bytes;
-use quorate_core::function::{
+use quorate_dag::{Limits, Value};
+use quorate_formats::function::{
     Answer,
     state::{CallId, ENTRIES as LIST, InstalledCode, MIGRATE, StateCall, StateEntries, StateOperation},
 };
-use quorate_dag::{Limits, Value};
 use quorate_pbft::{Context, Sequence, SortedMap, State};
 use quorate_wasm::{
     CallError, Changes, Entries, Input, Module, Signature, Surroundings, VALUE_BYTES_MAX, World,

@@ -22,14 +22,14 @@ pub use error::WorkerError;
 use crate::program::Program;
 use futures::future::LocalBoxFuture;
 use invoke::{Executor, Invoke, TakesCheckpoints};
-use quorate_core::{
-    config::Replication,
+use quorate_formats::group::Replication;
+use quorate_pbft::runtime::Client;
+use quorate_transport::{
     pod::{self, Attachment, FromPod, PodSpec},
     proto::{MESSAGE_BYTES_MAX, checkpoints_server::CheckpointsServer, function_server::FunctionServer},
     tls::Role,
     witness,
 };
-use quorate_pbft::runtime::Client;
 use replicated::{Connect, Replicas};
 use state::StateCalls;
 use std::sync::Arc;

@@ -47,7 +47,7 @@ use crate::{
 use clap::{CommandFactory, Parser, Subcommand};
 use failure::Failure;
 use options::GlobalOptions;
-use quorate_core::text::bare;
+use quorate_formats::text::bare;
 use std::{process::ExitCode, time::Duration};
 
 const AFTER_HELP: &str = "\

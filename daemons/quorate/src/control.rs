@@ -23,24 +23,28 @@ use quorate_cluster::{
     self as cluster,
     backend::process::{PodCommand, PodReport, Program},
 };
-use quorate_core::{
-    config::{Config, PodBackend},
-    fault::{self, FailureMode, Fault},
-    network::Network,
-    pod,
-    retry::Retries,
-    set::DaemonRecord,
-    shutdown::{self, EndSignal, Shutdown},
-    telemetry,
-    tls::{ControlTls, TlsError},
-};
+use quorate_config::{Config, PodBackend};
 use quorate_engines::{
     Engine,
     registry::EMBEDDED,
     store::{announce::Announcement, election::Leadership},
 };
 use quorate_gateway::{self as gateway, GatewayError, Injector, monitor};
+use quorate_process::{
+    retry::Retries,
+    shutdown::{self, EndSignal, Shutdown},
+    telemetry,
+};
+use quorate_records::{
+    fault::{self, FailureMode, Fault},
+    set::DaemonRecord,
+};
 use quorate_scheduler as scheduler;
+use quorate_transport::{
+    network::Network,
+    pod,
+    tls::{ControlTls, TlsError},
+};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -174,7 +178,7 @@ impl Running {
         leaving: Shutdown,
         ending: Shutdown,
     ) -> Result<Self, Failure> {
-        let control_tls = ControlTls::of(&config)?;
+        let control_tls = ControlTls::of(&*config)?;
         let network = Network::of_daemon(control_tls.as_ref());
         let (daemons, announced) = Default::default();
         // The recorder must exist before any metric is created.

@@ -31,32 +31,37 @@ pub(crate) struct FilterError {
     source: tracing_subscriber::filter::ParseError,
 }
 
-/// Modules of this crate, and crates with their modules. A filter may name all of them as modules of
-/// `quorate`; any other module is one of `quorate-core`.
-const PROGRAM: &[&str] = &["cli", "control", "data_lock", "supervisor"];
+/// The crates with their modules. A filter may name all of them as modules of `quorate` or of `quorate_core`.
 const CRATES: &[(&str, &[&str])] = &[
     ("admin", &[]),
     ("autoscaler", &[]),
     ("cluster", &["backend"]),
+    ("config", &["excerpt", "expression"]),
     ("engines", &["aws", "clock", "queue", "records", "sqlite", "store"]),
+    ("formats", &["backup", "environment", "function", "hex", "text"]),
     ("gateway", &["api", "client", "monitor"]),
     ("pods", &["replica", "worker"]),
+    ("process", &["retry", "shutdown", "telemetry"]),
+    ("records", &["deployed", "fault", "function_log", "progress", "receipt", "scaling", "set"]),
     ("scheduler", &[]),
+    ("transport", &["file_backed", "identity", "network", "pod", "proto", "tls", "token", "witness"]),
 ];
 
 /// A filter directive with the real names of the crates.
 fn renamed(directive: &str) -> String {
-    let Some(path) = directive.trim().strip_prefix("quorate::") else { return directive.to_owned() };
+    if let Some(level) = directive.trim().strip_prefix("quorate_core").filter(|rest| !rest.starts_with(':')) {
+        let parts = ["config", "formats", "process", "records", "transport"];
+        return parts.map(|part| format!("quorate_{part}{level}")).join(",");
+    }
+    let path = ["quorate::", "quorate_core::"].iter().find_map(|root| directive.trim().strip_prefix(root));
+    let Some(path) = path else { return directive.to_owned() };
     let end = path.find(|character: char| !character.is_alphanumeric() && character != '_');
     let module = &path[..end.unwrap_or(path.len())];
-    if PROGRAM.contains(&module) {
-        return directive.to_owned();
+    match CRATES.iter().find(|(_, modules)| modules.contains(&module)) {
+        Some((name, _)) => format!("quorate_{name}::{path}"),
+        None if CRATES.iter().any(|(name, _)| *name == module) => format!("quorate_{path}"),
+        None => directive.to_owned(),
     }
-    if CRATES.iter().any(|(name, _)| *name == module) {
-        return format!("quorate_{path}");
-    }
-    let of = CRATES.iter().find(|(_, modules)| modules.contains(&module)).map_or("core", |(name, _)| name);
-    format!("quorate_{of}::{path}")
 }
 
 /// Sends logs to standard error. `filter` is `warn`, `info`, `quorate_gateway=debug`, …
@@ -94,7 +99,8 @@ mod tests {
             ("quorate::gateway::serve=debug", "quorate_gateway::serve=debug"),
             ("quorate::admin", "quorate_admin"),
             ("quorate::sqlite=trace", "quorate_engines::sqlite=trace"),
-            ("quorate::network=trace", "quorate_core::network=trace"),
+            ("quorate::network=trace", "quorate_transport::network=trace"),
+            ("quorate_core::tls=info", "quorate_transport::tls=info"),
             ("quorate::control=info", "quorate::control=info"),
             ("h2=warn", "h2=warn"),
         ] {

@@ -6,10 +6,8 @@
 //! killed, because each child holds the other end of a pipe and asks the kernel to be killed with its parent.
 
 use quorate_cluster::backend::process::{PodCommand, PodProcesses, PodReport, Program};
-use quorate_core::{
-    config::Config,
-    fault::{InjectedFault, Injection},
-};
+use quorate_config::Config;
+use quorate_records::fault::{InjectedFault, Injection};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use std::{

@@ -1,11 +1,10 @@
 //! `quorate audit` with receipts that lying replicas have signed.
 
-use quorate_core::{
+use quorate_dag::{BuiltIn, Expression, Limits, Value};
+use quorate_formats::{
     function::{Answer, Operation},
     hex,
-    receipt::{ExpressionReceipt, OperationProof, ReplicaKeys},
 };
-use quorate_dag::{BuiltIn, Expression, Limits, Value};
 use quorate_pbft::{
     ClientId, Incarnation, Sequence, Timestamp,
     crypto::{Domain, Kind},
@@ -14,6 +13,7 @@ use quorate_pbft::{
     message::{Ending, Leaf},
     receipt::Signers,
 };
+use quorate_records::receipt::{ExpressionReceipt, OperationProof, ReplicaKeys};
 use quorate_request::Request;
 use std::{
     collections::BTreeMap,

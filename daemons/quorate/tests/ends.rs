@@ -2,11 +2,9 @@
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use quorate::supervisor::ControlSetup;
-use quorate_core::{
-    config::{Config, Durability},
-    pod::PodSpec,
-};
+use quorate_config::{Config, Durability};
 use quorate_dag::BuiltIn;
+use quorate_transport::pod::PodSpec;
 use std::{path::Path, process::Stdio, time::Duration};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},

@@ -48,7 +48,7 @@ fn results_are_printed_as_json_on_request() {
 fn a_module_is_described_by_its_functions_and_digest() {
     let (code, out, err) = run(&[PRICE], "");
     assert_eq!((code, err.as_str()), (0, ""));
-    let digest = quorate_core::hex::encode(
+    let digest = quorate_formats::hex::encode(
         &quorate_wasm::Module::new(&std::fs::read(PRICE).unwrap()).unwrap().digest(),
     );
     assert_eq!(out, format!("price(i64, i64) -> i64\n\nsha256 {digest}, 143 bytes\n"));

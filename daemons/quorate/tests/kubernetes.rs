@@ -20,16 +20,16 @@ use quorate_cluster::backend::{
     Backend, BackendError, PodDaemon, PodEvent, Stop,
     kubernetes::{KubernetesBackend, PodNetwork},
 };
-use quorate_core::{
-    config::{FunctionConfig, Functions, Kubernetes, Replication, Spread},
+use quorate_config::{FunctionConfig, Functions, Kubernetes, Replication, Spread};
+use quorate_dag::BuiltIn;
+use quorate_pbft::crypto::PublicKey;
+use quorate_records::set::{MemberState, SetRecord, SetState};
+use quorate_transport::{
     identity::{Identities, SetKeys},
     network::Network,
     pod::{FromPod, PodSpec},
-    set::{MemberState, SetRecord, SetState},
     tls::{Authority, Name, Role},
 };
-use quorate_dag::BuiltIn;
-use quorate_pbft::crypto::PublicKey;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{io::AsyncReadExt, sync::mpsc};
 

@@ -3,15 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use quorate_core::{
-    config::{Config, Durability, FunctionConfig, Functions, Replication},
-    hex,
-    network::Network,
-    pod::{FromPod, PodSpec},
-    proto::{ReplicaStatusRequest, replica_client::ReplicaClient},
-    receipt::{ExpressionReceipt, ReplicaKeys},
-    set::{Member, MemberState, SETS, SetRecord, SetState},
-};
+use quorate_config::{Config, Durability, FunctionConfig, Functions, Replication};
 use quorate_dag::BuiltIn;
 use quorate_engines::{
     Engine,
@@ -19,13 +11,23 @@ use quorate_engines::{
     records::{Lookup, NewRecord},
     sqlite,
 };
+use quorate_formats::hex;
 use quorate_pbft::{
     Configuration, GroupId,
     crypto::{Identity, SeedRng},
 };
 use quorate_pods::{replica, worker};
+use quorate_records::{
+    receipt::{ExpressionReceipt, ReplicaKeys},
+    set::{Member, MemberState, SETS, SetRecord, SetState},
+};
 use quorate_request::{Outcome, Request};
 use quorate_scheduler as scheduler;
+use quorate_transport::{
+    network::Network,
+    pod::{FromPod, PodSpec},
+    proto::{ReplicaStatusRequest, replica_client::ReplicaClient},
+};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},

@@ -1,6 +1,6 @@
 //! The tables of settings in the documentation.
 
-use quorate_core::config::{EffectiveSetting, Sources};
+use quorate_config::{EffectiveSetting, Sources};
 
 /// The row of a setting. One table stands for all functions, and the data folder depends on the machine.
 fn row(setting: &EffectiveSetting) -> Option<String> {

@@ -4,7 +4,7 @@
 
 use quorate::supervisor::{Platform, SupervisorError};
 use quorate_cluster::backend::process::Program;
-use quorate_core::config::Config;
+use quorate_config::Config;
 use std::{os::unix::fs::PermissionsExt, time::Duration};
 
 const PATIENCE: Duration = Duration::from_secs(20);

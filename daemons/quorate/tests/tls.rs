@@ -2,17 +2,18 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use quorate_cluster::{self as cluster, Setup};
-use quorate_core::{
-    config::{Config, Durability, Replication},
-    hex, identity,
+use quorate_config::{Config, Durability, Replication};
+use quorate_engines::sqlite;
+use quorate_formats::hex;
+use quorate_pbft::{Configuration, GroupId};
+use quorate_pods::{replica, worker};
+use quorate_scheduler as scheduler;
+use quorate_transport::{
+    identity,
     network::Network,
     pod::{Attachment, PodSpec, attach},
     tls::{Authority, CertificateFiles, Credentials, Name, Role},
 };
-use quorate_engines::sqlite;
-use quorate_pbft::{Configuration, GroupId};
-use quorate_pods::{replica, worker};
-use quorate_scheduler as scheduler;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use std::{
     fs,

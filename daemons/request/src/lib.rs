@@ -163,3 +163,13 @@ pub struct Failure {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
 }
+
+/// The failures that acknowledged writes survive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Durability {
+    /// Power failures: every commit is synced to disk.
+    Disk,
+    /// Crashes of any process, but not power failures.
+    Process,
+}

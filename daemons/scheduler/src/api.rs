@@ -9,17 +9,16 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use quorate_core::{
-    config::Config,
-    expression,
+use quorate_config::{Config, expression};
+use quorate_dag::{Costs, Operand, Plan};
+use quorate_request::{Failure, Request};
+use quorate_transport::{
     network::Incoming,
     proto::{
         ReportRequest, ReportResponse, SamplesRequest, SamplesResponse,
         scheduler_server::{Scheduler, SchedulerServer},
     },
 };
-use quorate_dag::{Costs, Operand, Plan};
-use quorate_request::{Failure, Request};
 use serde_json::{Value as Json_, json};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -64,7 +63,7 @@ pub(super) async fn serve(
 ) -> Result<(), tonic::transport::Error> {
     let (_, health) = tonic_health::server::health_reporter();
     let api = SchedulerServer::new(Api { meters, events })
-        .max_decoding_message_size(quorate_core::proto::MESSAGE_BYTES_MAX);
+        .max_decoding_message_size(quorate_transport::proto::MESSAGE_BYTES_MAX);
     let rest = Router::new()
         .route("/v1/parse", post(parse))
         .route("/healthz", get(async || Json(json!({ "status": "ok" }))))

@@ -24,7 +24,7 @@
 //! A [`WorkerId`] identifies one connection to one incarnation of a worker, so that late messages of a former
 //! incarnation are never attributed to the new one.
 
-use quorate_core::function::Function;
+use quorate_formats::function::Function;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},

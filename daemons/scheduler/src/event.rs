@@ -7,13 +7,11 @@ use super::{
     work::Work,
 };
 use bytes::Bytes;
-use quorate_core::{
-    function::Function,
-    proto::{self, NodeOutcome},
-    set::SetRecord,
-};
 use quorate_dag::NodeId;
 use quorate_engines::queue::{Handle, QueueName};
+use quorate_formats::function::Function;
+use quorate_records::set::SetRecord;
+use quorate_transport::proto::{self, NodeOutcome};
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, sync::Arc, time::Instant};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};

@@ -21,15 +21,15 @@ use super::{
 };
 use bytes::Bytes;
 use functions::{ASK_AGAIN, FunctionState};
-use quorate_core::{
-    config::Config,
-    deployed::module_of,
-    function::Function,
+use quorate_config::Config;
+use quorate_dag::{Costs, NodeError, NodeId};
+use quorate_formats::function::Function;
+use quorate_records::deployed::module_of;
+use quorate_request::{Failure, NodeRun, Outcome, milliseconds};
+use quorate_transport::{
     network::Network,
     proto::{self, AHEAD_WIDTH, NodeOutcome, failure::Kind, outcome::Result as FromPod},
 };
-use quorate_dag::{Costs, NodeError, NodeId};
-use quorate_request::{Failure, NodeRun, Outcome, milliseconds};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,

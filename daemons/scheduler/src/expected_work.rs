@@ -1,9 +1,10 @@
 //! Predicts future work for the autoscaler: the nodes of active runs whose operands are not available yet, by
 //! the time at which they are expected to become ready. The scheduler knows them because it has the graphs.
 
-use quorate_core::{function::Function, proto::AHEAD_WIDTH};
 use quorate_dag::{Costs, NodeId, Plan};
+use quorate_formats::function::Function;
 use quorate_scaler::Expected;
+use quorate_transport::proto::AHEAD_WIDTH;
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},

@@ -10,17 +10,14 @@ use super::{
     work::Work,
 };
 use bytes::Bytes;
-use quorate_core::{
-    config::{Config, Replication},
-    deployed::KnownFunctions,
-    expression,
-};
+use quorate_config::{Config, Replication, expression};
 use quorate_dag::Costs;
 use quorate_engines::{
     Conclusion, Engine, StepError,
     queue::{Handle, Message, QueueError, QueueName},
     records::{Finished, Lookup, RecordsError},
 };
+use quorate_records::deployed::KnownFunctions;
 use quorate_request::{Failure, Outcome, Record, milliseconds};
 use serde::{Deserialize, Serialize};
 use std::{

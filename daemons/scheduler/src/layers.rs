@@ -9,18 +9,18 @@ use super::{
     meters::Meters,
 };
 use bytes::Bytes;
-use quorate_core::{
-    function::Function,
-    network::Network,
-    proto::{self, NodeOutcome, ReportRequest, scheduler_client::SchedulerClient},
-    set::{DAEMONS, DaemonRecord},
-    tls::Role,
-};
 use quorate_dag::{Limits, Value};
 use quorate_engines::{
     Engine,
     queue::{Handle, QueueError, QueueName},
     store::StoreError,
+};
+use quorate_formats::function::Function;
+use quorate_records::set::{DAEMONS, DaemonRecord};
+use quorate_transport::{
+    network::Network,
+    proto::{self, NodeOutcome, ReportRequest, scheduler_client::SchedulerClient},
+    tls::Role,
 };
 use std::{
     collections::HashMap,

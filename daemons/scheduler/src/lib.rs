@@ -42,14 +42,11 @@ use self::{
     logs::Logs,
     meters::Meters,
 };
-use quorate_core::{
-    config::Config,
-    network::Network,
-    shutdown::{self, Running, Shutdown},
-    tls::Role,
-};
+use quorate_config::Config;
 use quorate_dag::Costs;
 use quorate_engines::{Engine, queue::QueueError};
+use quorate_process::shutdown::{self, Running, Shutdown};
+use quorate_transport::{network::Network, tls::Role};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     net::TcpListener,

@@ -2,7 +2,7 @@
 //! failures as long as the worker is needed.
 
 use super::{dispatch::WorkerId, event::Event};
-use quorate_core::{
+use quorate_transport::{
     network::Network,
     proto::{self, InvokeRequest, MESSAGE_BYTES_MAX, function_client::FunctionClient},
     tls::Name,

@@ -3,8 +3,8 @@
 //! The event loop passes the log of each call on and never waits for the store. If functions write more than the store
 //! may take, the rest is left out.
 
-use quorate_core::function_log::{LogEntry, LogWriter};
 use quorate_engines::{Engine, clock};
+use quorate_records::function_log::{LogEntry, LogWriter};
 use std::{
     collections::BTreeMap,
     sync::{

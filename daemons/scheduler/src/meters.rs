@@ -2,7 +2,9 @@
 
 use super::expected_work::DueNodes;
 use metrics::{Counter, Histogram, Unit, counter, describe_counter, describe_histogram, histogram};
-use quorate_core::{function::Function, proto::FunctionSample, telemetry};
+use quorate_formats::function::Function;
+use quorate_process::telemetry;
+use quorate_transport::proto::FunctionSample;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard},

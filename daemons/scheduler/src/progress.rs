@@ -8,8 +8,8 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::progress::{RUNS, StoredNodeRun};
 use quorate_engines::{Engine, store::Store};
+use quorate_records::progress::{RUNS, StoredNodeRun};
 use std::{sync::Arc, time::Duration};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
@@ -212,7 +212,8 @@ mod tests {
         let (id, mut writer) = (Uuid::now_v7(), ProgressWriter::default());
         writer.write(&engine, id, &progress);
         writer.writing.take().expect("it is written").await.expect("without a panic");
-        let timeline = quorate_core::progress::timeline(engine.store(), id).await.expect("the store answers");
+        let timeline =
+            quorate_records::progress::timeline(engine.store(), id).await.expect("the store answers");
         assert_eq!(timeline, [run]);
     }
 

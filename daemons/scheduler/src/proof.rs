@@ -2,8 +2,8 @@
 
 use super::{failure::failure, work::Work};
 use bytes::Bytes;
-use quorate_core::receipt::{ExpressionReceipt, OperationProof};
 use quorate_dag::NodeId;
+use quorate_records::receipt::{ExpressionReceipt, OperationProof};
 use quorate_request::Failure;
 use std::collections::HashMap;
 use uuid::Uuid;

@@ -1,14 +1,14 @@
 //! Requests the first worker of functions without workers from the cluster service.
 
 use super::event::Event;
-use quorate_core::{
-    function::Function,
+use quorate_engines::Engine;
+use quorate_formats::function::Function;
+use quorate_records::set::{DAEMONS, DaemonRecord};
+use quorate_transport::{
     network::Network,
     proto::{ScaleRequest, cluster_client::ClusterClient},
-    set::{DAEMONS, DaemonRecord},
     tls::Role,
 };
-use quorate_engines::Engine;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 

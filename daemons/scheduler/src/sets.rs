@@ -1,11 +1,11 @@
 //! Watches the worker sets in the store and informs the event loop.
 
 use super::event::Event;
-use quorate_core::set::{SETS, SetRecord};
 use quorate_engines::{
     Engine,
     store::{Change, Entry, StoreError},
 };
+use quorate_records::set::{SETS, SetRecord};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 

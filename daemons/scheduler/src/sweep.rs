@@ -1,7 +1,7 @@
 //! Finds overdue requests and removes expired records.
 
 use super::{event::Event, inbound::InboundMessage};
-use quorate_core::config::Timeouts;
+use quorate_config::Timeouts;
 use quorate_engines::{
     Engine,
     queue::{QueueError, QueueName},

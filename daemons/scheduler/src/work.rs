@@ -6,12 +6,13 @@ use super::{
     progress::{FunctionFailure, NodeProof, StoredNodeProof, StoredProgress},
 };
 use bytes::Bytes;
-use quorate_core::{deployed, function::Function};
 use quorate_dag::{
     Costs, ErrorKind, Evaluation, Expression, ExpressionError, Limits, NodeError, NodeId, NodeState,
     Parameters, Plan, Value,
 };
 use quorate_engines::records::RECEIPT_BYTES_MAX;
+use quorate_formats::function::Function;
+use quorate_records::deployed;
 use quorate_request::{Callee, Failure, NodeRun, Request};
 use std::{borrow::Cow, collections::BTreeSet, sync::Arc, time::Instant};
 

@@ -5,17 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use quorate_core::{
-    config::{Config, Durability, FunctionConfig, Functions, Replication, Timeouts},
-    network::Network,
-    pod::PodSpec,
-    proto::{
-        self, InvokeRequest, InvokeResponse, SamplesRequest, cluster_server,
-        function_server::{Function as FunctionService, FunctionServer},
-        scheduler_client::SchedulerClient,
-    },
-    set::{DAEMONS, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
-};
+use quorate_config::{Config, Durability, FunctionConfig, Functions, Replication, Timeouts};
 use quorate_dag::BuiltIn;
 use quorate_engines::{
     Conclusion, Engine, StepError, Transactions,
@@ -25,8 +15,18 @@ use quorate_engines::{
     sqlite::{self, Options},
 };
 use quorate_pods::worker;
+use quorate_records::set::{DAEMONS, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState};
 use quorate_request::{Callee, FunctionLimits, Outcome, Request};
 use quorate_scheduler as scheduler;
+use quorate_transport::{
+    network::Network,
+    pod::PodSpec,
+    proto::{
+        self, InvokeRequest, InvokeResponse, SamplesRequest, cluster_server,
+        function_server::{Function as FunctionService, FunctionServer},
+        scheduler_client::SchedulerClient,
+    },
+};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,

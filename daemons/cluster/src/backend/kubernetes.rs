@@ -32,16 +32,16 @@ use kube::{
     runtime::watcher::{self, watcher},
 };
 use pod_connection::ConnectionEvent;
-use quorate_core::{
-    config::Kubernetes,
-    hex,
+use quorate_config::Kubernetes;
+use quorate_formats::hex;
+use quorate_pbft::{Configuration, membership::Reconfigure};
+use quorate_records::set::keeps_state;
+use quorate_transport::{
     identity::{self, Identities, IdentityError, SetKeys},
     network::Network,
     pod::{PodSpec, ToPod},
-    set::keeps_state,
     tls::Authority,
 };
-use quorate_pbft::{Configuration, membership::Reconfigure};
 use secrets::{CertifyError, Secrets};
 use std::{
     collections::BTreeSet,

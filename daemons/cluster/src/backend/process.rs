@@ -6,9 +6,9 @@
 
 use super::{Backend, BackendError, PodDaemon, PodEvent, RunningPod, Stop};
 use async_trait::async_trait;
-use quorate_core::{
+use quorate_records::set::pod_name;
+use quorate_transport::{
     pod::{FromPod, PodSpec, ToPod},
-    set::pod_name,
     tls::{Authority, Name, TlsError},
 };
 use serde::{Deserialize, Serialize};

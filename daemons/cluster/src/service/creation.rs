@@ -2,19 +2,19 @@
 
 use super::{Cluster, ClusterError};
 use crate::backend::Stop;
-use quorate_core::{
-    backup,
-    config::Replication,
+use quorate_config::Replication;
+use quorate_engines::store::StoreError;
+use quorate_formats::{backup, function::Function, hex};
+use quorate_pbft::{Configuration, GroupId, Limits};
+use quorate_records::{
     deployed::{self, Version},
-    function::Function,
-    hex,
-    identity::{self, IdentityError, SetKeys},
-    pod::{ModuleFile, PodSpec},
     set::{Code, DESIRED, MemberState, SETS, SetRecord, life},
 };
-use quorate_engines::store::StoreError;
-use quorate_pbft::{Configuration, GroupId, Limits};
 use quorate_request::FunctionLimits;
+use quorate_transport::{
+    identity::{self, IdentityError, SetKeys},
+    pod::{ModuleFile, PodSpec},
+};
 use quorate_wasm::{ENGINE, MODULE_BYTES_MAX};
 use std::{
     path::PathBuf,
@@ -180,6 +180,7 @@ impl Cluster {
             identity: None,
             listen: member.address.clone().unwrap_or_else(|| ANY_PORT.into()),
             transport: index.map(|_| member.transport.clone().unwrap_or_else(|| ANY_PORT.into())),
+            probe: None,
             data: self.folder(set),
             resumes: member.transport.is_some(),
             backup: self.backup_of(set.function),

@@ -1,7 +1,9 @@
 //! Sends the environment variables of deployed functions to their pods.
 
 use super::{Cluster, ClusterError};
-use quorate_core::{environment::EnvironmentKey, pod::ToPod, set::SetRecord};
+use quorate_formats::environment::EnvironmentKey;
+use quorate_records::set::SetRecord;
+use quorate_transport::pod::ToPod;
 
 impl Cluster {
     /// Sends a pod that has just started the environment variables of its function.

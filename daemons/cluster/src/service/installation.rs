@@ -4,9 +4,9 @@
 //! they run then, and that one becomes the function's current version. Another cluster service can continue at any point.
 
 use super::{Cluster, ClusterError};
-use quorate_core::{
+use quorate_formats::function::Function;
+use quorate_records::{
     deployed::{self, FunctionRecord},
-    function::Function,
     set::{Code, SetRecord},
 };
 use quorate_wasm::ENGINE;

@@ -5,12 +5,12 @@
 //! is left over. So nothing is missed if the cluster service was not running when a function was removed.
 
 use super::{Cluster, ClusterError};
-use quorate_core::{
+use quorate_engines::{Engine, queue::QueueName};
+use quorate_formats::function::{Function, version_in};
+use quorate_records::{
     deployed::{self, FunctionRecord},
-    function::{Function, version_in},
     set::{DAEMONS, DaemonRecord, SCALING, SCALING_STATES, SetState},
 };
-use quorate_engines::{Engine, queue::QueueName};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

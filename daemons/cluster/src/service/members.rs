@@ -2,11 +2,11 @@
 
 use super::{Cluster, ClusterError, succession::apply_succession};
 use crate::backend::PodEvent;
-use quorate_core::{
+use quorate_records::{
     fault::{FailureMode, Fault},
-    pod::{FromPod, ToPod},
     set::{CONDEMNED, Member, MemberState, SetRecord, SetState},
 };
+use quorate_transport::pod::{FromPod, ToPod};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -267,7 +267,7 @@ fn apply_message(set: &mut SetRecord, pod: &str, message: &FromPod, now_ms: u64)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::config::Replication;
+    use quorate_config::Replication;
 
     fn plain(state: SetState, member: MemberState) -> SetRecord {
         let mut set = SetRecord::new("add-0", quorate_dag::BuiltIn::Add.into(), Replication::None);

@@ -13,13 +13,10 @@
 //! the order is repeated instead, because nothing else has the state.
 
 use super::{Cluster, ClusterError};
-use quorate_core::{
-    hex,
-    identity::IdentityError,
-    pod::ToPod,
-    set::{LOST, MemberState, ReplacementOrder, SetRecord, SetState, succession},
-};
+use quorate_formats::hex;
 use quorate_pbft::membership::Reconfigure;
+use quorate_records::set::{LOST, MemberState, ReplacementOrder, SetRecord, SetState, succession};
+use quorate_transport::{identity::IdentityError, pod::ToPod};
 use std::{sync::Arc, time::Instant};
 
 /// After this number of replacements, the whole set is replaced, because its record, its pods' specifications

@@ -2,7 +2,7 @@
 
 use crate::api::Problem;
 use hyper::StatusCode;
-use quorate_core::tls::TlsError;
+use quorate_transport::tls::TlsError;
 use rustls::CertificateError as Certificate;
 use std::{error::Error, io};
 use uuid::Uuid;

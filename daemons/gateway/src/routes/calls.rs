@@ -19,8 +19,9 @@ use axum::{
     http::{HeaderMap, HeaderValue, header},
     response::{IntoResponse, Response},
 };
-use quorate_core::{deployed, expression};
+use quorate_config::expression;
 use quorate_dag::{Limits, Value, normal_name};
+use quorate_records::deployed;
 use quorate_request::{Callee, Request};
 use serde::Deserialize;
 use std::sync::Arc;

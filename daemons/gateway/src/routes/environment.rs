@@ -11,12 +11,10 @@ use axum::{
     http::{HeaderMap, header},
 };
 use futures::stream;
-use quorate_core::{
-    deployed::{self, NewEnvironment, StoredEnvironment},
-    environment::{SealedEnvironment, VariableChanges},
-    proto::{SealRequest, SealResponse, VariableChange},
-};
 use quorate_dag::normal_name;
+use quorate_formats::environment::{SealedEnvironment, VariableChanges};
+use quorate_records::deployed::{self, NewEnvironment, StoredEnvironment};
+use quorate_transport::proto::{SealRequest, SealResponse, VariableChange};
 use quorate_wasm::MODULE_BYTES_MAX;
 use std::{convert::Infallible, time::Duration};
 use tonic::Code;

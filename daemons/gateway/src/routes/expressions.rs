@@ -22,11 +22,13 @@ use axum::{
     },
 };
 use futures::{FutureExt, StreamExt, stream};
-use quorate_core::{
-    deployed, expression, hex, progress,
+use quorate_config::expression;
+use quorate_dag::Expression;
+use quorate_formats::hex;
+use quorate_records::{
+    deployed, progress,
     receipt::{ExpressionReceipt, ReceiptError},
 };
-use quorate_dag::Expression;
 use quorate_request::{Record, Request};
 use serde::Deserialize;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};

@@ -13,7 +13,7 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
-use quorate_core::fault::{FAULTS, FailureMode, Fault, PROOFS};
+use quorate_records::fault::{FAULTS, FailureMode, Fault, PROOFS};
 use std::sync::Arc;
 use uuid::Uuid;
 

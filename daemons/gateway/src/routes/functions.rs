@@ -16,13 +16,13 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use quorate_core::{
-    config::Config,
+use quorate_config::Config;
+use quorate_engines::store::StoreError;
+use quorate_formats::function::{ALL_FUNCTIONS, NAME_MAX, is_free_name, state::MIGRATE};
+use quorate_records::{
     deployed::{self, ExportedFunction, FunctionRecord, NewEnvironment, NewVersion, Removal, Version},
-    function::{ALL_FUNCTIONS, NAME_MAX, is_free_name, state::MIGRATE},
     function_log,
 };
-use quorate_engines::store::StoreError;
 use quorate_wasm::{Module, Signature};
 use serde::Deserialize;
 use std::sync::Arc;

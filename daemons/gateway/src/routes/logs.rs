@@ -7,7 +7,7 @@ use crate::{
     gateway::Gateway,
 };
 use axum::{Json, extract::State};
-use quorate_core::{deployed, function_log};
+use quorate_records::{deployed, function_log};
 use serde::Deserialize;
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@ use axum::{
     http::{HeaderMap, HeaderName, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use quorate_core::hex;
+use quorate_formats::hex;
 use ring::digest::{SHA256, digest};
 use std::sync::Arc;
 

@@ -12,21 +12,23 @@ use crate::{
 };
 use axum::{Json, body::Body, extract::State, http::HeaderMap, response::Response};
 use futures::future::join_all;
-use quorate_core::{
+use quorate_dag::BuiltIn;
+use quorate_engines::{
+    queue::{Depth, Queue, QueueName},
+    registry::EMBEDDED,
+};
+use quorate_formats::function::Function;
+use quorate_records::{
     deployed,
-    function::Function,
+    set::{DAEMONS, DESIRED, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
+};
+use quorate_transport::{
     network::Network,
     proto::{
         ReplicaStatusRequest, ReplicaStatusResponse, ScaleRequest, cluster_client::ClusterClient,
         replica_client::ReplicaClient,
     },
-    set::{DAEMONS, DESIRED, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
     tls::{Name, Role},
-};
-use quorate_dag::BuiltIn;
-use quorate_engines::{
-    queue::{Depth, Queue, QueueName},
-    registry::EMBEDDED,
 };
 use rustix::fs::statvfs;
 use std::{sync::Arc, time::Duration};

@@ -10,7 +10,7 @@ use crate::{
 };
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use futures::future::join_all;
-use quorate_core::set::{SETS, SetRecord};
+use quorate_records::set::{SETS, SetRecord};
 use std::sync::Arc;
 
 /// The end of a target that stands for the set's current primary.

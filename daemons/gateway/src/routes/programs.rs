@@ -203,7 +203,7 @@ fn answer(output: &[u8]) -> Result<Response, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::environment::{EnvironmentError, VariableChanges};
+    use quorate_formats::environment::{EnvironmentError, VariableChanges};
 
     fn answered(output: &str) -> (u16, Vec<(String, String)>) {
         let response = answer(output.as_bytes()).expect("it is an answer");

@@ -14,7 +14,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use quorate_core::config::parse_time;
+use quorate_config::parse_time;
 use quorate_dag::{Limits, Value};
 use quorate_engines::records::{Created, Lookup, NewRecord};
 use quorate_request::{Record, Request};

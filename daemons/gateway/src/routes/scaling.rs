@@ -3,7 +3,7 @@
 use crate::api::{Problem, ScalingStatus};
 use crate::{entries::parsed, extract::Query, gateway::Gateway};
 use axum::{Json, extract::State};
-use quorate_core::set::SCALING;
+use quorate_records::set::SCALING;
 use serde::Deserialize;
 use std::sync::Arc;
 

@@ -8,12 +8,12 @@ use crate::{
     problem::{MALFORMED_QUERY, NO_STATE, NOT_DEPLOYABLE, UNAVAILABLE},
 };
 use axum::{Json, extract::State, http::HeaderMap};
-use quorate_core::{
-    deployed::{self, FunctionRecord},
+use quorate_dag::Value;
+use quorate_formats::{
     function::state::{ENTRIES, StateEntries},
     hex,
 };
-use quorate_dag::Value;
+use quorate_records::deployed::{self, FunctionRecord};
 use quorate_request::{Callee, Request};
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};

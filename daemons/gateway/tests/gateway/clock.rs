@@ -1,7 +1,7 @@
 //! The gateway of a platform that has been running since somebody set the system's clock.
 
 use super::{Durability, PATIENCE, schedule, start};
-use quorate_core::config::Config;
+use quorate_config::Config;
 use quorate_engines::{
     clock::{Clock, SystemClock},
     sqlite::{self, Options},

@@ -1,7 +1,7 @@
 //! The page at `/` and its files.
 
 use super::Fixture;
-use quorate_core::token::{Scope, Tokens};
+use quorate_transport::token::{Scope, Tokens};
 
 fn get(path: &str, headers: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}\r\n")

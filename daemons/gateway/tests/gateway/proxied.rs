@@ -1,7 +1,7 @@
 //! Requests that a proxy passes on.
 
 use super::{Fixture, answer};
-use quorate_core::config::Config;
+use quorate_config::Config;
 use quorate_gateway::OPENAPI;
 use std::time::Duration;
 

@@ -2,13 +2,13 @@
 
 use super::{Fixture, PATIENCE, problem};
 use hyper::{Method, StatusCode};
-use quorate_core::{
-    config::{Access, Config},
+use quorate_config::{Access, Config};
+use quorate_gateway::{self as gateway, AccessError, GatewayError};
+use quorate_request::{Failure, Outcome};
+use quorate_transport::{
     network::Network,
     token::{Scope, Tokens},
 };
-use quorate_gateway::{self as gateway, AccessError, GatewayError};
-use quorate_request::{Failure, Outcome};
 use std::{path::Path, sync::Arc, time::Duration};
 
 /// Creates a file with a token for each scope and one with a limit of two requests per second. Returns the

@@ -1,7 +1,7 @@
 //! Operations on a real state, as a replica executes them.
 
 use super::*;
-use quorate_core::function::Call;
+use quorate_formats::function::Call;
 use quorate_pbft::{ClientId, Sequence};
 use quorate_request::FunctionLimits;
 

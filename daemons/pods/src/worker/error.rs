@@ -1,7 +1,7 @@
 //! The errors that end a worker.
 
-use quorate_core::pod::SpecError;
 use quorate_pbft::runtime::ClientFailed;
+use quorate_transport::pod::SpecError;
 
 /// Why a worker can't run.
 #[derive(Debug, thiserror::Error)]

@@ -7,14 +7,14 @@ use super::{
 };
 use crate::program::Program;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use quorate_core::{
+use quorate_pbft::Options;
+use quorate_transport::{
     pod::FromPod,
     proto::{
         self, CheckpointRequest, CheckpointResponse, InvokeRequest, InvokeResponse,
         checkpoints_server::Checkpoints, failure::Kind, function_server::Function as Service,
     },
 };
-use quorate_pbft::Options;
 use std::{
     sync::{
         Arc,

@@ -3,11 +3,9 @@
 use super::replicated::Proof;
 use crate::call::reason;
 use bytes::Bytes;
-use quorate_core::{
-    function::Answer,
-    proto::{self, failure::Kind},
-};
 use quorate_dag::NodeError;
+use quorate_formats::function::Answer;
+use quorate_transport::proto::{self, failure::Kind};
 
 pub(super) fn outcome_of(tag: u64, answer: Answer, proof: Option<Proof>, log: Bytes) -> proto::Outcome {
     use proto::outcome::Result;
@@ -40,8 +38,8 @@ pub(super) fn failure(tag: u64, kind: Kind, detail: String) -> proto::Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::function::Operation;
     use quorate_dag::{BuiltIn, Value};
+    use quorate_formats::function::Operation;
 
     #[test]
     fn an_error_that_no_daemon_knows_keeps_its_kind_and_its_text() {

@@ -3,18 +3,18 @@
 use super::error::WorkerError;
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
-use quorate_core::{
-    function::Answer,
-    hex, identity,
-    network::Network,
-    pod::{self, FromPod, PodSpec, SpecError},
-    proto::{Accusation, failure::Kind},
-    witness::WrongAnswers,
-};
+use quorate_formats::{function::Answer, hex};
 use quorate_pbft::{
     ClientId, Group, Incarnation, Options, Sequence, SubmitRefused,
     membership::{Chain, Reconfigure},
     runtime::{Client, ClientFailed, ClientSetup, ClientStatus},
+};
+use quorate_transport::{
+    identity,
+    network::Network,
+    pod::{self, FromPod, PodSpec, SpecError},
+    proto::{Accusation, failure::Kind},
+    witness::WrongAnswers,
 };
 use std::{
     sync::{Arc, Mutex, MutexGuard},

@@ -6,16 +6,18 @@ use super::{
 };
 use crate::{call::reason, program::module_of};
 use bytes::Bytes;
-use quorate_core::{
+use quorate_formats::{
     function::{
         Answer, Call,
         state::{CallId, InstalledCode, StateCall, StateOperation},
     },
     hex,
+};
+use quorate_pbft::Options;
+use quorate_transport::{
     pod::{FromPod, PodSpec, SpecError},
     proto::{self, failure::Kind},
 };
-use quorate_pbft::Options;
 use std::{
     collections::BTreeSet,
     sync::{Mutex, OnceLock, PoisonError},

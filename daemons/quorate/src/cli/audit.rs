@@ -7,7 +7,7 @@ use super::{
     verify::{keys_in, read, say_trust},
 };
 use clap::Args;
-use quorate_core::receipt::{Audit, ExpressionReceipt};
+use quorate_records::receipt::{Audit, ExpressionReceipt};
 use std::path::PathBuf;
 
 const AFTER_HELP: &str = "\
@@ -59,7 +59,7 @@ fn text(audit: &Audit) -> String {
     if audit.contradictions.is_empty() {
         return format!("no contradiction found in the histories that {} signed\n", audit.sets.join(", "));
     }
-    let line = |contradicted: &quorate_core::receipt::ContradictorySet| {
+    let line = |contradicted: &quorate_records::receipt::ContradictorySet| {
         let replicas: Vec<_> = contradicted.replicas.iter().map(u32::to_string).collect();
         format!("replicas {} of {} lied: {}\n", replicas.join(", "), contradicted.set, contradicted.what)
     };

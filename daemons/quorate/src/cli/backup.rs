@@ -10,18 +10,18 @@ use crate::{
     process::keep_private,
 };
 use clap::Args;
-use quorate_core::{
-    backup,
-    config::Config,
+use quorate_config::Config;
+use quorate_engines::{Durability, sqlite};
+use quorate_formats::backup;
+use quorate_records::set::{Member, MemberState, SETS, SetRecord};
+use quorate_transport::{
     network::Network,
     proto::{
         BackupRequest, CheckpointRequest, backups_client::BackupsClient,
         checkpoints_client::CheckpointsClient,
     },
-    set::{Member, MemberState, SETS, SetRecord},
     tls::{ControlTls, Name},
 };
-use quorate_engines::{Durability, sqlite};
 use serde_json::json;
 use std::{
     fs, io,

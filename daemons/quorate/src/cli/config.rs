@@ -6,7 +6,7 @@ use super::{
     output::{print, print_json},
 };
 use clap::{Args, Subcommand};
-use quorate_core::config::{LoadedConfig, ValueSource};
+use quorate_config::{LoadedConfig, ValueSource};
 use std::fmt::Write as _;
 use unicode_width::UnicodeWidthStr;
 
@@ -43,7 +43,7 @@ impl Config {
     }
 }
 
-fn as_json(value: &quorate_core::config::EffectiveSetting) -> serde_json::Value {
+fn as_json(value: &quorate_config::EffectiveSetting) -> serde_json::Value {
     serde_json::json!({
         "key": value.key,
         "value": value.value.trim_matches('"'),

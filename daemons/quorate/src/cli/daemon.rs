@@ -9,11 +9,9 @@ use crate::{
     data_lock::DataLock,
 };
 use clap::Args;
-use quorate_core::{
-    pod::{Attachment, PodSpec, attach},
-    shutdown::EndSignal,
-};
 use quorate_pods::{replica, worker};
+use quorate_process::shutdown::EndSignal;
+use quorate_transport::pod::{Attachment, PodSpec, attach};
 use std::{net::SocketAddr, path::PathBuf};
 
 /// Options of a control-plane daemon.

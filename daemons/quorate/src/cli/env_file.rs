@@ -9,7 +9,7 @@
 //!
 //! Quotation marks may enclose several lines. Of two lines for a variable, the later one counts.
 
-use quorate_core::{
+use quorate_formats::{
     environment::{EnvironmentError, VariableChanges},
     text::utf8,
 };

@@ -9,14 +9,16 @@ use super::{
     platform::{self, Platform},
 };
 use clap::Args;
-use quorate_core::{expression, function::Function, shutdown::asked_to_end};
+use quorate_config::expression;
 use quorate_dag::{
     ErrorKind, Expression, ExpressionError, ExternalFunction, FunctionId, Functions, Limits, normal_name,
 };
+use quorate_formats::function::Function;
 use quorate_gateway::{
     api::{Parameter, Submission},
     client::Client,
 };
+use quorate_process::shutdown::asked_to_end;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     path::PathBuf,

@@ -2,19 +2,19 @@
 
 use super::env_file::EnvFileError;
 use crate::{control, data_lock::DataLockError, log::FilterError, supervisor::SupervisorError};
-use quorate_core::{
-    config::ConfigErrors,
-    environment::EnvironmentError,
+use quorate_config::{
+    ConfigErrors,
     excerpt::{Excerpt, tame},
-    fault::FaultProofError,
-    identity::IdentityError,
-    receipt::{AuditError, ReceiptError},
-    tls::TlsError,
-    token::TokenError,
 };
 use quorate_dag::ExpressionError;
+use quorate_formats::environment::EnvironmentError;
 use quorate_gateway::{api::Problem, client::ClientError};
+use quorate_records::{
+    fault::FaultProofError,
+    receipt::{AuditError, ReceiptError},
+};
 use quorate_scaler::sim::{TraceError, WorkloadError};
+use quorate_transport::{identity::IdentityError, tls::TlsError, token::TokenError};
 use std::{io, path::PathBuf};
 
 /// How a command ended.

@@ -2,10 +2,8 @@
 
 use super::failure::Failure;
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use quorate_core::{
-    config::{parse_time, quantity},
-    text::{bare, utf8},
-};
+use quorate_config::{parse_time, quantity};
+use quorate_formats::text::{bare, utf8};
 use std::{
     fs::File,
     io::{self, Read},

@@ -8,8 +8,11 @@ use super::{
     table::table,
 };
 use clap::Subcommand;
-use quorate_core::{config::Replication, hex, identity::Identities, receipt::ReplicaKeys};
+use quorate_config::Replication;
 use quorate_dag::BuiltIn;
+use quorate_formats::hex;
+use quorate_records::receipt::ReplicaKeys;
+use quorate_transport::identity::Identities;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {

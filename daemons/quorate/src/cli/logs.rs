@@ -7,7 +7,7 @@ use super::{
     platform::Platform,
 };
 use clap::Args;
-use quorate_core::excerpt::tame;
+use quorate_config::excerpt::tame;
 use quorate_gateway::api::{LogEntry, LogPart};
 use std::time::{Duration, UNIX_EPOCH};
 

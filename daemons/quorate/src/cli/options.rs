@@ -4,10 +4,8 @@ use super::{failure::Failure, input::file};
 use crate::log::LogFormat;
 use clap::Args;
 use quorate_cluster::backend::process::Program;
-use quorate_core::{
-    config::{LoadedConfig, Sources},
-    text::{bare, utf8},
-};
+use quorate_config::{LoadedConfig, Sources};
+use quorate_formats::text::{bare, utf8};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 

@@ -1,7 +1,7 @@
 //! Prints results on standard output.
 
 use super::failure::Failure;
-use quorate_core::excerpt::tame;
+use quorate_config::excerpt::tame;
 use std::io::Write;
 
 /// Prints a result.

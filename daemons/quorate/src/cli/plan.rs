@@ -8,7 +8,7 @@ use super::{
     output::{print, print_json},
 };
 use clap::Args;
-use quorate_core::expression;
+use quorate_config::expression;
 use quorate_dag::{BuiltIn, Costs, NodeId, Operand, Plan as Graph};
 use serde::Serialize;
 use std::{fmt::Write as _, time::Duration};

@@ -8,7 +8,7 @@ use crate::{
 };
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_cluster::backend::process::Program;
-use quorate_core::config::{Access, Config, Durability, GatewayConfig};
+use quorate_config::{Access, Config, Durability, GatewayConfig};
 use quorate_gateway::client::{Client, ClientError};
 use serde::{Deserialize, Serialize};
 use std::{

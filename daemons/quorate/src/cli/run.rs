@@ -9,8 +9,8 @@ use super::{
     variables::{Variables, warn_unless_read},
 };
 use clap::Args;
-use quorate_core::hex;
 use quorate_dag::{Limits as Digits, Value};
+use quorate_formats::hex;
 use quorate_pods::program::here_and_now;
 use quorate_wasm::{
     Call, CallLimits, Changes, Input, MODULE_BYTES_MAX, Module, Output, Signature, Surroundings,

@@ -15,7 +15,7 @@ use clap::{
     builder::{PossibleValuesParser, TypedValueParser},
 };
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
-use quorate_core::text::utf8;
+use quorate_formats::text::utf8;
 use quorate_scaler::{
     policy::Name,
     sim::{Recording, Service, Workload},

@@ -8,7 +8,7 @@ use super::{
     table::table,
 };
 use clap::Args;
-use quorate_core::hex;
+use quorate_formats::hex;
 use quorate_gateway::api::StateEntry;
 use std::{
     collections::BTreeMap,
@@ -106,7 +106,7 @@ pub(super) fn read(path: &Path) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Failure> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
         text => text.map_err(|source| Failure::Read { path: path.to_owned(), source })?,
     };
-    let lines = quorate_core::text::utf8(&text).into_owned();
+    let lines = quorate_formats::text::utf8(&text).into_owned();
     let lines = lines.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1usize..);
     lines
         .filter(|(line, _)| !line.is_empty())

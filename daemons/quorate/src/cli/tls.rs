@@ -6,7 +6,7 @@ use super::{
     output::{print, print_json},
 };
 use clap::{Args, Subcommand};
-use quorate_core::tls::{Authority, NAMES, Role, TlsError};
+use quorate_transport::tls::{Authority, NAMES, Role, TlsError};
 use serde_json::json;
 use std::{fs, path::PathBuf};
 

@@ -7,7 +7,7 @@ use super::{
     table::table,
 };
 use clap::{Args, Subcommand};
-use quorate_core::token::{Scope, Tokens as Known};
+use quorate_transport::token::{Scope, Tokens as Known};
 use serde_json::json;
 
 #[derive(Debug, Subcommand)]

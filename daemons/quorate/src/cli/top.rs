@@ -10,7 +10,7 @@ use super::{
     platform::Platform,
 };
 use clap::Args;
-use quorate_core::config::parse_time;
+use quorate_config::parse_time;
 use quorate_gateway::client::{Client, ClientError};
 use screen::{PlatformState, Screen};
 use std::{

@@ -13,10 +13,8 @@ use crate::{
     supervisor::{Platform, SupervisorError},
 };
 use clap::Args;
-use quorate_core::{
-    config::PodBackend,
-    shutdown::{EndSignal, asked_to_end},
-};
+use quorate_config::PodBackend;
+use quorate_process::shutdown::{EndSignal, asked_to_end};
 use std::{
     path::{self, Path, PathBuf},
     pin::pin,

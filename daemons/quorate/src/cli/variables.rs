@@ -2,7 +2,7 @@
 
 use super::{env_file, failure::Failure};
 use clap::Args;
-use quorate_core::{
+use quorate_formats::{
     environment::{ENVIRONMENT_BYTES_MAX, VariableChanges},
     text::utf8,
 };

@@ -7,7 +7,7 @@ use super::{
     output::{print, print_json},
 };
 use clap::Args;
-use quorate_core::{
+use quorate_records::{
     deployed,
     fault::FaultProof,
     receipt::{ExpressionReceipt, ReplicaKeys, VerifiedReceipt},

@@ -1,6 +1,7 @@
 //! The daemons of the control plane, and what each of them needs to listen and to announce itself.
 
-use quorate_core::{hex, identity};
+use quorate_formats::hex;
+use quorate_transport::identity;
 use std::{net::SocketAddr, sync::OnceLock, time::Duration};
 use tokio::net::TcpListener;
 

@@ -8,12 +8,10 @@
 //! A backup has no journals. There, new sets begin with the states that it contains.
 
 use super::daemon::Failure;
-use quorate_core::{
-    config::Config,
-    set::{CONDEMNED, DAEMONS, SETS, SetRecord, SetState, keeps_state},
-    tls::Authority,
-};
+use quorate_config::Config;
 use quorate_engines::{Engine, store::election::LEADERS};
+use quorate_records::set::{CONDEMNED, DAEMONS, SETS, SetRecord, SetState, keeps_state};
+use quorate_transport::tls::Authority;
 use std::{io, path::Path, time::UNIX_EPOCH};
 
 /// The file that identifies the folder in which the platform last ran.

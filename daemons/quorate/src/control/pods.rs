@@ -9,14 +9,11 @@ use quorate_cluster::{
         process::{PodCommand, PodProcesses, PodReport, ProcessBackend, Program},
     },
 };
-use quorate_core::{
-    config::{Config, PodBackend},
-    network::Network,
-    set::DaemonRecord,
-    shutdown::Shutdown,
-    tls::ControlTls,
-};
+use quorate_config::{Config, PodBackend};
 use quorate_engines::Engine;
+use quorate_process::shutdown::Shutdown;
+use quorate_records::set::DaemonRecord;
+use quorate_transport::{network::Network, tls::ControlTls};
 use std::{
     path::{Path, PathBuf},
     sync::{
@@ -154,11 +151,12 @@ async fn keep(
 mod tests {
     use super::*;
     use crate::control::lead;
-    use quorate_core::{config::Durability, set::DAEMONS};
+    use quorate_config::Durability;
     use quorate_engines::{
         sqlite,
         store::{Change, Revision},
     };
+    use quorate_records::set::DAEMONS;
     use std::time::Duration;
     use tokio::sync::watch;
 

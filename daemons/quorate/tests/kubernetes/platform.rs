@@ -3,13 +3,7 @@
 use super::PATIENCE;
 use quorate_admin as admin;
 use quorate_cluster::{self as cluster, Setup, backend::kubernetes::KubernetesBackend};
-use quorate_core::{
-    config::{Config, Durability, Functions, Kubernetes, Timeouts},
-    network::Network,
-    proto::{CreateServiceRequest, ScaleRequest, ServiceName, cluster_client::ClusterClient},
-    set::{SETS, SetRecord},
-    tls::{ControlTls, Role},
-};
+use quorate_config::{Config, Durability, Functions, Kubernetes, Timeouts};
 use quorate_dag::BuiltIn;
 use quorate_engines::{
     Engine,
@@ -17,8 +11,14 @@ use quorate_engines::{
     records::{Lookup, NewRecord},
     sqlite,
 };
+use quorate_records::set::{SETS, SetRecord};
 use quorate_request::Request;
 use quorate_scheduler as scheduler;
+use quorate_transport::{
+    network::Network,
+    proto::{CreateServiceRequest, ScaleRequest, ServiceName, cluster_client::ClusterClient},
+    tls::{ControlTls, Role},
+};
 use std::{
     collections::BTreeMap,
     sync::Arc,

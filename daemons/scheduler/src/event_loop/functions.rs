@@ -2,7 +2,7 @@
 
 use super::{EventLoop, is_wanted};
 use crate::failure::removed_failure;
-use quorate_core::function::Function;
+use quorate_formats::function::Function;
 use std::{
     sync::Arc,
     time::{Duration, Instant},

@@ -6,11 +6,9 @@ use crate::{
     event::Operations,
     link::{Link, WorkerAddress},
 };
-use quorate_core::{
-    function::Function,
-    set::{MemberState, SetRecord, SetState},
-    tls::Name,
-};
+use quorate_formats::function::Function;
+use quorate_records::set::{MemberState, SetRecord, SetState};
+use quorate_transport::tls::Name;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// A worker set and the connection to its worker.

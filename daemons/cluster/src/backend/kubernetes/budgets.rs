@@ -12,7 +12,8 @@ use kube::{
     Api, Client,
     api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams},
 };
-use quorate_core::{config::Kubernetes, pod::PodSpec};
+use quorate_config::Kubernetes;
+use quorate_transport::pod::PodSpec;
 
 /// The API version since Kubernetes 1.21.
 const CURRENT: &str = "v1";

@@ -14,7 +14,8 @@ use kube::{
     Api, Client, ResourceExt,
     api::{ListParams, PostParams},
 };
-use quorate_core::{config::Kubernetes, pod::PodSpec};
+use quorate_config::Kubernetes;
+use quorate_transport::pod::PodSpec;
 
 /// The claims of a platform's sets.
 pub(super) struct Claims {

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::backend::{PodEvent, RunningPod, Stop};
 use k8s_openapi::api::core::v1::Pod;
-use quorate_core::{
+use quorate_transport::{
     network::Network,
     pod::{FromPod, ToPod},
     tls::Name,

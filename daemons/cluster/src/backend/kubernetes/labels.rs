@@ -1,6 +1,6 @@
 //! The labels of the platform's objects in Kubernetes, and the selectors that find them.
 
-use quorate_core::config::Kubernetes;
+use quorate_config::Kubernetes;
 use std::collections::BTreeMap;
 
 /// The field manager of the platform's objects.

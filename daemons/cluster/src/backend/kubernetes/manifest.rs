@@ -13,11 +13,11 @@ use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod, Service},
     apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
-use quorate_core::{
-    config::{Durability, Kubernetes, Spread, quantity},
-    function::is_of_state,
+use quorate_config::{Durability, Kubernetes, Spread, quantity};
+use quorate_formats::function::is_of_state;
+use quorate_records::set::life;
+use quorate_transport::{
     pod::{ModuleFile, PodSpec},
-    set::life,
     tls::{self, CertificateFiles},
 };
 use serde_json::{Value, json};
@@ -322,8 +322,8 @@ fn resources(settings: &Kubernetes, spec: &PodSpec) -> Value {
 #[cfg(test)]
 mod tests {
     use super::{super::labels::selector, *};
-    use quorate_core::{
-        config::{FunctionLimits, Replication},
+    use quorate_config::{FunctionLimits, Replication};
+    use quorate_formats::{
         environment::{EnvironmentKey, VariableChanges},
         hex,
     };
@@ -387,7 +387,7 @@ mod tests {
             let items =
                 whole["volumes"].as_array().unwrap().iter().filter_map(|v| v["secret"]["items"].as_array());
             let keys: Vec<_> = items.flatten().map(|item| item["key"].as_str().unwrap()).collect();
-            let own = quorate_core::identity::member(spec.index);
+            let own = quorate_transport::identity::member(spec.index);
             let mut expected = vec!["ca.crt".to_owned(), format!("{own}.crt"), format!("{own}.key")];
             if spec.identity.is_some() {
                 expected.insert(0, format!("{own}.der"));

@@ -1,7 +1,7 @@
-//! Connections to running pods: the cluster service's side of [`quorate_core::pod::attach`].
+//! Connections to running pods: the cluster service's side of [`quorate_transport::pod::attach`].
 
-use quorate_core::{
-    hex,
+use quorate_formats::hex;
+use quorate_transport::{
     network::{Network, Stream},
     pod::{
         FromPod, ToPod,

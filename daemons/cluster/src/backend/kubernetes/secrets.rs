@@ -22,17 +22,17 @@ use kube::{
         params::{GetParams, ListParams, PostParams},
     },
 };
-use quorate_core::{
-    config::Kubernetes,
-    identity::{self, Identities, IdentityError, MemberKey, SetKeys},
-    pod::PodSpec,
-    set::pod_name,
-    tls::{self, Authority, Name, Role, TlsError},
-};
+use quorate_config::Kubernetes;
 use quorate_pbft::{
     Configuration,
     crypto::{Identity, PublicKey},
     membership::Reconfigure,
+};
+use quorate_records::set::pod_name;
+use quorate_transport::{
+    identity::{self, Identities, IdentityError, MemberKey, SetKeys},
+    pod::PodSpec,
+    tls::{self, Authority, Name, Role, TlsError},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};

@@ -1,0 +1,642 @@
+//! The keys of the configuration, with their meanings and valid values.
+
+use super::{
+    Config, ConfigErrorKind, FunctionConfig, FunctionLimits, Replication,
+    choice::{Choice, listed},
+};
+use quorate_dag::BuiltIn;
+use quorate_engines::registry::{self, Part, TextRule};
+use quorate_formats::function::{ALL_FUNCTIONS, is_free_name};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    ops::RangeInclusive,
+    path::PathBuf,
+    time::Duration,
+};
+
+/// A key with its meaning in Markdown and its value, whose type and range decide what is accepted. Error messages,
+/// environment variables, `quorate config check` and the tables of `docs/configuration.md` follow from it.
+type Key<T> = (&'static str, &'static str, fn(&mut T) -> ValueRef<'_>);
+
+/// Defines lists of keys, for settings in a type: each key, the place and range of its value, and its meaning.
+macro_rules! keys {
+    ($($(#[$doc:meta])* $list:ident in $in:ty {
+        $($key:literal => $kind:ident($($field:ident).+ $(, $rule:expr)?), $about:literal;)*
+    })*) => {
+        $($(#[$doc])* const $list: &[Key<$in>] =
+            &[$(($key, $about, |of| ValueRef::$kind(&mut of.$($field).+ $(, $rule)?))),*];)*
+    };
+}
+
+keys! {
+    /// The keys outside `[functions.…]`, except for [`CALL_KEYS`].
+    KEYS in Config {
+        "data" => Path(data), "folder for the database, journals, keys and certificates; `XDG_STATE_HOME` changes where it is";
+        "listen" => Address(listen), "the gateway's address; port 0 takes a free port";
+        "durability" => Choice(durability), "`disk`: acknowledged requests survive a power cut. `process`: they survive the end of any process, and each write is faster";
+        "advertise" => Host(advertise), "the IP address at which other machines reach a daemon that runs by itself";
+        "monitor" => Port(monitor), "address for health and metrics (plain HTTP) of a daemon that runs by itself";
+        "backend" => Choice(backend), "where workers and replicas run: `process` (on this machine) or `kubernetes`";
+        "gateway.access" => Choice(gateway.access), "`auto`: ask for a [token](security.md#authentication) as soon as one exists. `tokens`: always ask. `open`: never ask";
+        "gateway.tokens" => File(gateway.tokens), "the file with the tokens; by default `tokens.json` in the data folder";
+        "gateway.tls_cert" => File(gateway.tls_cert), "PEM file with the gateway's certificate and any intermediate ones; turns on [HTTPS](security.md#https)";
+        "gateway.tls_key" => File(gateway.tls_key), "PEM file with that certificate's key";
+        "gateway.origins" => Origins(gateway.origins), "origins of [web pages](security.md#web-pages) that may use the gateway, separated by commas";
+        "gateway.linger" => Time(gateway.linger, from_ms(0, HOUR)), "how long a gateway that runs by itself goes on serving after SIGTERM, until load balancers stop sending requests to it; meanwhile `/readyz` is 503";
+        "tls.inside" => Choice(tls.inside), "mutual TLS between the platform's processes: `on` or `off`";
+        "tls.ca" => File(tls.ca), "PEM file with the CA's certificate; by default the platform creates its own CA";
+        "tls.ca_key" => File(tls.ca_key), "PEM file with the CA's key; only the cluster service needs it";
+        "tls.cert" => File(tls.cert), "PEM file with this daemon's certificate; by default issued at each start";
+        "tls.key" => File(tls.key), "PEM file with that certificate's key";
+        "limits.body_bytes" => Size(limits.body_bytes, 1024..=64 * MIB), "size of a request's body in bytes";
+        "limits.expression_bytes" => Size(limits.expression_bytes, 1..=64 * MIB), "size of an expression in bytes";
+        "limits.nodes" => Size(limits.nodes, 1..=10_000_000), "operators in one expression";
+        "limits.nesting" => Size(limits.nesting, 1..=10_000_000), "nested parentheses";
+        "limits.digits" => Count(limits.digits, 1..=1_000_000), "digits in any value";
+        "limits.accepted" => Size(limits.accepted, 1..=10_000_000), "requests that are accepted and not answered yet; further ones are refused with status 503";
+        "limits.requests_per_second" => Count(limits.requests_per_second, 1..=1_000_000), "requests per second of one token; further ones are refused with status 429";
+        "timeouts.request" => Time(timeouts.request, from_ms(1, DAY)), "from accepting a request to its answer; after that, the request has failed";
+        "timeouts.wait" => Time(timeouts.wait, from_ms(1, HOUR)), "the longest time that `?wait=` can ask for; [proxies](http.md#behind-a-proxy) have to wait longer";
+        "timeouts.keep" => Time(timeouts.keep, seconds(1, 365 * DAY)), "how long results and the logs of functions can be read";
+        "timeouts.lease" => Time(timeouts.lease, from_ms(100, 12 * HOUR)), "after a scheduler crashes, another one takes over its requests when this time has passed; `10s` with SQS";
+        "timeouts.operation" => Time(timeouts.operation, from_ms(10, HOUR)), "how long one worker may take for an operation of a built-in function before another one gets it; a deployed function may take as long as the request";
+        "timeouts.probe_every" => Time(timeouts.probe_every, from_ms(10, HOUR)), "time between health probes of a worker or replica that has missed the last one; one that answers is probed once a second at most. `1s` in Kubernetes";
+        "timeouts.probes_missed" => Count(timeouts.probes_missed, 1..=100), "missed probes in a row after which a worker or replica counts as failed";
+        "timeouts.fault_pause" => Time(timeouts.fault_pause, seconds(0, HOUR)), "how long a failed worker may take to come back before its worker set is replaced";
+        "timeouts.pod_start" => Time(timeouts.pod_start, from_ms(100, HOUR)), "how long a worker or replica may take to start; `2m` in Kubernetes";
+        "engines.queues" => Engine(engines.queues, Part::Queues), "engine for queues";
+        "engines.records" => Engine(engines.records, Part::Records), "engine for requests and results";
+        "engines.store" => Engine(engines.store, Part::Store), "engine for metadata and leader election";
+        "kubernetes.namespace" => Optional(kubernetes.namespace, LABEL), "namespace for workers and replicas; by default that of the cluster service, or of the kubeconfig";
+        "kubernetes.image" => Optional(kubernetes.image, TextRule::WORD), "image of workers and replicas, with this program as its entry point; required";
+        "kubernetes.prefix" => Text(kubernetes.prefix, OBJECT), "prefix of the names of Kubernetes objects";
+        "kubernetes.spread" => Choice(kubernetes.spread), "`hard`: replicas of a set never share a node. `soft`: they share one if there are too few";
+        "kubernetes.cpu" => Text(kubernetes.cpu, QUANTITY), "CPU request of each pod";
+        "kubernetes.memory" => Text(kubernetes.memory, QUANTITY), "memory request of each pod; its limit is 1 GiB or this value, whichever is more, and the memory of a call";
+        "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "largest size of a replica's journal, and size of its volume if it [keeps state](state.md)";
+        "kubernetes.storage_class" => Optional(kubernetes.storage_class, TextRule::WORD), "storage class of the volumes for state; by default that of the Kubernetes cluster";
+    }
+
+    /// The keys of `[limits]` for calls of all deployed functions. The section of a deployed function has them, too.
+    CALL_KEYS in FunctionLimits {
+        "fuel" => Count(fuel, 1..=MOST.fuel), "fuel for one call of a deployed function; most instructions take one unit";
+        "memory_bytes" => Count(memory, 1..=MOST.memory), "memory of one call of a deployed function in bytes";
+        "input_bytes" => Count(input, 1..=MOST.input), "input of one call of a deployed function in bytes";
+        "output_bytes" => Count(output, 1..=MOST.output), "output of one call of a deployed function in bytes";
+    }
+
+    /// The keys of each `[functions.NAME]`.
+    FUNCTION_KEYS in FunctionConfig {
+        "replication" => Replication(replication), "`{ f = N }`: 3N + 1 replicas agree on every result, and N of them may be faulty. `\"none\"`: the worker computes alone";
+        "sets_min" => Count(sets_min, 0..=1000), "smallest number of worker sets; with 0, the first one starts when a request needs it";
+        "sets_max" => Count(sets_max, 1..=1000), "largest number of worker sets";
+        "slots" => Count(slots, 1..=65_536), "operations that one worker processes at the same time";
+        "policy" => Choice(policy), "the [scaling policy](scaling.md#choose-a-policy), such as `balanced`, `lean` or `strict`; `quorate simulate` compares them";
+        "wait" => Time(wait, from_ms(1, HOUR)), "how long an operation may wait for a worker; `lean`, `balanced` and `strict` aim at it";
+        "step_up" => Count(step_up, 0..=1000), "most worker sets that one decision adds; 0 means no limit";
+        "step_down" => Count(step_down, 0..=1000), "most worker sets that one decision removes; 0 means no limit";
+        "changes_per_minute" => Count(changes_per_minute, 0..=600), "most changes per minute; 0 means no limit";
+        "threshold" => Count(threshold, 1..=1_000_000), "for the policy `threshold>4` only: add a worker set when more operations than this wait";
+        "keep_alive" => Time(keep_alive, seconds(0, 7 * DAY)), "how long the last worker set stays without any work, if `sets_min` is 0";
+        "fallback" => Count(fallback, 0..=1000), "smallest number of worker sets while the load cannot be measured; 0 keeps the present number";
+        "scaling" => Choice(scaling), "`paused` keeps the number of worker sets until `quorate scale` changes it";
+    }
+}
+
+/// Former names of the functions' keys, which still work.
+const FORMER_KEYS: [(&str, &str); 2] = [("pods_min", "sets_min"), ("pods_max", "sets_max")];
+
+const MOST: FunctionLimits = FunctionLimits::MOST;
+
+/// The value of a key in one of these lists.
+fn value<'a, T>(keys: &[Key<T>], key: &str, of: &'a mut T) -> Option<ValueRef<'a>> {
+    keys.iter().find(|(known, ..)| *known == key).map(|(.., value)| value(of))
+}
+
+/// Whether a key is in one of these lists.
+fn has<T>(keys: &[Key<T>], key: &str) -> bool {
+    keys.iter().any(|(known, ..)| *known == key)
+}
+
+/// The sections, without those of single functions.
+pub(super) fn top_sections() -> BTreeSet<&'static str> {
+    let keys = KEYS.iter().map(|(key, ..)| *key).chain(registry::settings().map(|setting| setting.key));
+    keys.filter_map(|key| Some(key.split_once('.')?.0)).chain(["functions"]).collect()
+}
+
+/// These keys of a deployed function are always 0: the sets of a version start when it is called.
+const ZERO_KEYS: [&str; 2] = ["sets_min", "fallback"];
+
+/// The built-in functions, which always have a section.
+pub(super) fn functions() -> impl Iterator<Item = &'static str> {
+    BuiltIn::ALL.iter().map(|function| function.name())
+}
+
+/// The sections below `functions` that always exist.
+pub(super) fn sections() -> impl Iterator<Item = &'static str> {
+    std::iter::once(ALL_FUNCTIONS).chain(functions())
+}
+
+/// All full keys, in the order of the output. Those of deployed functions are only included for the functions in
+/// `deployed`.
+pub(super) fn names<'a>(
+    deployed: impl IntoIterator<Item = &'a str>,
+) -> impl Iterator<Item = (String, &'static str)> {
+    fn of<T>(section: &str, keys: &[Key<T>]) -> Vec<(String, &'static str)> {
+        keys.iter().map(|(key, about, _)| (format!("{section}{key}"), *about)).collect()
+    }
+    let of_function = |function: &str| of(&format!("functions.{function}."), FUNCTION_KEYS);
+    let of_deployed = move |function: &str| {
+        [of_function(function), of(&format!("functions.{function}."), CALL_KEYS)].concat()
+    };
+    let (top, mut rest): (Vec<_>, Vec<_>) = of("", KEYS).into_iter().partition(|(key, _)| !key.contains('.'));
+    let of_engines = registry::settings().map(|setting| (setting.key.to_owned(), setting.about)).collect();
+    for (section, more) in [("limits.", of("limits.", CALL_KEYS)), ("engines.", of_engines)] {
+        let end = rest.iter().rposition(|(key, _)| key.starts_with(section)).expect("there are some") + 1;
+        rest.splice(end..end, more);
+    }
+    top.into_iter()
+        .chain(sections().flat_map(of_function))
+        .chain(deployed.into_iter().flat_map(of_deployed))
+        .chain(rest)
+}
+
+/// The name in `functions.NAME` or `functions.NAME.KEY`, if a function can be deployed with it.
+pub(super) fn deployed_function(key: &str) -> Option<&str> {
+    let name = key.strip_prefix("functions.")?;
+    let name = name.split_once('.').map_or(name, |(name, _)| name);
+    Some(name).filter(|name| is_free_name(name))
+}
+
+/// Whether the key applies to several functions, whose own sections override it.
+pub(super) fn is_general(key: &str) -> bool {
+    key.starts_with("functions.default.")
+        || key.strip_prefix("limits.").is_some_and(|key| has(CALL_KEYS, key))
+}
+
+/// The keys that a setting changes: `key` itself, and for a general key also those of single functions.
+pub(super) fn targets(config: &Config, key: &str) -> Vec<String> {
+    let (_, field) = key.rsplit_once('.').unwrap_or(("", key));
+    let deployed = config.functions.by_name.keys().filter(|_| is_general(key) && !ZERO_KEYS.contains(&field));
+    let deployed = deployed.map(|name| format!("functions.{name}.{field}"));
+    if key.starts_with("functions.default.") {
+        sections().map(|name| format!("functions.{name}.{field}")).chain(deployed).collect()
+    } else {
+        std::iter::once(key.to_owned()).chain(deployed).collect()
+    }
+}
+
+/// The general key whose value the key of a deployed function has unless it is set.
+pub(super) fn general(key: &str) -> Option<String> {
+    deployed_function(key)?;
+    let (_, field) = key.rsplit_once('.').filter(|(_, field)| !ZERO_KEYS.contains(field))?;
+    let section = if has(CALL_KEYS, field) { "limits" } else { "functions.default" };
+    Some(format!("{section}.{field}"))
+}
+
+/// A key under its current name.
+pub(super) fn current(key: &str) -> String {
+    let renamed =
+        FORMER_KEYS.iter().find_map(|(former, name)| Some(format!("{}{name}", key.strip_suffix(former)?)));
+    renamed.filter(|_| key.starts_with("functions.")).unwrap_or_else(|| key.to_owned())
+}
+
+/// The environment variable for a key.
+pub(super) fn variable(key: &str) -> String {
+    format!("QUORATE_{}", key.replace('.', "_").to_uppercase())
+}
+
+/// The key of a function for an environment variable that [`names`] does not imply: one of a deployed function, or a
+/// former one.
+pub(super) fn function_key(variable: &str) -> Option<String> {
+    let rest = variable.strip_prefix("QUORATE_FUNCTIONS_")?.to_lowercase();
+    let keys = FUNCTION_KEYS.iter().map(|(key, ..)| *key).chain(CALL_KEYS.iter().map(|(key, ..)| *key));
+    let keys = keys.chain(FORMER_KEYS.map(|(former, _)| former));
+    keys.filter_map(|key| Some((rest.strip_suffix(key)?.strip_suffix('_')?, key)))
+        .find(|(name, _)| is_free_name(name) || sections().any(|section| section == *name))
+        .map(|(name, key)| format!("functions.{name}.{key}"))
+}
+
+/// A value as the user wrote it.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum RawValue {
+    /// Text from the environment or a flag; the key determines its type.
+    Word(String),
+    /// A TOML string.
+    Text(String),
+    /// A TOML integer.
+    Integer(i128),
+    /// A TOML inline table.
+    Group(Vec<(String, RawValue)>),
+    /// Another TOML type, by its name.
+    Other(&'static str),
+}
+
+impl RawValue {
+    pub(super) fn kind_name(&self) -> &'static str {
+        match self {
+            Self::Word(_) | Self::Text(_) => "string",
+            Self::Integer(_) => "number",
+            Self::Group(_) => "table",
+            Self::Other(kind) => kind,
+        }
+    }
+
+    fn integer(&self) -> Option<i128> {
+        match self {
+            Self::Integer(number) => Some(*number),
+            Self::Word(word) | Self::Text(word) => word.replace('_', "").parse().ok(),
+            _ => None,
+        }
+    }
+
+    fn text(&self) -> Option<&str> {
+        match self {
+            Self::Word(text) | Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+}
+
+/// A reference to a key's value, with its type and range.
+pub(super) enum ValueRef<'a> {
+    Path(&'a mut PathBuf),
+    Address(&'a mut SocketAddr),
+    Port(&'a mut Option<SocketAddr>),
+    Host(&'a mut IpAddr),
+    Choice(&'a mut dyn Choice),
+    Engine(&'a mut String, Part),
+    Text(&'a mut String, TextRule),
+    Optional(&'a mut Option<String>, TextRule),
+    Origins(&'a mut Vec<String>),
+    File(&'a mut Option<PathBuf>),
+    Replication(&'a mut Replication),
+    Count(&'a mut u32, RangeInclusive<u32>),
+    Size(&'a mut usize, RangeInclusive<usize>),
+    Time(&'a mut Duration, RangeInclusive<Duration>),
+}
+
+/// A prefix for Kubernetes objects, whose names may have 63 characters.
+const OBJECT: TextRule = TextRule {
+    expected: "up to 30 lower-case letters, digits and `-`, such as \"quorate-\"",
+    takes: |name| is_label(name.trim_end_matches('-'), 30) && name.len() <= 30,
+};
+
+const LABEL: TextRule = TextRule {
+    expected: "up to 63 lower-case letters, digits and `-`, or empty",
+    takes: |name| name.is_empty() || is_label(name, 63),
+};
+
+const QUANTITY: TextRule = TextRule {
+    expected: "a quantity such as \"100m\", \"0.5\", \"128Mi\" or \"1Gi\"",
+    takes: |text| quantity(text).is_some(),
+};
+
+/// The names of the engines for a part.
+pub(super) fn engines(part: Part) -> Vec<&'static str> {
+    registry::providers(part).map(|engine| engine.name).collect()
+}
+
+/// Replaces a leading `~` by the home folder. Shells do so only at the start of a word, not after `=`.
+fn at_home(text: &str) -> PathBuf {
+    let below = if text == "~" { Some("") } else { text.strip_prefix("~/") };
+    match (below, std::env::home_dir()) {
+        (Some(below), Some(home)) => home.join(below),
+        _ => text.into(),
+    }
+}
+
+/// Whether a text is a whole path. One in another encoding than UTF-8 arrives with replacement characters, and
+/// would lead elsewhere.
+fn is_path(text: &str) -> bool {
+    !text.contains(char::REPLACEMENT_CHARACTER)
+}
+
+/// Whether a text is a label in the sense of RFC 1123, such as the name of a namespace.
+fn is_label(text: &str, length_max: usize) -> bool {
+    let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    (1..=length_max).contains(&text.len())
+        && text.bytes().all(inner)
+        && !text.starts_with('-')
+        && !text.ends_with('-')
+}
+
+/// Parses a Kubernetes quantity, which is a number with an optional fraction and a unit. Returns `None` for
+/// zero and for malformed text.
+pub fn quantity(text: &str) -> Option<f64> {
+    const UNITS: [(&str, f64); 10] = [
+        ("", 1.0),
+        ("m", 1e-3),
+        ("k", 1e3),
+        ("M", 1e6),
+        ("G", 1e9),
+        ("T", 1e12),
+        ("Ki", 1024.0),
+        ("Mi", 1_048_576.0),
+        ("Gi", 1_073_741_824.0),
+        ("Ti", 1_099_511_627_776.0),
+    ];
+    let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
+    let (_, factor) = UNITS.iter().find(|(unit, _)| *unit == &text[number.len()..])?;
+    let digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    let is_one = !whole.is_empty()
+        && whole.len() + fraction.len() <= 20
+        && digits(whole)
+        && digits(fraction)
+        && number.bytes().any(|byte| matches!(byte, b'1'..=b'9'));
+    number.parse::<f64>().ok().filter(|_| is_one).map(|number| number * factor)
+}
+
+/// An origin as browsers send it: they leave out the port that the scheme implies.
+fn origin(text: &str) -> Option<String> {
+    let (scheme, host) = text.trim_end_matches('/').split_once("://")?;
+    let implied = match scheme {
+        "http" => ":80",
+        "https" => ":443",
+        _ => return None,
+    };
+    let host = host.strip_suffix(implied).unwrap_or(host);
+    let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
+    (!host.is_empty() && host.bytes().all(is_host)).then(|| format!("{scheme}://{host}"))
+}
+
+const fn seconds(low: u64, high: u64) -> RangeInclusive<Duration> {
+    Duration::from_secs(low)..=Duration::from_secs(high)
+}
+
+const fn from_ms(low_ms: u64, high_s: u64) -> RangeInclusive<Duration> {
+    Duration::from_millis(low_ms)..=Duration::from_secs(high_s)
+}
+
+const HOUR: u64 = 3600;
+const DAY: u64 = 24 * HOUR;
+const MIB: usize = 1 << 20;
+
+/// The value of `key`; `None` if there is no such key. The loader copies the values of `functions.default` to
+/// each function's own section, so the value returned for that section is the one for deployed functions
+/// without a section.
+pub(super) fn slot<'a>(config: &'a mut Config, key: &str) -> Option<ValueRef<'a>> {
+    if let Some(rest) = key.strip_prefix("functions.") {
+        let (function, field) = rest.split_once('.')?;
+        if function == ALL_FUNCTIONS {
+            return value(FUNCTION_KEYS, field, &mut config.functions.deployed);
+        }
+        if let Some(function) = BuiltIn::from_name(function) {
+            return value(FUNCTION_KEYS, field, config.functions.of_mut(function));
+        }
+        let own = config.own_section(deployed_function(key)?);
+        return match value(FUNCTION_KEYS, field, &mut own.function) {
+            Some(ValueRef::Count(zero, _)) if ZERO_KEYS.contains(&field) => {
+                Some(ValueRef::Count(zero, 0..=0))
+            }
+            None => value(CALL_KEYS, field, &mut own.limits),
+            slot => slot,
+        };
+    }
+    if let Some(setting) = registry::settings().find(|setting| setting.key == key) {
+        let values = &mut config.engines.settings;
+        return Some(match setting.text {
+            Some((_, rule)) => ValueRef::Text(values.texts.get_mut(key)?, rule),
+            None => ValueRef::File(values.files.get_mut(key)?),
+        });
+    }
+    match key.strip_prefix("limits.") {
+        Some(key) if has(CALL_KEYS, key) => value(CALL_KEYS, key, &mut config.limits.call),
+        _ => value(KEYS, key, config),
+    }
+}
+
+/// The largest `f`; a group then has 100 replicas.
+const F_MAX: i128 = 33;
+
+impl<'a> ValueRef<'a> {
+    /// Parses and sets a value.
+    pub(super) fn set(self, key: &str, given: &RawValue) -> Result<(), ConfigErrorKind> {
+        let expected = self.expected();
+        let wrong = |suggestion: Option<String>| match given.text() {
+            Some(value) => ConfigErrorKind::Malformed {
+                key: key.to_owned(),
+                value: value.to_owned(),
+                expected: expected.clone(),
+                suggestion,
+            },
+            None => ConfigErrorKind::WrongType {
+                key: key.to_owned(),
+                expected: expected.clone(),
+                found: given.kind_name(),
+                suggestion,
+            },
+        };
+        let unlike = || wrong(None);
+        match self {
+            Self::Path(to) => {
+                *to = at_home(
+                    given.text().filter(|text| !text.is_empty() && is_path(text)).ok_or_else(unlike)?,
+                );
+            }
+            Self::Address(to) => {
+                *to = given.text().and_then(|text| text.parse().ok()).ok_or_else(unlike)?;
+            }
+            Self::Port(to) => {
+                let text = given.text().ok_or_else(unlike)?;
+                let address = (!text.is_empty()).then(|| text.parse().map_err(|_| unlike()));
+                *to = address.transpose()?;
+            }
+            Self::Host(to) => {
+                let host = given.text().and_then(|text| text.parse().ok());
+                *to = host.filter(|host: &IpAddr| !host.is_unspecified()).ok_or_else(unlike)?;
+            }
+            Self::Choice(to) => {
+                let text = given.text().ok_or_else(unlike)?;
+                if !to.choose(text) {
+                    return Err(wrong(super::nearest(text, to.words().iter().copied())));
+                }
+            }
+            Self::Engine(to, part) => {
+                let text = given.text().ok_or_else(unlike)?;
+                if !engines(part).contains(&text) {
+                    return Err(wrong(super::nearest(text, engines(part))));
+                }
+                *to = text.to_owned();
+            }
+            Self::Text(to, rule) => {
+                *to = given.text().filter(|text| (rule.takes)(text)).ok_or_else(unlike)?.to_owned();
+            }
+            Self::Optional(to, rule) => {
+                let text = given.text().filter(|text| (rule.takes)(text)).ok_or_else(unlike)?;
+                *to = Some(text.to_owned()).filter(|text| !text.is_empty());
+            }
+            Self::Origins(to) => {
+                let text = given.text().ok_or_else(unlike)?.to_lowercase();
+                let origins = text.split(',').map(str::trim).filter(|origin| !origin.is_empty()).map(origin);
+                *to = origins.collect::<Option<_>>().ok_or_else(unlike)?;
+            }
+            Self::File(to) => {
+                let text = given.text().filter(|text| is_path(text)).ok_or_else(unlike)?;
+                *to = Some(at_home(text)).filter(|_| !text.is_empty());
+            }
+            Self::Replication(to) => *to = replication(key, given, expected)?,
+            Self::Count(to, range) => {
+                let number = given.integer().ok_or_else(unlike)?;
+                *to = u32::try_from(number)
+                    .ok()
+                    .filter(|number| range.contains(number))
+                    .ok_or_else(|| out_of_range(key, number, range.start(), range.end()))?;
+            }
+            Self::Size(to, range) => {
+                let number = given.integer().ok_or_else(unlike)?;
+                *to = usize::try_from(number)
+                    .ok()
+                    .filter(|number| range.contains(number))
+                    .ok_or_else(|| out_of_range(key, number, range.start(), range.end()))?;
+            }
+            Self::Time(to, range) => {
+                let guess = given.integer().map(|number| format!("\"{number}s\""));
+                let time = given.text().and_then(parse_time).ok_or_else(|| wrong(guess))?;
+                if !range.contains(&time) {
+                    let [low, high] = [range.start(), range.end()].map(|bound| show_time(*bound));
+                    return Err(out_of_range(key, show_time(time), low, high));
+                }
+                *to = time;
+            }
+        }
+        Ok(())
+    }
+
+    /// The path, if the value is one.
+    pub(super) fn path(self) -> Option<&'a mut PathBuf> {
+        match self {
+            Self::Path(path) => Some(path),
+            Self::File(path) => path.as_mut(),
+            _ => None,
+        }
+    }
+
+    /// The expected value, with an example.
+    fn expected(&self) -> String {
+        let text = match self {
+            Self::Path(_) => "a folder such as \"/var/lib/quorate\"",
+            Self::Address(_) => "an address with a port, such as \"127.0.0.1:7400\"",
+            Self::Port(_) => "an address with a port, such as \"0.0.0.0:7404\", or empty",
+            Self::Host(_) => "an address without a port, such as \"10.0.0.7\"",
+            Self::Choice(to) => return to.expected(),
+            Self::Engine(_, part) => return listed(&engines(*part)),
+            Self::Text(_, rule) | Self::Optional(_, rule) => rule.expected,
+            Self::Origins(_) => {
+                "whole origins without `*`, such as \"https://example.com,http://localhost:3000\", or empty"
+            }
+            Self::File(_) => "a file such as \"/etc/quorate/ca.pem\", or empty",
+            Self::Replication(_) => "\"none\" or { f = 1 }",
+            Self::Count(..) | Self::Size(..) => "a whole number",
+            Self::Time(..) => "a time such as \"250ms\", \"10s\", \"5m\", \"2h\" or \"1d\"",
+        };
+        text.to_owned()
+    }
+
+    /// The value in the syntax of the file.
+    pub(super) fn show(&self) -> String {
+        match self {
+            Self::Path(path) => format!("\"{}\"", path.display()),
+            Self::Address(address) => format!("\"{address}\""),
+            Self::Port(address) => {
+                format!("\"{}\"", address.map(|address| address.to_string()).unwrap_or_default())
+            }
+            Self::Host(host) => format!("\"{host}\""),
+            Self::Choice(choice) => format!("\"{}\"", choice.word()),
+            Self::Engine(name, _) | Self::Text(name, _) => format!("\"{name}\""),
+            Self::Optional(text, _) => {
+                format!("\"{}\"", text.as_deref().unwrap_or_default())
+            }
+            Self::Origins(urls) => format!("\"{}\"", urls.join(",")),
+            Self::File(path) => {
+                format!("\"{}\"", path.as_deref().unwrap_or(std::path::Path::new("")).display())
+            }
+            Self::Replication(Replication::None) => "\"none\"".into(),
+            Self::Replication(Replication::Byzantine { f }) => format!("{{ f = {f} }}"),
+            Self::Count(number, _) => number.to_string(),
+            Self::Size(number, _) => number.to_string(),
+            Self::Time(time, _) => format!("\"{}\"", show_time(**time)),
+        }
+    }
+}
+
+fn out_of_range(key: &str, value: impl ToString, low: impl ToString, high: impl ToString) -> ConfigErrorKind {
+    ConfigErrorKind::OutOfRange {
+        key: key.to_owned(),
+        value: value.to_string(),
+        low: low.to_string(),
+        high: high.to_string(),
+    }
+}
+
+fn replication(key: &str, given: &RawValue, expected: String) -> Result<Replication, ConfigErrorKind> {
+    let f = match given {
+        RawValue::Text(text) | RawValue::Word(text) if text == "none" => return Ok(Replication::None),
+        // `{ f = 1 }` in the environment, where the braces are optional.
+        RawValue::Word(text) => {
+            let inner = text.trim().trim_start_matches('{').trim_end_matches('}');
+            let (name, value) = inner.split_once('=').unwrap_or(("", ""));
+            value.trim().parse().ok().filter(|_| name.trim() == "f")
+        }
+        RawValue::Group(fields) => match fields.as_slice() {
+            [(name, RawValue::Integer(f))] if name == "f" => Some(*f),
+            _ => None,
+        },
+        _ => None,
+    };
+    match f {
+        Some(f @ 1..=F_MAX) => {
+            Ok(Replication::Byzantine { f: u32::try_from(f).expect("just compared with 33") })
+        }
+        Some(f) => Err(out_of_range(&format!("{key}.f"), f, 1, F_MAX)),
+        None => Err(match given.text() {
+            Some(value) => ConfigErrorKind::Malformed {
+                key: key.to_owned(),
+                value: value.to_owned(),
+                expected,
+                suggestion: super::nearest(value, ["none"]),
+            },
+            None => ConfigErrorKind::WrongType {
+                key: key.to_owned(),
+                expected,
+                found: given.kind_name(),
+                suggestion: given.integer().map(|f| format!("{{ f = {f} }}")),
+            },
+        }),
+    }
+}
+
+/// Parses a time: a whole number and a unit.
+///
+/// ```
+/// use std::time::Duration;
+/// assert_eq!(quorate_config::parse_time("250ms"), Some(Duration::from_millis(250)));
+/// assert_eq!(quorate_config::parse_time("5m"), Some(Duration::from_secs(300)));
+/// assert_eq!(quorate_config::parse_time("5"), None);
+/// ```
+#[must_use]
+pub fn parse_time(text: &str) -> Option<Duration> {
+    let unit_at = text.find(|character: char| !character.is_ascii_digit())?;
+    let (number, unit) = text.split_at(unit_at);
+    let number: u64 = number.parse().ok()?;
+    let ms = match unit {
+        "ms" => 1,
+        "s" => 1000,
+        "m" => 60_000,
+        "h" => HOUR * 1000,
+        "d" => DAY * 1000,
+        _ => return None,
+    };
+    Some(Duration::from_millis(number.checked_mul(ms)?))
+}
+
+/// Formats a time in the largest unit that divides it.
+pub(super) fn show_time(time: Duration) -> String {
+    let ms = time.as_millis();
+    let units = [(u128::from(DAY) * 1000, "d"), (u128::from(HOUR) * 1000, "h"), (60_000, "m"), (1000, "s")];
+    let (size, unit) =
+        units.into_iter().find(|(size, _)| ms >= *size && ms.is_multiple_of(*size)).unwrap_or((1, "ms"));
+    format!("{}{unit}", ms / size)
+}

@@ -1,0 +1,9 @@
+//! The bytes and names that the processes of a Quorate platform agree on: operations, answers, variables and
+//! backups.
+
+pub mod backup;
+pub mod environment;
+pub mod function;
+pub mod group;
+pub mod hex;
+pub mod text;

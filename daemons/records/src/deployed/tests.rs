@@ -1,0 +1,199 @@
+//! Deployments, choices and removals in a real store.
+
+use super::*;
+use quorate_engines::{Durability, sqlite};
+use quorate_formats::environment::{EnvironmentKey, VariableChanges};
+
+async fn module(store: &dyn Store, version: &Version) -> Result<Option<Vec<u8>>, StoreError> {
+    content(store, &version.sha256, version.bytes).await
+}
+
+fn function(export: &str) -> ExportedFunction {
+    let (export, signature) = (export.into(), "(i64) -> i64".into());
+    ExportedFunction { export, signature, operands: 1, ..ExportedFunction::default() }
+}
+
+fn new(module: &Bytes) -> NewVersion<'_> {
+    NewVersion {
+        function: function("f"),
+        functions: Vec::new(),
+        content_type: None,
+        is_public: false,
+        limits: FunctionLimits::default(),
+        environment: NewEnvironment::default(),
+        module,
+    }
+}
+
+/// Deploys a version, which is then the current one.
+async fn deploy(store: &dyn Store, name: &str, new: &NewVersion<'_>) -> Result<Version, StoreError> {
+    let deployed = super::deploy(store, name, new).await?;
+    Ok(deployed.version(deployed.current).expect("it is there").clone())
+}
+
+#[tokio::test]
+async fn versions_are_kept_until_they_are_removed() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let store = engine.store();
+    let modules: Vec<Bytes> = (1..=3u8).map(|fill| vec![fill; PART + 1].into()).collect();
+    for (module, number) in modules.iter().zip(1..) {
+        assert_eq!(deploy(store, "f", &new(module)).await.expect("deployed").version, number);
+    }
+    // The same module is the same version.
+    assert_eq!(deploy(store, "f", &new(&modules[0])).await.expect("deployed").version, 1);
+    let callee = find(store, "f").await.expect("a store").expect("there").callee("f").expect("a version");
+    assert_eq!((callee.version, callee.sha256), (1, sha256(&modules[0])));
+    assert_eq!(choose(store, "f", 9).await.expect("a store"), None);
+    let chosen = choose(store, "f", 3).await.expect("a store").expect("there");
+    assert_eq!(chosen.current, 3);
+    let second = chosen.version(2).expect("there").clone();
+    assert_eq!(module(store, &second).await.expect("a store").as_deref(), Some(&*modules[1]));
+
+    assert_eq!(remove(store, "f", Some(3)).await.expect("a store"), Removal::Current);
+    assert_eq!(remove(store, "f", Some(9)).await.expect("a store"), Removal::Unknown);
+    assert_eq!(remove(store, "g", None).await.expect("a store"), Removal::Unknown);
+    assert_eq!(remove(store, "f", Some(2)).await.expect("a store"), Removal::Gone);
+    assert_eq!(module(store, &second).await.expect("a store"), None);
+    // Its number is not reused.
+    assert_eq!(deploy(store, "f", &new(&modules[1])).await.expect("deployed").version, 4);
+    assert_eq!(remove(store, "f", None).await.expect("a store"), Removal::Gone);
+    assert_eq!(all(store).await.expect("a store"), []);
+    assert_eq!(find(store, "f").await.expect("a store"), None);
+    assert_eq!(store.list(MODULES).await.expect("a store").0, []);
+    assert_eq!(remove(store, "f", None).await.expect("a store"), Removal::Unknown);
+    // Sets of the removed versions may still run, so another function has other numbers.
+    assert_eq!(deploy(store, "f", &new(&modules[0])).await.expect("deployed").version, 5);
+}
+
+#[tokio::test]
+async fn a_function_is_found_by_all_spellings_of_its_name() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let (store, composed, decomposed) = (engine.store(), "größe", "gro\u{308}ße");
+    let module = Bytes::from_static(b"module");
+    for name in [decomposed, composed] {
+        assert_eq!(deploy(store, name, &new(&module)).await.expect("deployed").version, 1);
+    }
+    for name in [decomposed, composed] {
+        assert_eq!(find(store, name).await.expect("a store").expect("there").name, composed);
+    }
+    assert_eq!(remove(store, decomposed, None).await.expect("a store"), Removal::Gone);
+    assert_eq!(all(store).await.expect("a store"), []);
+}
+
+#[tokio::test]
+async fn a_known_function_is_as_current_as_the_store() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let (store, known) = (engine.store(), KnownFunctions::default());
+    let current = async || known.find(store, "f").await.expect("a store").map(|deployed| deployed.current);
+    assert_eq!(current().await, None);
+    for (fill, version) in [(1u8, 1), (2, 2), (1, 1)] {
+        deploy(store, "f", &new(&vec![fill; 10].into())).await.expect("deployed");
+        assert_eq!([current().await, current().await], [Some(version); 2]);
+    }
+    remove(store, "f", None).await.expect("a store");
+    assert_eq!(current().await, None);
+}
+
+#[tokio::test]
+async fn deploying_an_unchanged_module_writes_nothing() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let (store, module) = (engine.store(), Bytes::from(vec![7; PART + 1]));
+    deploy(store, "f", &new(&module)).await.expect("deployed");
+    let (_, revision) = store.list(FUNCTIONS).await.expect("a store");
+    deploy(store, "f", &new(&module)).await.expect("deployed");
+    assert_eq!(store.list(FUNCTIONS).await.expect("a store").1, revision);
+}
+
+#[tokio::test]
+async fn concurrent_deployments_create_two_versions() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let [one, two] = [1u8, 2].map(|fill| Bytes::from(vec![fill; 100]));
+    let (one, two) = (new(&one), new(&two));
+    let both = tokio::join!(deploy(engine.store(), "f", &one), deploy(engine.store(), "f", &two));
+    let mut versions = [both.0.expect("deployed").version, both.1.expect("deployed").version];
+    versions.sort_unstable();
+    assert_eq!(versions, [1, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_module_stays_if_it_is_deployed_again_during_its_removal() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let (store, content) = (engine.store(), Bytes::from(vec![7; PART + 1]));
+    deploy(store, "f", &new(&content)).await.expect("deployed");
+    for (old, other) in ["f", "g"].into_iter().cycle().zip(["g", "f"].into_iter().cycle()).take(30) {
+        let content = new(&content);
+        let both = tokio::join!(deploy(store, other, &content), remove(store, old, None));
+        let version = both.0.expect("deployed");
+        assert_eq!(both.1.expect("a store"), Removal::Gone);
+        assert!(module(store, &version).await.expect("a store").is_some(), "the module of {other} is gone");
+    }
+}
+
+#[tokio::test]
+async fn variables_belong_to_a_version_and_are_removed_with_it() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let (store, module) = (engine.store(), Bytes::from_static(b"module"));
+    let key = EnvironmentKey::new(b"key");
+    let with = |value: &str, former: Option<&Version>| {
+        let changes = VariableChanges::from([("A".to_owned(), Some(value.to_owned()))]);
+        let former = former.and_then(|version| Some(version.environment.as_ref()?.digest.clone()));
+        let sealed = key.change("f", None, &changes).expect("a variable");
+        NewVersion { environment: NewEnvironment { former, sealed }, ..new(&module) }
+    };
+    let first = deploy(store, "f", &with("1", None)).await.expect("deployed");
+    let again = deploy(store, "f", &with("1", Some(&first))).await.expect("deployed");
+    let second = deploy(store, "f", &with("2", Some(&first))).await.expect("deployed");
+    assert_eq!([first.version, again.version, second.version], [1, 1, 2]);
+    let outdated = deploy(store, "f", &with("3", Some(&first))).await;
+    assert!(matches!(outdated, Err(StoreError::Conflict { .. })), "{outdated:?}");
+
+    let environment = second.environment.clone().expect("a variable");
+    let current = find(store, "f").await.expect("a store").expect("there");
+    assert_eq!(current.callee("f").expect("a version").environment, Some(environment.digest.clone()));
+    let sealed =
+        content(store, &environment.sha256, environment.bytes).await.expect("a store").expect("there");
+    assert_eq!(key.open(&environment.digest, &sealed).expect("the same key").variables(), b"A=2\0");
+    assert_eq!(store.list(MODULES).await.expect("a store").0.len(), 3);
+    remove(store, "f", Some(1)).await.expect("a store");
+    assert_eq!(store.list(MODULES).await.expect("a store").0.len(), 2, "the versions have the same module");
+    remove(store, "f", None).await.expect("a store");
+    assert_eq!(store.list(MODULES).await.expect("a store").0, []);
+}
+
+#[tokio::test]
+async fn another_version_of_a_module_with_state_is_current_when_its_replicas_have_agreed() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let store = engine.store();
+    let modules = ["first", "second", "third"].map(Bytes::from);
+    let deploy = async |module| {
+        let functions = vec![function("pay"), function("owe")];
+        let new = NewVersion { function: ExportedFunction::default(), functions, ..new(module) };
+        super::deploy(store, "bank", &new).await.expect("deployed").latest
+    };
+    let current = async || {
+        let deployed = find(store, "bank.pay").await.expect("a store").expect("there");
+        assert!(deployed.has_sets_of("bank-s1") && !deployed.has_sets_of("bank-v1"));
+        assert_eq!((deployed.callee("bank"), deployed.callee("bank.rob")), (None, None));
+        let callee = deployed.callee("bank.owe").expect("the module exports it");
+        assert_eq!(super::function("bank.owe", &callee).map(Function::name), Some("bank-s1"));
+        (callee.version, deployed.next, deployed.refused.map(|refused| refused.version))
+    };
+    assert_eq!((deploy(&modules[0]).await, current().await), (1, (1, None, None)));
+    assert_eq!((deploy(&modules[1]).await, current().await), (2, (1, Some(2), None)));
+    settle(store, "bank", 2, None).await.expect("a store");
+    assert_eq!(current().await, (2, None, None));
+    assert_eq!((deploy(&modules[2]).await, current().await), (3, (2, Some(3), None)));
+    settle(store, "bank", 3, Some("no")).await.expect("a store");
+    settle(store, "bank", 3, None).await.expect("a store");
+    assert_eq!(current().await, (2, None, Some(3)), "the first report counts");
+    choose(store, "bank", 1).await.expect("a store");
+    assert_eq!(current().await, (2, Some(1), None));
+}

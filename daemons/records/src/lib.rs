@@ -1,0 +1,9 @@
+//! What the control plane of a Quorate platform stores: functions, worker sets, logs, faults and receipts.
+
+pub mod deployed;
+pub mod fault;
+pub mod function_log;
+pub mod progress;
+pub mod receipt;
+pub mod scaling;
+pub mod set;

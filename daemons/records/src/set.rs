@@ -1,0 +1,262 @@
+//! The records of worker sets in the store: their members with addresses and states.
+//!
+//! The cluster service writes these records by compare-and-swap. Schedulers, admin and gateway read and watch
+//! them. The record contains the whole state of a set.
+
+pub use quorate_formats::group::{keeps_state, life, pod_name, succession};
+
+use crate::deployed::Version;
+use quorate_engines::{
+    Engine,
+    store::{
+        StoreError,
+        announce::{Announcement, announce},
+    },
+};
+use quorate_formats::group::Replication;
+use quorate_formats::{function::Function, hex};
+use quorate_pbft::{Configuration, ReplicaId, membership::Chain};
+use serde::{Deserialize, Serialize};
+use std::{sync::Arc, time::Duration};
+
+/// The prefix of the sets' records in the store, followed by the set's name.
+pub const SETS: &str = "sets/";
+
+/// The prefix of sets with a convicted Byzantine replica, followed by the set's name. These sets are
+/// replaced, and their names and keys are never used again.
+pub const CONDEMNED: &str = "condemned/";
+
+/// The prefix of sets with a replica that lost its journal and could not be replaced by its group, followed
+/// by the set's name. A replica without its journal could contradict its former messages, so these sets are
+/// replaced like condemned ones, and their names and keys are never used again, either.
+pub const LOST: &str = "lost/";
+
+/// The prefix of the running daemons' announcements, followed by the daemon's name, `/` and its instance.
+pub const DAEMONS: &str = "daemons/";
+
+/// The prefix of the desired number of sets, followed by the function's name.
+pub const DESIRED: &str = "desired/";
+/// The prefix of the autoscaler's last observations and decisions (`api::ScalingStatus`), followed by the
+/// function's name.
+pub const SCALING: &str = "scaling/";
+/// The prefix of the policies' states for the next leading autoscaler, followed by the function's name.
+pub const SCALING_STATES: &str = "scaling-states/";
+
+/// A worker set: one worker and, for a replicated function, its replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetRecord {
+    /// The function and the smallest free number, such as `add-0`. Identities are stored by this name, so a
+    /// set that is created again has the same keys.
+    pub name: String,
+    /// Its function.
+    #[serde(with = "function_name")]
+    pub function: Function,
+    /// The version of a deployed function.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployed: Option<Code>,
+    /// Whether replicas agree on its results.
+    pub replication: Replication,
+    /// The state of the whole set.
+    pub state: SetState,
+    /// The worker: the only member of an unreplicated set.
+    pub worker: Member,
+    /// The 3f+1 replicas in order of their index; empty when unreplicated.
+    pub replicas: Vec<Member>,
+    /// The PBFT genesis of a replicated set (`quorate_pbft::Configuration`), hexadecimal.
+    pub genesis: Option<String>,
+    /// The proofs of all replacements of members since then (`quorate_pbft::membership::Succession`), in
+    /// order, hexadecimal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub successions: Vec<String>,
+    /// The ordered replacement of a member that its group has not executed yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub succession: Option<ReplacementOrder>,
+    /// When its pods were ordered, in milliseconds since the Unix epoch.
+    #[serde(default)]
+    pub ordered_ms: u64,
+    /// The time in milliseconds from then until it was first ready for operations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_ms: Option<u64>,
+}
+
+/// What the members of a set execute, when their function was deployed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Code {
+    /// The version.
+    #[serde(flatten)]
+    pub version: Version,
+    /// The engine of all members: another one may count fuel differently.
+    #[serde(default)]
+    pub engine: String,
+}
+
+/// An order to replace a replica.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplacementOrder {
+    /// The replica's pod.
+    pub pod: String,
+    /// The order (`quorate_pbft::membership::Reconfigure`), hexadecimal.
+    pub order: String,
+}
+
+impl SetRecord {
+    /// A new set, whose members are starting for the first time.
+    #[must_use]
+    pub fn new(name: &str, function: Function, replication: Replication) -> Self {
+        let member = |index| Member {
+            pod: pod_name(name, index),
+            state: MemberState::Starting,
+            address: None,
+            transport: None,
+            pid: None,
+            incarnation: 1,
+        };
+        Self {
+            name: name.into(),
+            function,
+            deployed: None,
+            replication,
+            state: SetState::Starting,
+            worker: member(None),
+            replicas: (0..replication.replicas()).map(|index| member(Some(index))).collect(),
+            genesis: None,
+            successions: Vec::new(),
+            succession: None,
+            ordered_ms: 0,
+            start_ms: None,
+        }
+    }
+
+    /// All members, the worker first.
+    pub fn members(&self) -> impl Iterator<Item = &Member> {
+        std::iter::once(&self.worker).chain(&self.replicas)
+    }
+
+    /// The member with this pod.
+    #[must_use]
+    pub fn member(&self, pod: &str) -> Option<&Member> {
+        self.members().find(|member| member.pod == pod)
+    }
+
+    /// The member with this pod, for changes.
+    pub fn member_mut(&mut self, pod: &str) -> Option<&mut Member> {
+        std::iter::once(&mut self.worker).chain(&mut self.replicas).find(|member| member.pod == pod)
+    }
+
+    /// The index of a replica; `None` for the worker.
+    #[must_use]
+    pub fn index_of(&self, pod: &str) -> Option<u32> {
+        (0u32..).zip(&self.replicas).find(|(_, replica)| replica.pod == pod).map(|(index, _)| index)
+    }
+
+    /// The PBFT genesis of a replicated set.
+    #[must_use]
+    pub fn genesis(&self) -> Option<Configuration> {
+        Configuration::from_bytes(&hex::decode(self.genesis.as_deref()?)?).ok()
+    }
+
+    /// The former and current members of a replicated set's PBFT group.
+    #[must_use]
+    pub fn chain(&self) -> Option<Chain> {
+        let successions = self.successions.iter().map(|text| succession(text));
+        Chain::of(self.genesis()?, successions.collect::<Option<Vec<_>>>()?).ok()
+    }
+
+    /// The successions with which the member with this index is started: for a replica always those up to its
+    /// own membership, and for the worker (`None`) all.
+    pub fn successions_of(&self, index: Option<u32>) -> Vec<String> {
+        let Some(index) = index else { return self.successions.clone() };
+        let of_it =
+            |text: &String| succession(text).is_some_and(|it| it.reconfigure.replaces(ReplicaId(index)));
+        let count = self.successions.iter().rposition(of_it).map_or(0, |last| last + 1);
+        self.successions[..count].to_vec()
+    }
+
+    /// The name of that group, hexadecimal. It changes whenever the set is created again.
+    #[must_use]
+    pub fn group(&self) -> Option<String> {
+        Some(hex::encode(&self.genesis()?.group.0))
+    }
+}
+
+/// The state of a set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SetState {
+    /// Its pods were ordered, and some are not ready yet.
+    Starting,
+    /// Its worker accepts operations.
+    Ready,
+    /// Its worker is down. No operations are dispatched to it until it is ready again.
+    Paused,
+    /// It accepts no new operations and is removed when those in flight have finished.
+    Draining,
+}
+
+/// A pod of a set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// `add-0-worker`, `add-0-replica-2`.
+    pub pod: String,
+    /// Its state.
+    pub state: MemberState,
+    /// The address of its gRPC services (function or replica status, and health).
+    pub address: Option<String>,
+    /// The address of a replica's PBFT transport.
+    pub transport: Option<String>,
+    /// The process ID, if the pod is a process on this machine.
+    pub pid: Option<u32>,
+    /// The number of its starts, from 1.
+    pub incarnation: u64,
+}
+
+/// The state of a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum MemberState {
+    /// It was ordered and is not ready yet.
+    Starting,
+    /// It answers.
+    Ready,
+    /// It has ended or missed its probes.
+    Down,
+}
+
+/// The announcement of a running daemon under [`DAEMONS`] with a lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DaemonRecord {
+    /// `gateway`, `scheduler`, …
+    pub daemon: String,
+    /// The instance's unique name.
+    pub instance: String,
+    /// Its address, if it listens.
+    pub address: Option<String>,
+    /// Its process.
+    pub pid: u32,
+}
+
+impl DaemonRecord {
+    /// Announces the daemon until the guard is dropped, or until `ttl` after a crash of its process.
+    ///
+    /// # Errors
+    /// When the engine can't be reached. [`StoreError::Conflict`] if there is an instance with this name.
+    pub async fn announce(&self, engine: &Arc<Engine>, ttl: Duration) -> Result<Announcement, StoreError> {
+        let key = format!("{DAEMONS}{}/{}", self.daemon, self.instance);
+        let value = serde_json::to_vec(self).expect("texts and numbers have a JSON form");
+        announce(&engine.store, key, value.into(), ttl).await
+    }
+}
+
+mod function_name {
+    use quorate_formats::function::Function;
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub(super) fn serialize<S: Serializer>(function: &Function, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(function.name())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Function, D::Error> {
+        let name = String::deserialize(from)?;
+        Function::from_name(&name).ok_or_else(|| D::Error::custom(format!("unknown function `{name}`")))
+    }
+}

@@ -1,0 +1,12 @@
+//! How the processes of a Quorate platform reach and recognise each other: connections, keys, certificates,
+//! tokens and messages.
+
+mod file_backed;
+pub mod identity;
+pub mod network;
+pub mod pod;
+pub mod proto;
+mod temporary_file;
+pub mod tls;
+pub mod token;
+pub mod witness;

@@ -1,0 +1,537 @@
+//! The protocol between a pod and the process that started it, from the pod's side.
+//!
+//! A pod is a process (or a Kubernetes pod) that runs `quorate worker` or `quorate replica`. A [`PodSpec`]
+//! file contains its settings. On a single machine, it then exchanges lines of JSON with the supervisor: on
+//! its standard output it reports its addresses and when it is ready ([`FromPod`]), and on its standard input it
+//! receives its peers' addresses ([`ToPod`]). When the input ends, the supervisor has ended, and the pod ends,
+//! too, so that no process is left behind even after a crash.
+//!
+//! In Kubernetes there are no pipes. The cluster service connects to the pod over TCP and exchanges the same
+//! lines ([`attach`]). The pod continues when the connection ends.
+
+pub mod attach;
+
+use crate::{
+    identity::{self, IdentityError},
+    network::Network,
+    tls::{CertificateFiles, TlsError},
+};
+use bytes::Bytes;
+use quorate_formats::group::{Replication, succession};
+use quorate_formats::{environment::Environment, function::Function, hex};
+use quorate_pbft::{
+    Configuration, ReplicaId,
+    crypto::{Identity, InvalidIdentity},
+    membership::{Chain, Succession},
+    runtime::AddressBook,
+};
+use quorate_request::{Durability, FunctionLimits};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    net::TcpListener,
+    sync::watch,
+};
+use zeroize::Zeroizing;
+
+/// The settings of a pod.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PodSpec {
+    /// Its name: `add-0-worker`, `add-0-replica-2`.
+    pub pod: String,
+    /// Its set.
+    pub set: String,
+    /// The set's function, by name.
+    pub function: String,
+    /// The module of a deployed function.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub module: Option<ModuleFile>,
+    /// Its index among the replicas; a worker has none.
+    pub index: Option<u32>,
+    /// The number of its starts, from 1.
+    pub incarnation: u64,
+    /// Whether the set's results are agreed on by replicas.
+    pub replication: Replication,
+    /// The PBFT genesis (`quorate_pbft::Configuration`), hexadecimal; replicated sets only.
+    pub genesis: Option<String>,
+    /// The successions since the genesis (`quorate_pbft::membership::Succession`), hexadecimal: all known
+    /// ones for a worker, and those up to its own membership for a replica.
+    #[serde(default)]
+    pub successions: Vec<String>,
+    /// The file of its RSA identity (PKCS#8 as PEM or DER); replicated sets only.
+    pub identity: Option<PathBuf>,
+    /// The address for its gRPC services: its former address, or port 0. If the address is in use, the pod
+    /// chooses another port and reports it.
+    pub listen: String,
+    /// The address for a replica's PBFT transport, with the same rules.
+    pub transport: Option<String>,
+    /// The address at which a replica accepts connections only while it takes part in its group, for readiness probes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probe: Option<String>,
+    /// Its own folder, which contains a replica's journal.
+    pub data: PathBuf,
+    /// Whether a replica has reported its addresses before. Its journal must exist then. A replica that lost
+    /// its journal must not start again, because it could contradict its former messages.
+    pub resumes: bool,
+    /// The file with the state of an earlier group, with which a new replica begins ([`quorate_formats::backup`]).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<PathBuf>,
+    /// The failures that its journal survives.
+    pub durability: Durability,
+    /// The number of operations that a worker executes concurrently.
+    pub slots: u32,
+    /// Its certificate, its key and the certificate authority; `None` if connections are not protected.
+    #[serde(default)]
+    pub tls: Option<CertificateFiles>,
+}
+
+/// Where a pod finds the module that it executes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ModuleFile {
+    /// The file; `None` when the cluster service sends the module ([`PodSpec::receive`]).
+    #[serde(default)]
+    pub path: Option<PathBuf>,
+    /// The module, when it was received.
+    #[serde(skip)]
+    pub received: Option<Bytes>,
+    /// Its length.
+    #[serde(default)]
+    pub bytes: usize,
+    /// Its digest, hexadecimal.
+    pub sha256: String,
+    /// The digest that identifies the values of its environment variables, hexadecimal. The cluster service sends them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub environment: Option<String>,
+    /// The environment variables, when they were received.
+    #[serde(skip)]
+    pub variables: Option<Environment>,
+    /// The function that it exports.
+    pub export: String,
+    /// The number of the version.
+    #[serde(default)]
+    pub version: u32,
+    /// For how many seconds a scheduler may repeat a call.
+    #[serde(default)]
+    pub keep_s: u32,
+    /// What each call may use.
+    #[serde(default)]
+    pub limits: FunctionLimits,
+    /// The engine that all members of the set execute it with.
+    #[serde(default)]
+    pub engine: String,
+}
+
+impl PodSpec {
+    /// An unreplicated worker of a function's first set on loopback with one slot, for tests and benchmarks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn plain(function: &str) -> Self {
+        Self {
+            pod: format!("{function}-0-worker"),
+            set: format!("{function}-0"),
+            function: function.into(),
+            module: None,
+            index: None,
+            incarnation: 1,
+            replication: Replication::None,
+            genesis: None,
+            successions: Vec::new(),
+            identity: None,
+            listen: "127.0.0.1:0".into(),
+            transport: None,
+            probe: None,
+            data: "unused".into(),
+            resumes: false,
+            backup: None,
+            durability: Durability::Process,
+            slots: 1,
+            tls: None,
+        }
+    }
+
+    /// Reads a spec from its file.
+    ///
+    /// # Errors
+    /// When the file can't be read or is invalid.
+    pub fn read(path: &Path) -> Result<Self, SpecError> {
+        let text =
+            std::fs::read(path).map_err(|source| SpecError::Unreadable { path: path.into(), source })?;
+        serde_json::from_slice(&text).map_err(|source| SpecError::Malformed { path: path.into(), source })
+    }
+
+    /// Waits for the module of its function, unless there is a file, and for the environment variables. Returns early
+    /// when the pod has to end.
+    pub async fn receive(&mut self, attachment: &Attachment) {
+        let Some(module) = &mut self.module else { return };
+        let (mut parts, mut environment) = (attachment.module.clone(), attachment.environment.clone());
+        let mut ended = attachment.ended.clone();
+        let receive = async {
+            if module.path.is_none()
+                && let Ok(whole) = parts.wait_for(|parts| parts.len() >= module.bytes).await
+            {
+                module.received = Some(Bytes::copy_from_slice(&whole));
+            }
+            if module.environment.is_some()
+                && let Ok(received) = environment.wait_for(Option::is_some).await
+            {
+                module.variables.clone_from(&received);
+            }
+        };
+        tokio::select! {
+            () = receive => {}
+            _ = ended.wait_for(|ended| *ended) => {}
+        }
+    }
+
+    /// The genesis of its set's group.
+    ///
+    /// # Errors
+    /// When it is missing or invalid.
+    pub fn genesis(&self) -> Result<Configuration, SpecError> {
+        let malformed = || SpecError::Genesis { pod: self.pod.clone() };
+        let bytes = self.genesis.as_deref().and_then(hex::decode).ok_or_else(malformed)?;
+        Configuration::from_bytes(&bytes).map_err(|_| malformed())
+    }
+
+    /// The successions since the genesis.
+    ///
+    /// # Errors
+    /// When one is invalid. This does not check whether they follow from the genesis.
+    pub fn successions(&self) -> Result<Vec<Succession>, SpecError> {
+        let all = self.successions.iter().map(|text| succession(text)).collect::<Option<_>>();
+        all.ok_or_else(|| SpecError::Successions { pod: self.pod.clone() })
+    }
+
+    /// The members of its set's group, from the genesis to the latest known succession.
+    ///
+    /// # Errors
+    /// When there is no genesis, or a succession does not follow from it.
+    pub fn chain(&self) -> Result<Chain, SpecError> {
+        Chain::of(self.genesis()?, self.successions()?)
+            .map_err(|_| SpecError::Successions { pod: self.pod.clone() })
+    }
+
+    /// Its RSA identity.
+    ///
+    /// # Errors
+    /// When it is missing or can't be read.
+    pub fn identity(&self) -> Result<Identity, SpecError> {
+        let path = self.identity.as_deref().ok_or_else(|| SpecError::NoIdentity { pod: self.pod.clone() })?;
+        let der = std::fs::read(path)
+            .map(Zeroizing::new)
+            .map_err(|source| SpecError::Unreadable { path: path.into(), source })?;
+        Identity::from_pkcs8(&der).map_err(|source| SpecError::Identity { path: path.into(), source })
+    }
+
+    /// Its connections.
+    ///
+    /// # Errors
+    /// When its certificate is invalid.
+    pub fn network(&self) -> Result<Network, SpecError> {
+        Network::of_pod(self.tls.as_ref())
+            .map_err(|source| SpecError::Tls { pod: self.pod.clone(), source: Box::new(source) })
+    }
+
+    /// The path of a replica's journal.
+    pub fn journal(&self) -> PathBuf {
+        self.data.join("journal")
+    }
+
+    /// The name of its folder and its RSA identity. The successor of a lost replica has another one, so that
+    /// it shares nothing with it.
+    pub fn key(&self) -> String {
+        match (self.index, self.successions.len()) {
+            (Some(index), number @ 1..) => identity::successor(index, number as u64),
+            (index, _) => identity::member(index),
+        }
+    }
+
+    /// The function it computes.
+    ///
+    /// # Errors
+    /// When no function has that name.
+    pub fn function(&self) -> Result<Function, SpecError> {
+        Function::from_name(&self.function)
+            .ok_or_else(|| SpecError::Function { pod: self.pod.clone(), function: self.function.clone() })
+    }
+}
+
+/// Why a pod's settings can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum SpecError {
+    /// The file can't be read.
+    #[error("can't read the pod's specification {}: {source}", path.display())]
+    Unreadable {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// The file is invalid.
+    #[error("{} is not a pod's specification: {source}", path.display())]
+    Malformed {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: serde_json::Error,
+    },
+    /// The function is unknown.
+    #[error("pod {pod} has the unknown function `{function}`")]
+    Function {
+        /// The pod.
+        pod: String,
+        /// The function's name.
+        function: String,
+    },
+    /// The module of its function can't be used.
+    #[error("pod {pod} can't use the module of function `{function}`: {reason}")]
+    Module {
+        /// The pod.
+        pod: String,
+        /// The function.
+        function: String,
+        /// Why.
+        reason: String,
+    },
+    /// The genesis is missing or invalid.
+    #[error("the specification of pod {pod} has no valid PBFT genesis, which a replicated set needs")]
+    Genesis {
+        /// The pod.
+        pod: String,
+    },
+    /// A succession does not follow from the genesis.
+    #[error("the specification of pod {pod} lists replaced members without the proof of their replacement")]
+    Successions {
+        /// The pod.
+        pod: String,
+    },
+    /// The backup of a state can't be used.
+    #[error("pod {pod} can't begin with the state in {}: {reason}", path.display())]
+    Backup {
+        /// The pod.
+        pod: String,
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        reason: String,
+    },
+    /// The identity is missing.
+    #[error("the specification of pod {pod} has no signing key, which a replicated set needs")]
+    NoIdentity {
+        /// The pod.
+        pod: String,
+    },
+    /// The file does not contain a valid identity.
+    #[error("{} is not a signing key: {source}", path.display())]
+    Identity {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: InvalidIdentity,
+    },
+    /// A replica's index or transport is missing.
+    #[error("the specification of replica {pod} lacks {missing}")]
+    Replica {
+        /// The pod.
+        pod: String,
+        /// The missing setting.
+        missing: &'static str,
+    },
+    /// The system provides no random numbers for session keys.
+    #[error(transparent)]
+    Seed(#[from] IdentityError),
+    /// The certificate can't be used.
+    #[error("pod {pod} can't use its TLS certificates: {source}")]
+    Tls {
+        /// The pod.
+        pod: String,
+        /// Why.
+        source: Box<TlsError>,
+    },
+}
+
+/// A message from a pod.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FromPod {
+    /// The pod listens.
+    Listening {
+        /// The address of its gRPC services.
+        address: String,
+        /// The address of a replica's PBFT transport.
+        transport: Option<String>,
+    },
+    /// The pod is ready: an unreplicated worker at once, a replica when it participates in the protocol, a
+    /// replicated set's worker when it has reached a quorum of its replicas.
+    Ready,
+    /// A replicated set's worker has seen that its group replaced a member.
+    Succeeded {
+        /// The proof (`quorate_pbft::membership::Succession`), hexadecimal.
+        succession: String,
+    },
+    /// A worker has asked its replicas to continue their state with a version of their module.
+    Installed {
+        /// The version.
+        version: u32,
+        /// Why they go on with the former one, if they do.
+        refused: Option<String>,
+    },
+}
+
+/// A message to a pod.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ToPod {
+    /// The addresses of the replicas' transports, by index; `None` for unknown ones.
+    Peers {
+        /// The addresses.
+        transports: Vec<Option<String>>,
+    },
+    /// Orders a replicated set's worker to replace a member of its group.
+    Reconfigure {
+        /// The order (`quorate_pbft::membership::Reconfigure`), hexadecimal.
+        order: String,
+    },
+    /// A part of the module of the pod's function. Parts are sent in order, and again on each connection.
+    Module {
+        /// How many bytes come before it.
+        at: usize,
+        /// Its bytes, hexadecimal.
+        part: String,
+    },
+    /// The environment variables of the pod's function.
+    Environment(Environment),
+}
+
+/// Asks the kernel to end this process with its parent, so that even a stopped one does not outlive it.
+pub fn end_with_parent() {
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::process::{Signal, set_parent_process_death_signal};
+        // This only fails on systems without this call. The closed pipe ends the process there.
+        let _ = set_parent_process_death_signal(Some(Signal::KILL));
+    }
+}
+
+/// The pod's connection to the process that started it.
+pub struct Attachment {
+    /// Sends a message.
+    pub send: SendToControl,
+    /// The last received addresses of the replicas' transports.
+    pub peers: watch::Receiver<Vec<Option<String>>>,
+    /// The last received order to replace a member, hexadecimal.
+    pub orders: watch::Receiver<Option<String>>,
+    /// The received beginning of the function's module.
+    pub module: watch::Receiver<Vec<u8>>,
+    /// The received environment variables of the function.
+    pub environment: watch::Receiver<Option<Environment>>,
+    /// Becomes true when the pod has to end.
+    pub ended: watch::Receiver<bool>,
+}
+
+impl Attachment {
+    /// Takes over standard input and output, and asks the kernel to end this process with its parent, so that even
+    /// a stopped pod does not outlive the supervisor.
+    #[must_use]
+    pub fn new(replicas: u32) -> Self {
+        end_with_parent();
+        let (end, ended) = watch::channel(false);
+        let (latest, attachment) = LatestMessages::new(replicas, Box::new(print), ended);
+        tokio::spawn(async move {
+            let mut lines = BufReader::new(tokio::io::stdin()).lines();
+            while let Ok(Some(line)) = lines.next_line().await {
+                match serde_json::from_str(&line) {
+                    Ok(message) => latest.update(message),
+                    Err(error) => tracing::warn!(%error, "skipped a malformed line on standard input"),
+                }
+            }
+            end.send_replace(true);
+        });
+        attachment
+    }
+}
+
+/// The last received messages of each kind.
+struct LatestMessages {
+    peers: watch::Sender<Vec<Option<String>>>,
+    orders: watch::Sender<Option<String>>,
+    module: watch::Sender<Vec<u8>>,
+    environment: watch::Sender<Option<Environment>>,
+}
+
+impl LatestMessages {
+    /// Returns them with the attachment that receives them.
+    fn new(replicas: u32, send: SendToControl, ended: watch::Receiver<bool>) -> (Self, Attachment) {
+        let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
+        let (to_peers, peers) = watch::channel(vec![None; replicas]);
+        let (to_orders, orders) = watch::channel(None);
+        let (to_module, module) = watch::channel(Vec::new());
+        let (to_environment, environment) = watch::channel(None);
+        let latest =
+            Self { peers: to_peers, orders: to_orders, module: to_module, environment: to_environment };
+        (latest, Attachment { send, peers, orders, module, environment, ended })
+    }
+
+    fn update(&self, message: ToPod) {
+        match message {
+            ToPod::Peers { transports } => drop(self.peers.send_replace(transports)),
+            ToPod::Reconfigure { order } => drop(self.orders.send_replace(Some(order))),
+            ToPod::Environment(variables) => drop(self.environment.send_replace(Some(variables))),
+            ToPod::Module { at, part } => {
+                self.module.send_if_modified(|module| match hex::decode(&part) {
+                    // Other parts were received on an earlier connection.
+                    Some(part) if at == module.len() => {
+                        module.extend_from_slice(&part);
+                        true
+                    }
+                    _ => false,
+                });
+            }
+        }
+    }
+}
+
+/// A function that sends a message of the pod.
+pub type SendToControl = Box<dyn Fn(&FromPod) + Send + Sync>;
+
+fn print(message: &FromPod) {
+    use std::io::Write;
+    let line = serde_json::to_string(message).expect("plain strings serialise");
+    let mut out = std::io::stdout().lock();
+    // A closed pipe means that the pod will end soon.
+    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+}
+
+/// Converts the received addresses of peers for the PBFT runtime until the channel closes.
+#[must_use]
+pub fn address_book(mut peers: watch::Receiver<Vec<Option<String>>>) -> watch::Receiver<AddressBook> {
+    let book = |transports: &[Option<String>]| -> AddressBook {
+        let known = (0..).map(ReplicaId).zip(transports);
+        known.filter_map(|(replica, address)| Some((replica, address.as_deref()?))).collect()
+    };
+    let (tell, books) = watch::channel(book(&peers.borrow_and_update()));
+    tokio::spawn(async move {
+        while peers.changed().await.is_ok() {
+            tell.send_replace(book(&peers.borrow_and_update()));
+        }
+        // The last addresses stay valid.
+        tell.closed().await;
+    });
+    books
+}
+
+/// Listens at the requested address, or at another port of the same host if that one is in use.
+///
+/// # Errors
+/// When the host is not an address of this machine, or no port is available.
+pub async fn bind(wished: &str) -> std::io::Result<TcpListener> {
+    match TcpListener::bind(wished).await {
+        Ok(listener) => Ok(listener),
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
+            let host = wished.rsplit_once(':').map_or(wished, |(host, _)| host);
+            TcpListener::bind(format!("{host}:0")).await
+        }
+        Err(error) => Err(error),
+    }
+}
