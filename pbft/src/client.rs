@@ -259,8 +259,8 @@ struct Bundle {
     due: Instant,
 }
 
-/// After this many attempts, a missing result or receipt counts as lost.
-const ATTEMPTS_FOR_EXTRAS: u32 = 6;
+/// After this many attempts since 2f+1 replicas have answered, a missing result or receipt counts as lost.
+const ATTEMPTS_FOR_EXTRAS: u32 = 5;
 
 impl Client {
     /// Creates a client in a new incarnation, which must be higher than all its former ones.
@@ -603,9 +603,12 @@ impl Client {
 
         bundle.attempts += 1;
         (bundle.busy, bundle.put_off) = (Voters::default(), false);
-        let attempt = bundle.attempts;
+        let (attempt, quorum) = (bundle.attempts, self.group.quorum());
         self.reschedule(first, attempt);
         for timestamp in self.bundles[&first].request.timestamps() {
+            if let Some(operation) = self.operation_mut(timestamp) {
+                operation.tally.ask_again(quorum);
+            }
             self.settle(timestamp); // without a missing result or receipt
         }
         if self.bundles.contains_key(&first) {
@@ -670,12 +673,11 @@ impl Client {
 
     /// Reports the outcome once 2f+1 answers match and all requested parts have arrived.
     fn settle(&mut self, timestamp: Timestamp) {
-        let attempts = self.bundle_of(timestamp).map_or(0, |bundle| bundle.attempts);
         let Some(operation) = self.operation(timestamp) else { return };
         let Some(entry) = operation.tally.winner(self.group.quorum()) else {
             return self.review(timestamp, false);
         };
-        let patient = attempts < ATTEMPTS_FOR_EXTRAS;
+        let patient = entry.asked_again < ATTEMPTS_FOR_EXTRAS;
         let (verdict, agreed) = (entry.verdict, entry.voters);
         let content = match &entry.result {
             Some(result) => Content::Full(result.clone()),

@@ -592,6 +592,7 @@ impl<S: Service> Replica<S> {
     fn begin_step(&mut self, now: Instant) {
         self.now = now;
         self.excuse_primary();
+        self.observe_waiting();
     }
 
     /// Ends every step. Only here does a replica switch to the next configuration, because a step must not

@@ -123,6 +123,12 @@ fn backups_whose_windows_open_late_keep_their_primary() {
     succeeds(include_str!("schedules/windows_that_open_late.txt"));
 }
 
+/// The requests of a burst wait for one another, while the primary has as many unfinished batches as it may.
+#[test]
+fn a_burst_after_a_quiet_time_does_not_depose_the_primary() {
+    succeeds(include_str!("schedules/burst_after_a_quiet_time.txt"));
+}
+
 #[test]
 fn members_can_be_replaced_with_real_keys() {
     succeeds(

@@ -210,3 +210,16 @@ fn each_of_many_operations_in_flight_has_its_remark() {
         requests.into_iter().zip(0..).map(|(request, name)| (ClientId(0), request, operation(name)));
     assert_eq!(cluster.take_remarks(), remarks.collect::<Vec<_>>());
 }
+
+/// The client sends it again many times meanwhile, and the replica that sends the whole result may be the last to answer.
+#[test]
+fn a_slow_operation_is_answered_with_its_result() {
+    for last in 0..4 {
+        let mut group = Group::new(20 * SECOND, std::array::from_fn(|index| 1 + u32::from(index == last)));
+        group.names += 4;
+        let long = Bytes::from([&operation(group.names + 1)[..], b"say"].concat());
+        group.cluster.submit(ClientId(0), long, Options::default()).expect("there is room");
+        let outcomes = group.run_for(60 * SECOND);
+        assert!(outcomes[0].1.result().is_some_and(|result| result.len() > 32), "{outcomes:?}");
+    }
+}

@@ -37,6 +37,8 @@ pub(super) struct Entry {
     pub(super) result: Option<Bytes>,
     /// When the last two of the first 2f+1 voters answered.
     pub(super) times: [Instant; 2],
+    /// The attempts since then. Those before may have been made while the operation was executed.
+    pub(super) asked_again: u32,
 }
 
 impl Tally {
@@ -69,9 +71,22 @@ impl Tally {
                 self.entries.retain(|entry| entry.voters.count() > 0);
                 let voters = Voters::from_iter([voter]);
                 self.entries.reserve_exact(1); // nearly always the only one
-                self.entries.push(Entry { verdict, voters, result: result.map(detached), times: [now; 2] });
+                self.entries.push(Entry {
+                    verdict,
+                    voters,
+                    result: result.map(detached),
+                    times: [now; 2],
+                    asked_again: 0,
+                });
             }
         }
+    }
+
+    /// The client sends the operation again.
+    pub(super) fn ask_again(&mut self, quorum: u32) {
+        self.entries
+            .iter_mut()
+            .for_each(|entry| entry.asked_again += u32::from(entry.voters.count() >= quorum));
     }
 
     /// Whether a replica has answered.

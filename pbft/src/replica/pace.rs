@@ -7,7 +7,8 @@
 //!
 //! * *upon a proposal with a request that has waited here for more than twice the usual time of an agreement*:
 //!   the request was late. Time in which the primary was excused (`excuses`) does not count.
-//! * *when most requests were late, and the primary could have proposed more batches*: want the next view.
+//! * *when most requests were late, and the primary could have proposed more batches while they waited*: want the next
+//!   view.
 //! * *when most are in batches with a wrong time* (`clock`): the same.
 //! * *when agreements mostly wait for a single vote, and took at most half as long under the primary before*: the same.
 //!   The primary may have delayed its batches to some backups, and not voted itself.
@@ -59,9 +60,12 @@ pub(super) struct Pace {
     /// The number of unfinished batches since the last change.
     unfinished: u32,
     since: Instant,
-    /// For how long batches were unfinished in this observation, added up.
+    /// For how long requests have waited in this observation, and for how long batches were unfinished meanwhile, added up.
+    waiting: Duration,
     agreeing: Duration,
-    /// The same for the whole view, and the number of these batches. Earlier ones count less.
+    /// When the replica's last step began.
+    stepped: Instant,
+    /// For how long batches were unfinished in this view, added up, and their number. Earlier ones count less.
     agreed: (Duration, u32),
     /// Whether the next batch has been waiting for a single vote since the last change.
     awaits_one: bool,
@@ -81,11 +85,17 @@ impl Pace {
     fn pass(&mut self, now: Instant, unfinished: u32, awaits_one: bool, longest: Duration) {
         let passed = now.since(std::mem::replace(&mut self.since, now));
         let passed = if passed > longest { Duration::ZERO } else { passed };
-        self.agreeing += passed * self.unfinished;
+
         self.agreed.0 += passed * self.unfinished;
         self.busy += passed * u32::from(self.unfinished > 0);
         self.awaited += passed * u32::from(self.awaits_one);
         (self.unfinished, self.awaits_one) = (unfinished, awaits_one);
+    }
+
+    /// A request has waited for this long since the last step.
+    fn wait(&mut self, waited: Duration) {
+        self.waiting += waited;
+        self.agreeing += waited * self.unfinished;
     }
 
     /// The primary proposed a request after a known waiting time.
@@ -103,11 +113,10 @@ impl Pace {
 
     /// Ends an observation that was long enough.
     fn judge(&mut self, now: Instant, timeout: Duration, batches_in_flight: u32) {
-        let took = now.since(self.began);
-        if took < timeout * (OBSERVATION << self.doublings) || self.requests < REQUESTS {
+        if now.since(self.began) < timeout * (OBSERVATION << self.doublings) || self.requests < REQUESTS {
             return;
         }
-        let could_do_more = self.agreeing * USED < took * batches_in_flight;
+        let could_do_more = self.agreeing * USED < self.waiting * batches_in_flight;
         let most = self.requests / 2;
         let is_slower = self.before.is_none_or(|before| self.usual() > before * 2);
         let holds_up = self.awaited > self.busy * 3 / 4 && is_slower;
@@ -118,12 +127,21 @@ impl Pace {
         };
         self.began = now;
         (self.requests, self.late, self.mistimed) = (0, 0, 0);
-        (self.agreeing, self.awaited, self.busy) = Default::default();
+        (self.waiting, self.agreeing, self.awaited, self.busy) = Default::default();
         self.agreed = (self.agreed.0 / 2, self.agreed.1 / 2);
     }
 }
 
 impl<S: Service> Replica<S> {
+    /// Notes whether a request has waited since the last step. Time in which the primary was excused does not count, nor
+    /// time in which this replica was not running.
+    pub(super) fn observe_waiting(&mut self) {
+        let since = std::mem::replace(&mut self.pace.stepped, self.now);
+        if self.admission.is_expecting() && self.now.since(since) <= self.settings.view_timeout_max {
+            self.pace.wait(self.now.since(since.max(self.excuses.latest())));
+        }
+    }
+
     /// The primary proposed a batch.
     pub(super) fn observe_proposal(&mut self, sequence: Sequence, batch: &Batch) {
         if self.is_primary() {
@@ -133,7 +151,7 @@ impl<S: Service> Replica<S> {
             let Pace { doublings, agreed, before, .. } = self.pace;
             let before = if agreed.1 > 0 { Some(self.pace.usual()) } else { before };
             let (view, began, since) = (self.view, self.now, self.now);
-            self.pace = Pace { view, began, since, doublings, before, ..Pace::default() };
+            self.pace = Pace { view, began, since, stepped: since, doublings, before, ..Pace::default() };
         }
         let is_mistimed = self.is_mistimed(sequence, batch.time);
         for request in batch.requests.iter() {
@@ -181,6 +199,7 @@ mod tests {
         let mut now = start;
         while now < start + Duration::from_secs(1000) {
             now = now + Duration::from_millis(delay);
+            pace.wait(Duration::from_millis(delay));
             pace.order(Duration::from_millis(delay), false);
             pace.pass(now, 1, false, longest);
             now = now + Duration::from_millis(10);

@@ -11,7 +11,8 @@ use crate::service::{Context, NotReadOnly, Service, State};
 /// and gives the number of all operations so far; it need not be ordered. Nor need one that ends in `odd?`,
 /// which gives 1 when that number is odd, and else 0: so a value can come back.
 ///
-/// An operation that ends in `say` has its name as a remark. Every fourth name is [quick](Service::is_quick).
+/// An operation that ends in `say` has its name as a remark, and a longer result. Every fourth name is
+/// [quick](Service::is_quick).
 ///
 /// Version 0 keeps the number of all operations in 8 bytes. Later versions add their own number to it. Each of
 /// them refuses the state of another one.
@@ -82,6 +83,9 @@ impl Service for Ledger {
         let mut result = BytesMut::with_capacity(16);
         result.put_u64(count);
         result.put_u64(all);
+        if operation.ends_with(b"say") {
+            result.put_bytes(0, 32); // so long that most replicas send only its digest
+        }
         result.freeze()
     }
 

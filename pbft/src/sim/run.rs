@@ -230,7 +230,9 @@ struct Run {
     done: Vec<(ClientId, u64, Sequence)>,
     /// The number of answered operations whose remark was lost.
     unremarked: u64,
-    /// For how long replicas were suspended, which makes what they know of other clocks as old.
+    /// Whether an operation was answered without its result.
+    has_lost_result: bool,
+    /// For how long replicas were suspended, or their clocks have leapt, which makes what they know of other clocks as wrong.
     unaware: Duration,
     report: Report,
 }
@@ -262,6 +264,7 @@ impl Run {
             newest,
             done: Vec::new(),
             unremarked: 0,
+            has_lost_result: false,
             unaware: Duration::ZERO,
             report,
         }
@@ -324,6 +327,7 @@ impl Run {
             replicas.all(|replica| replica.view().0 == 0),
             "a correct primary was deposed in a calm period"
         );
+        assert!(!self.has_lost_result, "a result was lost in a calm period");
         assert!(self.open() == 0 && self.unremarked == 0, "an answer or a remark was lost in a calm period");
         let error = self.cluster.times.error;
         assert!(error < Duration::from_millis(200), "the agreed time was off by {error:?} in a calm period");
@@ -375,6 +379,7 @@ impl Run {
             Step::Clock { replica, leap, ticks } => {
                 faults.add("skewed clocks", 1);
                 self.cluster.set_clock(*replica, *leap, *ticks);
+                self.unaware += *leap;
             }
             Step::Disk { replica, least, most } => {
                 faults.add("slow disks", u64::from(*most > SLOW));
@@ -493,6 +498,7 @@ impl Run {
             let host = &mut self.hosts[client.index()];
             let Some((name, is_read)) = host.waiting.remove(&outcome.request.0.0) else { continue };
             self.report.answered += 1;
+            self.has_lost_result |= outcome.ending == Ending::Done && outcome.result().is_none();
             if is_read {
                 continue;
             }
