@@ -57,6 +57,12 @@ pub fn caller() -> String {
     String::from_utf8_lossy(&host::caller()).into_owned()
 }
 
+/// Returns the id of the request, under which its client finds the outcome. A module that calls this keeps [`state`].
+#[must_use]
+pub fn request() -> String {
+    String::from_utf8_lossy(&host::request()).into_owned()
+}
+
 /// Returns the time since 1970. Replicas agree on it, and it does not advance during a call. Programs can use
 /// `SystemTime`, too.
 #[must_use]

@@ -20,6 +20,7 @@ mod imports {
         pub(super) fn get(key: *const u8, length: usize, to: *mut u8, capacity: usize) -> isize;
         pub(super) fn next(key: *const u8, length: usize, to: *mut u8, capacity: usize) -> isize;
         pub(super) fn caller(to: *mut u8, capacity: usize) -> isize;
+        pub(super) fn request(to: *mut u8, capacity: usize) -> isize;
         pub(super) fn set(key: *const u8, key_length: usize, value: *const u8, length: usize);
         pub(super) fn delete(key: *const u8, length: usize) -> i32;
     }
@@ -98,6 +99,11 @@ pub(crate) fn next(key: &[u8]) -> Option<Vec<u8>> {
 pub(crate) fn caller() -> Vec<u8> {
     // SAFETY: as in `get`.
     copied(|to, capacity| unsafe { imports::caller(to, capacity) }).unwrap_or_default()
+}
+
+pub(crate) fn request() -> Vec<u8> {
+    // SAFETY: as in `get`.
+    copied(|to, capacity| unsafe { imports::request(to, capacity) }).unwrap_or_default()
 }
 
 pub(crate) fn set(key: &[u8], value: &[u8]) {

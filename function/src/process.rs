@@ -57,5 +57,9 @@ pub(crate) fn caller() -> Vec<u8> {
     env::var("CALLER").unwrap_or_default().into_bytes()
 }
 
+pub(crate) fn request() -> Vec<u8> {
+    env::var("REQUEST").unwrap_or_default().into_bytes()
+}
+
 /// The process already prints the messages of panics.
 pub(crate) fn report_panics() {}

@@ -1,6 +1,6 @@
 //! Computes the changes that lead from the existing sets to the desired number.
 
-use quorate_formats::function::Function;
+use quorate_formats::{function::Function, group::set_number};
 use quorate_records::set::{SetRecord, SetState};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,7 @@ pub fn reconcile(
         let being_made = making.values().filter(|of| **of == function).count();
         let there = sets.values().filter(|set| set.function == function && set.state != SetState::Draining);
         let (going, mut staying): (Vec<_>, Vec<_>) = there.partition(|set| replaced.contains(&set.name));
-        staying.sort_by_key(|set| (set.state == SetState::Ready, std::cmp::Reverse(number(&set.name))));
+        staying.sort_by_key(|set| (set.state == SetState::Ready, std::cmp::Reverse(set_number(&set.name))));
         let have = staying.len() + being_made;
         let free = (0..).map(|n| format!("{}-{n}", function.name()));
         let free = free.filter(|name| !replaced.contains(name));
@@ -49,17 +49,13 @@ pub fn reconcile(
         let free = free.filter(|name| !sets.contains_key(name) && !making.contains_key(name));
         changes.extend(free.take(wanted.saturating_sub(have)).map(|name| Change::Create { function, name }));
         let serving = staying.iter().filter(|set| set.state == SetState::Ready).count();
-        let gone = going.into_iter().filter(|_| serving >= wanted);
+        // A set with state is never given up for nothing.
+        let gone = going.into_iter().filter(|_| serving >= wanted.max(function.keeps_state().into()));
         let surplus = staying.len().saturating_sub(wanted);
         let surplus = staying.into_iter().take(surplus);
         changes.extend(surplus.chain(gone).map(|set| Change::Drain { name: set.name.clone() }));
     }
     changes
-}
-
-/// The number in a set's name.
-fn number(name: &str) -> u64 {
-    name.rsplit('-').next().and_then(|digits| digits.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 mod creation;
 mod environment;
 mod installation;
+mod journals;
 mod leftovers;
 mod members;
 mod succession;
@@ -191,6 +192,8 @@ async fn work(setup: Setup) -> Result<(), ClusterError> {
         clean_at: None,
         gateways_at: Instant::now(),
         away: BTreeSet::new(),
+        whole: HashMap::new(),
+        stops: BTreeMap::new(),
         stock_after: Some(Instant::now()),
         shutdown: setup.shutdown,
     };
@@ -247,6 +250,10 @@ struct Cluster {
     gateways_at: Instant,
     /// The queues whose gateway was away at the last look.
     away: BTreeSet<QueueName>,
+    /// For each set, the number of its successions when the journals of its former members were last deleted.
+    whole: HashMap<String, usize>,
+    /// What this service has last reported about each state: why its replicas can't answer, or nothing.
+    stops: BTreeMap<Function, Option<String>>,
 }
 
 impl Cluster {
@@ -305,12 +312,19 @@ impl Cluster {
         for (name, why) in changed {
             self.drain(&name, why).await?;
         }
-        self.update_engines().await?;
+
         // Sets of functions that were removed while this service was not running must not start again.
         self.clean().await?;
-        for (pod, incarnation) in self.compare(fresh).await? {
+        let outdated = self.update_rules().await?;
+        let mut missing = self.compare(fresh).await?;
+        if !fresh {
+            missing.extend(outdated);
+        }
+        self.look_for_journals(&missing).await?;
+        for (pod, incarnation) in missing {
             self.start_again(&pod, incarnation).await?;
         }
+
         self.install_next().await
     }
 
@@ -386,6 +400,7 @@ impl Cluster {
         while !*shutdown.borrow() {
             let step = async {
                 self.apply_desired().await?;
+                self.report_stops().await?;
                 let wake_at = self.wake_at().max(ticked + TICK);
                 tokio::select! {
                     biased;
@@ -477,9 +492,9 @@ impl Cluster {
     }
 
     /// Makes a set accept no more operations, and removes it soon. A module that keeps state has only one set, which is the
-    /// state: this ends it only when nobody needs it any more ([`Cluster::clean`]).
+    /// state: this ends it only when a new group has taken over, and [`Cluster::clean`] when nobody needs it any more.
     async fn drain(&mut self, set: &str, why: &str) -> Result<(), ClusterError> {
-        if self.sets.get(set).is_some_and(|set| set.function.keeps_state()) {
+        if self.sets.get(set).is_some_and(|set| set.function.keeps_state()) && !self.replaced.contains(set) {
             return Ok(());
         }
         tracing::info!(%set, "draining a worker set, because {why}");
@@ -565,6 +580,7 @@ impl Cluster {
             self.start_again(&fault.pod, fault.incarnation).await?;
         }
         self.since.retain(|name, _| self.sets.contains_key(name));
+        self.whole.retain(|name, _| self.sets.contains_key(name));
         self.forget_restarts(now);
         for (name, set) in &self.sets {
             let since = self.since.entry(name.clone()).or_insert((set.state, now));

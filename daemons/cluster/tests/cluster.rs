@@ -302,10 +302,13 @@ async fn a_removed_function_leaves_only_its_public_keys() {
     let engine = Arc::clone(&service.engine);
     let module = Bytes::from_static(b"code");
     let version = NewVersion {
-        function: ExportedFunction { export: "price".into(), operands: 1, ..ExportedFunction::default() },
+        function: ExportedFunction {
+            shape: quorate_request::Shape { export: "price".into(), operands: 1, ..Default::default() },
+            ..ExportedFunction::default()
+        },
         functions: Vec::new(),
-        content_type: None,
-        is_public: false,
+        settings: Default::default(),
+        switch: Default::default(),
         limits: FunctionLimits::default(),
         environment: NewEnvironment::default(),
         module: &module,

@@ -38,7 +38,7 @@ mod store;
 mod transaction;
 mod writer;
 
-pub use copy::copy;
+pub use copy::{copy, copy_and_tell, renew_unfinished};
 pub use error::OpenError;
 pub use options::{Options, POLL};
 

@@ -7,7 +7,7 @@
 use quorate_pbft::{Backup, State, membership::Chain};
 use std::{
     fs::File,
-    io::{self, BufReader, Read, Write},
+    io::{self, BufRead, BufReader, Read, Write},
     path::{Path, PathBuf},
 };
 
@@ -34,23 +34,40 @@ pub fn begin(mut file: impl Write, chain: &Chain) -> io::Result<()> {
     file.write_all(&chain)
 }
 
+/// Whether a file is a saved state, and not a text. It begins with a length that is far below 2^24.
+///
+/// # Errors
+/// When it can't be read.
+pub fn is_saved_state(file: &mut impl BufRead) -> io::Result<bool> {
+    Ok(file.fill_buf()?.first() == Some(&0))
+}
+
 /// Reads the state in a file, and checks the proof that the group held it.
 ///
 /// # Errors
 /// When the file can't be read, is damaged, or proves nothing.
 pub fn read(path: &Path) -> io::Result<State> {
-    let mut file = BufReader::new(File::open(path)?);
+    let file = File::open(path)?;
+    let bytes_max = file.metadata()?.len().saturating_mul(2).max(MEMORY_BYTES_MIN);
+    read_within(BufReader::new(file), bytes_max).map(|(state, _)| state)
+}
+
+/// Reads and checks a state from a stream with at most this much memory, and returns it with the version of its service.
+///
+/// # Errors
+/// As [`read`], and when the state needs more memory.
+pub fn read_within(mut file: impl Read, bytes_max: u64) -> io::Result<(State, u32)> {
     let mut length = [0; 4];
     file.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length);
     let mut chain = Vec::new();
     file.by_ref().take(length.min(CHAIN_BYTES_MAX).into()).read_to_end(&mut chain)?;
     let chain = Chain::from_bytes(&chain).map_err(io::Error::other)?;
-    let bytes_max = file.get_ref().metadata()?.len().saturating_mul(2).max(MEMORY_BYTES_MIN);
+
     let backup = Backup::read_within(&chain, file, bytes_max).map_err(io::Error::other)?;
     // Every replica of a platform includes the version and the agreed time, unless it lies.
-    backup
+    let version = backup
         .version()
         .ok_or_else(|| io::Error::other("the backup lacks the version and the time of its state"))?;
-    Ok(backup.into_state())
+    Ok((backup.into_state(), version))
 }

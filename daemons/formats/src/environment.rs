@@ -260,6 +260,19 @@ pub struct SealedEnvironment {
     pub bytes: Bytes,
 }
 
+/// The key with which the members of a set encrypt the variables in their state, so that journals and backups don't show
+/// them. It is as secret as variables, and travels like them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateKey(Environment);
+
+impl StateKey {
+    /// The key, ready for use.
+    #[must_use]
+    pub fn cipher(&self) -> EnvironmentKey {
+        EnvironmentKey::new(&self.0.0)
+    }
+}
+
 /// The key that encrypts the variables of all functions of a platform.
 pub struct EnvironmentKey(Prk);
 
@@ -296,12 +309,30 @@ impl EnvironmentKey {
         okm.and_then(|salt| salt.fill(&mut salted)).expect("a salt is as long as a digest");
         salted.extend_from_slice(&bytes);
         let environment = Environment(salted);
-        let digest = environment.digest();
+        let (digest, bytes) = (environment.digest(), self.encrypt(&environment));
+        SealedEnvironment { digest, variables: variables.0.keys().cloned().collect(), bytes }
+    }
+
+    /// Encrypts variables, which [`open`](Self::open) decrypts with their digest.
+    #[must_use]
+    pub fn encrypt(&self, environment: &Environment) -> Bytes {
         let mut sealed = environment.0.to_vec();
-        self.cipher(&digest)
+        self.cipher(&environment.digest())
             .seal_in_place_append_tag(nonce(), Aad::empty(), &mut sealed)
             .expect("the limit is far below that of the cipher");
-        SealedEnvironment { digest, variables: variables.0.keys().cloned().collect(), bytes: sealed.into() }
+        sealed.into()
+    }
+
+    /// The key for the variables in the state of one module. It reveals nothing about those of other functions.
+    #[must_use]
+    pub fn for_state(&self, function: &str) -> StateKey {
+        let mut key = Zeroizing::new(vec![0; SALT]);
+        let info = [b"state\0", function.as_bytes()];
+        self.0
+            .expand(&info, HKDF_SHA256)
+            .and_then(|okm| okm.fill(&mut key))
+            .expect("a key is as long as a digest");
+        StateKey(Environment(key))
     }
 
     /// Decrypts the variables with this digest.

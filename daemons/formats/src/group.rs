@@ -82,6 +82,12 @@ pub fn keeps_state(set: &str) -> bool {
     set.rsplit_once('-').is_some_and(|(function, _)| is_of_state(function))
 }
 
+/// The number in a set's name: 2 for `add-2`.
+#[must_use]
+pub fn set_number(set: &str) -> u64 {
+    set.rsplit('-').next().and_then(|digits| digits.parse().ok()).unwrap_or(0)
+}
+
 /// A name for the group with this genesis, for its members' folders and disks. A set that is created again with the same
 /// name has another group, so its replicas never read the former journals.
 #[must_use]

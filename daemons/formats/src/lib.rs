@@ -2,8 +2,10 @@
 //! backups.
 
 pub mod backup;
+pub mod encoding;
 pub mod environment;
 pub mod function;
 pub mod group;
 pub mod hex;
+pub mod state;
 pub mod text;

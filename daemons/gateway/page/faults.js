@@ -22,9 +22,10 @@ function evidence(fault) {
   return fault.proven_by ? `${kinds}, proven by ${fault.proven_by}` : `${kinds}, seen by ${fault.accusers.join(", ")}`;
 }
 
-function repair({ type, done, replaced_ms: ms }) {
+function repair({ type, done, alone, replaced_ms: ms }) {
   if (done === "noted") return "Nothing was done, because one accusation is not enough.";
   const took = ms == null ? (type === 4 ? "" : ", not ready yet") : ` in ${span(ms)}`;
+  if (alone) return `Another replica took its place${took}.`;
   return done === "replaced" ? `Its whole worker set was replaced${took}.` : `It was restarted${took}.`;
 }
 

@@ -16,6 +16,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant, SystemTime},
 };
+use utoipa::openapi::{OpenApi, PathItem, path::Operation};
 
 /// How often a request makes the gateway check whether the file of tokens has changed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -217,49 +218,55 @@ pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
     Some(token).filter(|token| is_one && token.len() <= TOKEN_BYTES_MAX)
 }
 
-/// The scopes that allow to read the logs and the state of functions.
+/// The scopes that allow to read the logs of functions.
 const LOGS: &[Scope] = &[Scope::Deploy, Scope::Read];
 
-/// The scopes that allow a request; one of them is enough. `None`: the route needs no token.
-pub(super) fn scopes(method: &Method, route: &str) -> Option<&'static [Scope]> {
-    match (method.as_str(), route) {
-        (_, "/healthz" | "/readyz" | "/openapi.json") => None,
-        ("POST", "/v1/expressions" | "/v1/functions/{function}")
-        | (_, "/f/{function}" | "/f/{function}/" | "/f/{function}/{*path}") => Some(&[Scope::Submit]),
-        (
-            "GET" | "HEAD",
-            "/v1/expressions/{id}"
-            | "/v1/expressions/{id}/events"
-            | "/v1/expressions/{id}/graph"
-            | "/v1/receipts/{id}"
-            | "/v1/receipts/{id}/signatures",
-        ) => Some(&[Scope::Submit, Scope::Read]),
-        (
-            "GET" | "HEAD",
-            "/v1/status"
-            | "/v1/faults"
-            | "/v1/faults/{id}/proof"
-            | "/v1/queues"
-            | "/v1/scaling"
-            | "/v1/scaling/history"
-            | "/metrics",
-        ) => Some(&[Scope::Read]),
-        ("GET" | "HEAD", "/v1/functions" | "/v1/functions/{function}") => Some(&[Scope::Deploy, Scope::Read]),
-        ("GET" | "HEAD", "/v1/functions/{function}/logs" | "/v1/functions/{function}/state") => Some(LOGS),
-        ("POST", "/v1/functions")
-        | ("PUT", "/v1/functions/{function}/current")
-        | ("DELETE", "/v1/functions/{function}" | "/v1/functions/{function}/versions/{version}") => {
-            Some(&[Scope::Deploy])
-        }
-        // A route that is missing above needs the widest scope.
-        _ => Some(&[Scope::Admin]),
-    }
-}
+/// The scopes that allow each route, by its path and its method. A route without a method has all of them.
+#[derive(Default)]
+pub(crate) struct RouteScopes(HashMap<String, Vec<(Option<Method>, Vec<Scope>)>>);
 
-/// Whether a request needs no token, because its route tells nothing about anybody's data.
-pub(super) fn is_public(request: &Request) -> bool {
-    let route = request.extensions().get::<MatchedPath>();
-    route.is_some_and(|route| scopes(request.method(), route.as_str()).is_none())
+impl RouteScopes {
+    /// What the annotations of the handlers say.
+    pub(crate) fn of(document: &OpenApi) -> Self {
+        let of_path = |item: &PathItem| {
+            let methods = [
+                (Method::GET, &item.get),
+                (Method::HEAD, &item.get),
+                (Method::POST, &item.post),
+                (Method::PUT, &item.put),
+                (Method::DELETE, &item.delete),
+            ];
+            let scopes = |(method, operation): (Method, &Option<Operation>)| {
+                let ways = serde_json::to_value(operation.as_ref()?.security.as_ref()?).ok()?;
+                let ways: Vec<HashMap<String, [Scope; 1]>> = serde_json::from_value(ways).ok()?;
+                Some((Some(method), ways.into_iter().flat_map(HashMap::into_values).flatten().collect()))
+            };
+            methods.into_iter().filter_map(scopes).collect()
+        };
+        Self(document.paths.paths.iter().map(|(path, item)| (path.clone(), of_path(item))).collect())
+    }
+
+    /// Adds a route that the document does not describe.
+    pub(crate) fn add(&mut self, path: &str, scope: Option<Scope>) {
+        self.0.insert(path.to_owned(), vec![(None, scope.into_iter().collect())]);
+    }
+
+    /// The scopes that allow a request; one of them is enough. `None`: the route needs no token. One that names no scope needs
+    /// the widest.
+    pub(super) fn get(&self, method: &Method, route: &str) -> Option<&[Scope]> {
+        let methods = self.0.get(route).map_or(&[][..], Vec::as_slice);
+        // Health checks may use any method, and are told which one is wrong.
+        let is_open = !methods.is_empty() && methods.iter().all(|(_, scopes)| scopes.is_empty());
+        let found = methods.iter().find(|(own, _)| own.as_ref().is_none_or(|own| own == method));
+        Some(found.map_or(&[Scope::Admin][..], |(_, scopes)| scopes))
+            .filter(|scopes| !is_open && !scopes.is_empty())
+    }
+
+    /// Whether a request needs no token, because its route tells nothing about anybody's data.
+    pub(super) fn is_public(&self, request: &Request) -> bool {
+        let route = request.extensions().get::<MatchedPath>();
+        route.is_some_and(|route| self.get(request.method(), route.as_str()).is_none())
+    }
 }
 
 #[cfg(test)]
@@ -318,6 +325,11 @@ mod tests {
 
     #[test]
     fn unlisted_routes_need_the_admin_scope() {
+        let (_, all) = crate::routes::all(false);
+        let scopes = |method, route| all.get(method, route);
+        assert_eq!(scopes(&Method::HEAD, "/v1/functions/{function}/logs"), Some(LOGS));
+        assert_eq!(scopes(&Method::GET, "/v1/functions/{function}/backup"), Some(&[Scope::Admin][..]));
+        assert_eq!(scopes(&Method::PATCH, "/f/{function}"), Some(&[Scope::Submit][..]));
         assert_eq!(scopes(&Method::GET, "/healthz"), None);
         assert_eq!(scopes(&Method::POST, "/v1/expressions"), Some(&[Scope::Submit][..]));
         assert_eq!(scopes(&Method::PUT, "/v1/functions/{function}/scale"), Some(&[Scope::Admin][..]));

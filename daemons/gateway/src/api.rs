@@ -1,30 +1,29 @@
 //! The bodies of the gateway's HTTP API, for server and client. The OpenAPI document is generated from these
 //! types.
 
-use quorate_formats::hex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
+pub use quorate_formats::state::StateEntry;
 pub use quorate_records::{
     fault::{InjectedFault, Injection},
     function_log::{LogEntry, LogPart},
     receipt::{SignedResult, VerifiedReceipt},
     scaling::ScalingStatus,
 };
-pub use quorate_request::{FunctionLimits, NodeRun};
+pub use quorate_request::{Effect, FunctionLimits, NodeRun, Settings};
 
 /// An expression to compute.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Submission {
     /// The expression: `+ - * /`, parentheses, numbers of any size and names of parameters.
-    #[cfg_attr(feature = "openapi", schema(example = "a*(b+1)"))]
+    #[schema(example = "a*(b+1)")]
     pub expression: String,
     /// The value of each name: a number, or a number or fraction as a string.
     #[serde(default, deserialize_with = "once", skip_serializing_if = "BTreeMap::is_empty")]
-    #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, NumberOrText>, example = json!({"a": 2, "b": "1/3"})))]
+    #[schema(value_type = BTreeMap<String, NumberOrText>, example = json!({"a": 2, "b": "1/3"}))]
     pub parameters: BTreeMap<String, Parameter>,
     /// Returns the result as a decimal number with this many digits after the point, rounded to nearest, ties
     /// to even.
@@ -36,13 +35,11 @@ pub struct Submission {
 }
 
 /// Bytes of any kind.
-#[cfg(feature = "openapi")]
 #[derive(utoipa::ToSchema)]
 #[schema(value_type = String, format = Binary)]
 pub struct Binary(pub Vec<u8>);
 
 /// The value of a parameter in JSON.
-#[cfg(feature = "openapi")]
 #[derive(Serialize, utoipa::ToSchema)]
 #[serde(untagged)]
 pub enum NumberOrText {
@@ -103,11 +100,10 @@ impl<'de> Deserialize<'de> for Parameter {
 }
 
 /// The state of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Status {
-    /// It will become `done` or `failed` by its deadline.
+    /// It will become `done` or `failed` by its deadline, or when the replicas of the states that it calls answer again.
     Accepted,
     /// It has a result.
     Done,
@@ -116,8 +112,7 @@ pub enum Status {
 }
 
 /// A request with its state and result.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Answer {
     /// The request's id.
     pub id: Uuid,
@@ -125,7 +120,7 @@ pub struct Answer {
     pub status: Status,
     /// The result: an integer, a decimal, `p/q` in lowest terms, or a text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(example = "8/3"))]
+    #[schema(example = "8/3")]
     pub result: Option<String>,
     /// A result that is no text in UTF-8, hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,6 +128,9 @@ pub struct Answer {
     /// Why the request failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Problem>,
+    /// Why the outcome is unknown although the deadline has passed. The true one follows at the same address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unknown: Option<String>,
     /// Number of operations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes: Option<u32>,
@@ -155,6 +153,7 @@ impl Answer {
             result: None,
             result_hex: None,
             error: None,
+            unknown: None,
             nodes: None,
             elapsed_ms: None,
             timeline: Vec::new(),
@@ -163,8 +162,7 @@ impl Answer {
 }
 
 /// A problem document (RFC 9457). Programs read its `kind`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Problem {
     /// `/problems/` followed by the kind.
     #[serde(rename = "type")]
@@ -176,11 +174,11 @@ pub struct Problem {
     /// What is wrong with this request, with values and limits.
     pub detail: String,
     /// The machine-readable kind of problem.
-    #[cfg_attr(feature = "openapi", schema(example = "division-by-zero"))]
+    #[schema(example = "division-by-zero")]
     pub kind: String,
     /// Start and end of the wrong part of the expression, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(example = json!([12, 13])))]
+    #[schema(example = json!([12, 13]))]
     pub span: Option<[usize; 2]>,
     /// The request's id, if it was accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -188,11 +186,13 @@ pub struct Problem {
     /// The end of what a failed function wrote to its log, such as a panic's message, if the client may read logs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
+    /// For a failed request with calls on state, those that took effect. The others have had none and will never have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub effects: Option<Vec<Effect>>,
 }
 
 /// One process of the platform.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct ProcessStatus {
     /// `gateway`, `scheduler`, …, `worker`, `replica`.
     pub daemon: String,
@@ -222,11 +222,19 @@ pub struct ProcessStatus {
     /// For how many more seconds the time that a replica's function sees stands still, because the clocks were ahead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_ahead_s: Option<u64>,
+    /// The bytes of the answers that a replica keeps, so that calls can be repeated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer_bytes: Option<u64>,
+    /// The limit of these.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer_bytes_max: Option<u64>,
+    /// For the worker of a state, why its replicas can't answer until an operator acts, and what to do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<String>,
 }
 
 /// One queue.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct QueueStatus {
     /// The queue's name.
     pub queue: String,
@@ -242,8 +250,7 @@ pub struct QueueStatus {
 }
 
 /// A message that was received too often without success.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct DeadMessage {
     /// The message as text.
     pub body: String,
@@ -254,16 +261,14 @@ pub struct DeadMessage {
 }
 
 /// The result of a redrive.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Redriven {
     /// Messages that were returned to the queue.
     pub messages: u64,
 }
 
 /// A fault with its evidence and repair.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct FaultStatus {
     /// The fault's id.
     pub id: Uuid,
@@ -292,17 +297,19 @@ pub struct FaultStatus {
     /// The pod that delivered a proof, which is at `/v1/faults/{id}/proof`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven_by: Option<String>,
-    /// The repair. `restarted`: the pod was restarted; `replaced`: its whole worker set was replaced;
+    /// The repair. `restarted`: the pod was restarted; `replaced`: it was replaced, with its whole worker set unless `alone`;
     /// `noted`: nothing was done, because the evidence is not sufficient.
     pub done: String,
+    /// Whether a liar is replaced within its group, because its set keeps state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub alone: bool,
     /// Time until the replacement was ready; absent before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_ms: Option<u64>,
 }
 
 /// A function's number of worker sets.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Scale {
     /// The number of worker sets. A function without replicas has one worker in each.
@@ -310,8 +317,7 @@ pub struct Scale {
 }
 
 /// A deployed function.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct DeployedFunction {
     /// The name in expressions.
     pub name: String,
@@ -322,12 +328,59 @@ pub struct DeployedFunction {
     /// The version that becomes current as soon as the replicas have agreed to continue their state with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<u32>,
+    /// The last version that the replicas have refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused: Option<Refused>,
+    /// Why they can't answer until an operator acts, and what to do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<String>,
+    /// After a dry run, the size that the state would have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub would_keep: Option<StateSize>,
+}
+
+/// A version that could not continue the state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+pub struct Refused {
+    /// Its number.
+    pub version: u32,
+    /// Why.
+    pub reason: String,
+}
+
+/// The size of a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+pub struct StateSize {
+    /// The number of its entries.
+    pub count: u64,
+    /// The length of their keys and values.
+    pub bytes: u64,
+}
+
+/// How a state is restored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default, deny_unknown_fields)]
+pub struct Restoration {
+    /// Gives up the group of replicas, and lets a new one begin with this state.
+    pub new_group: bool,
+    /// Accepts a state that a later version has migrated, although the current one has no `migrate`.
+    pub skip_migration: bool,
+}
+
+/// A state that has replaced the former one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+pub struct Restored {
+    /// Its size.
+    pub size: StateSize,
+    /// When a saved state was last changed, in milliseconds since the Unix epoch. Later changes are not in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed_ms: Option<u64>,
 }
 
 /// How a module is deployed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams))]
-#[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct Deployment {
     /// The name of the function in expressions. By default, it is the name of the export.
@@ -336,12 +389,16 @@ pub struct Deployment {
     /// The export of the module. It can be left out if there is only one.
     #[serde(default)]
     pub export: Option<String>,
-    /// The media type of a function's output, if it returns bytes. The default is `application/octet-stream`.
-    #[serde(default)]
-    pub content_type: Option<String>,
-    /// Whether anyone may send requests to the program, without a token.
-    #[serde(default)]
-    pub public: bool,
+    /// The settings, which are parameters of their own.
+    #[serde(flatten)]
+    #[param(ignore)]
+    pub settings: Settings,
+    /// Only tells whether the module would be accepted. Its `migrate` runs on the live state, and nothing changes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
+    /// Lets a module without `migrate` use entries that a later version has migrated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_migration: bool,
     /// Fuel for each call; without it, the configuration's limit.
     #[serde(default)]
     pub fuel: Option<u32>,
@@ -357,8 +414,7 @@ pub struct Deployment {
 }
 
 /// One version of a deployed function.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct FunctionVersion {
     /// The number of the version.
     pub version: u32,
@@ -370,12 +426,12 @@ pub struct FunctionVersion {
     /// empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub functions: Vec<ModuleFunction>,
-    /// The media type of what a function of bytes returns.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub content_type: Option<String>,
-    /// Whether anyone may send requests to the program, without a token.
+    /// Its settings.
+    #[serde(flatten)]
+    pub settings: Settings,
+    /// Whether it has never been current, as after the replicas have refused it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub public: bool,
+    pub untried: bool,
     /// What each call may use.
     #[serde(default)]
     pub limits: FunctionLimits,
@@ -391,8 +447,7 @@ pub struct FunctionVersion {
 }
 
 /// A function of a module that keeps state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct ModuleFunction {
     /// Its name in the module.
     pub name: String,
@@ -417,8 +472,7 @@ impl FunctionVersion {
 }
 
 /// Some entries of a module's state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct StatePart {
     /// The entries in the order of their keys.
     pub entries: Vec<StateEntry>,
@@ -431,40 +485,8 @@ pub struct StatePart {
     pub bytes: u64,
 }
 
-/// An entry of a module's state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct StateEntry {
-    /// The key, if it is a text in UTF-8.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key: Option<String>,
-    /// Otherwise, the key in hexadecimal.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key_hex: Option<String>,
-    /// The value, if it is a text in UTF-8.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub value: Option<String>,
-    /// Otherwise, the value in hexadecimal.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub value_hex: Option<String>,
-}
-
-impl StateEntry {
-    /// An entry with this key and value.
-    #[must_use]
-    pub fn new(key: &[u8], value: &[u8]) -> Self {
-        let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
-            Ok(text) => (Some(text.to_owned()), None),
-            Err(_) => (None, Some(hex::encode(bytes))),
-        };
-        let ((key, key_hex), (value, value_hex)) = (text(key), text(value));
-        Self { key, key_hex, value, value_hex }
-    }
-}
-
 /// The environment variables of a version.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct FunctionEnvironment {
     /// Their names.
     pub variables: Vec<String>,
@@ -473,17 +495,18 @@ pub struct FunctionEnvironment {
 }
 
 /// The version that new requests call.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Chosen {
     /// The number of the version.
     pub version: u32,
+    /// Lets a module without `migrate` use entries that a later version has migrated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_migration: bool,
 }
 
 /// The result of a health check.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Health {
     /// `ok`.
     pub status: String,

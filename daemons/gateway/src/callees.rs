@@ -23,8 +23,8 @@ pub(super) struct Callees {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// By name, with the time until which they count as current.
-    current: BTreeMap<String, (Instant, Callee)>,
+    /// By name, with the time until which they count as current, and why their replicas can't answer.
+    current: BTreeMap<String, (Instant, Callee, Option<String>)>,
     /// How often this gateway has changed functions. What was read before a change is not remembered after it.
     changes: u64,
 }
@@ -35,14 +35,15 @@ impl Callees {
         let now = Instant::now();
         let changes = {
             let known = self.known();
-            if let Some((until, callee)) = known.current.get(name)
+            if let Some((until, callee, _)) = known.current.get(name)
                 && now < *until
             {
                 return Ok(Some(callee.clone()));
             }
             known.changes
         };
-        let callee = self.functions.find(store, name).await?.and_then(|deployed| deployed.callee(name));
+        let deployed = self.functions.find(store, name).await?;
+        let callee = deployed.as_ref().and_then(|deployed| deployed.callee(name));
         let mut known = self.known();
         if let Some(callee) = &callee
             && known.changes == changes
@@ -50,15 +51,25 @@ impl Callees {
             if known.current.len() >= MOST {
                 known.current.clear();
             }
-            known.current.insert(name.to_owned(), (now + FRESH, callee.clone()));
+            known.current.insert(
+                name.to_owned(),
+                (now + FRESH, callee.clone(), deployed.and_then(|deployed| deployed.stopped.clone())),
+            );
         }
         Ok(callee)
+    }
+
+    /// Why one of the functions that were just found can't answer until an operator acts.
+    pub(super) fn stopped<'a>(&self, mut names: impl Iterator<Item = &'a String>) -> Option<String> {
+        names.find_map(|name| self.known().current.get(name)?.2.clone())
     }
 
     /// Whether anyone may send requests to a program.
     pub(super) async fn is_public(&self, store: &dyn Store, name: &str) -> Result<bool, StoreError> {
         let deployed = self.functions.find(store, name).await?;
-        Ok(deployed.and_then(|deployed| Some(deployed.version(deployed.current)?.is_public)).unwrap_or(false))
+        Ok(deployed
+            .and_then(|deployed| Some(deployed.version(deployed.current)?.settings.public))
+            .unwrap_or(false))
     }
 
     /// Forgets all functions, because this gateway has changed one.
@@ -88,10 +99,10 @@ mod tests {
         let store = engine.store();
         let deploy = async |module: &'static [u8]| {
             let new = NewVersion {
-                function: ExportedFunction { operands: 1, ..ExportedFunction::default() },
+                function: ExportedFunction::default(),
                 functions: Vec::new(),
-                content_type: None,
-                is_public: false,
+                settings: Default::default(),
+                switch: Default::default(),
                 limits: FunctionLimits::default(),
                 environment: NewEnvironment::default(),
                 module: &Bytes::from_static(module),

@@ -4,6 +4,7 @@
 //! redirects and proxies would need longer only to start.
 
 mod error;
+mod states;
 
 pub use error::ClientError;
 
@@ -13,9 +14,10 @@ use crate::api::{
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, Limited, combinators::UnsyncBoxBody};
 use hyper::{
     Method, Request, StatusCode, Uri,
+    body::Incoming,
     client::conn::http1::{SendRequest, handshake},
     header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, LOCATION, RETRY_AFTER},
 };
@@ -59,6 +61,9 @@ const GRACE: Duration = Duration::from_secs(5);
 /// A connection over which a module is uploaded may be this slow, in bytes per second.
 const UPLOAD_RATE: u32 = 64 << 10;
 
+/// The body of a request.
+type Sent = UnsyncBoxBody<Bytes, std::io::Error>;
+
 /// How long the upload of a module may take.
 fn upload_time(module: &Bytes) -> Duration {
     GRACE * 4 + Duration::from_secs(1) * u32::try_from(module.len()).unwrap_or(u32::MAX) / UPLOAD_RATE
@@ -76,7 +81,7 @@ pub struct Client {
     tls: Option<TlsConnector>,
     /// The `Authorization` header: `Bearer …`.
     credentials: Option<Zeroizing<String>>,
-    connection: Option<SendRequest<Full<Bytes>>>,
+    connection: Option<SendRequest<Sent>>,
     /// How long the last response asked to wait before another request.
     retry_after: Option<Duration>,
 }
@@ -163,7 +168,7 @@ impl Client {
     }
 
     /// Boxed for the same reason as `exchange`.
-    fn connection(&mut self) -> BoxFuture<'_, Result<&mut SendRequest<Full<Bytes>>, ClientError>> {
+    fn connection(&mut self) -> BoxFuture<'_, Result<&mut SendRequest<Sent>, ClientError>> {
         Box::pin(async move {
             if self.connection.as_ref().is_none_or(SendRequest::is_closed) {
                 let unreachable = |source| ClientError::Unreachable { url: self.url.clone(), source };
@@ -193,7 +198,7 @@ impl Client {
     async fn converse(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    ) -> Result<SendRequest<Full<Bytes>>, ClientError> {
+    ) -> Result<SendRequest<Sent>, ClientError> {
         let (sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|source| self.broken(source))?;
         tokio::spawn(connection);
@@ -220,48 +225,63 @@ impl Client {
         body: Bytes,
         patience: Duration,
     ) -> Result<(StatusCode, Bytes), ClientError> {
-        let uri = format!("{}{path}", self.base);
-        let mut request = Request::builder().method(method).uri(uri).header(HOST, &self.authority);
+        let mut request = self.request(method, path);
         if !body.is_empty() && !headers.iter().any(|(name, _)| CONTENT_TYPE == *name) {
             request = request.header(CONTENT_TYPE, "application/json");
-        }
-        if let Some(credentials) = &self.credentials {
-            request = request.header(AUTHORIZATION, credentials.as_str());
         }
         for (name, value) in headers {
             request = request.header(*name, value);
         }
         let request = request
-            .body(Full::new(body))
+            .body(Full::new(body).map_err(|never| match never {}).boxed_unsync())
             .map_err(|error| ClientError::Foreign { url: path.to_owned(), why: error.to_string() })?;
         self.exchange(request, patience).await
+    }
+
+    fn request(&self, method: Method, path: &str) -> hyper::http::request::Builder {
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("{}{path}", self.base))
+            .header(HOST, &self.authority);
+        match &self.credentials {
+            Some(credentials) => request.header(AUTHORIZATION, credentials.as_str()),
+            None => request,
+        }
+    }
+
+    /// Sends a request, and returns the beginning of the response.
+    async fn begin(&mut self, request: Request<Sent>) -> Result<hyper::Response<Incoming>, ClientError> {
+        let sender = self.connection().await?;
+        let sent = match sender.ready().await {
+            Ok(()) => sender.send_request(request).await,
+            Err(error) => Err(error),
+        };
+        let response = sent.map_err(|error| match error.is_parse() {
+            true => self.foreign(format!("{error}; if it serves HTTPS, use https://")),
+            false => self.broken(error),
+        })?;
+        let status = response.status();
+        let text = |headers: &HeaderMap, name| Some(headers.get(name)?.to_str().ok()?.to_owned());
+        if let (true, Some(to)) = (status.is_redirection(), text(response.headers(), LOCATION)) {
+            return Err(ClientError::Moved { url: self.url.clone(), to });
+        }
+        let pause = text(response.headers(), RETRY_AFTER).and_then(|pause| pause.trim().parse().ok());
+        self.retry_after = pause.map(Duration::from_secs);
+
+        Ok(response)
     }
 
     /// Boxed, so that the HTTP code is compiled in this crate and not again in every program that uses the
     /// client.
     fn exchange(
         &mut self,
-        request: Request<Full<Bytes>>,
+        request: Request<Sent>,
         patience: Duration,
     ) -> BoxFuture<'_, Result<(StatusCode, Bytes), ClientError>> {
         Box::pin(async move {
             let exchange = async {
-                let sender = self.connection().await?;
-                let sent = match sender.ready().await {
-                    Ok(()) => sender.send_request(request).await,
-                    Err(error) => Err(error),
-                };
-                let response = sent.map_err(|error| match error.is_parse() {
-                    true => self.foreign(format!("{error}; if it serves HTTPS, use https://")),
-                    false => self.broken(error),
-                })?;
+                let response = self.begin(request).await?;
                 let status = response.status();
-                let text = |headers: &HeaderMap, name| Some(headers.get(name)?.to_str().ok()?.to_owned());
-                if let (true, Some(to)) = (status.is_redirection(), text(response.headers(), LOCATION)) {
-                    return Err(ClientError::Moved { url: self.url.clone(), to });
-                }
-                let pause = text(response.headers(), RETRY_AFTER).and_then(|pause| pause.trim().parse().ok());
-                self.retry_after = pause.map(Duration::from_secs);
                 let body = Limited::new(response.into_body(), BODY_BYTES).collect().await;
                 Ok((status, body.map_err(|error| self.broken(error))?.to_bytes()))
             };
@@ -333,9 +353,12 @@ impl Client {
             };
             let answer = answered.and_then(|(status, body)| self.understand::<Answer>(status, &body));
             match answer {
-                Ok(Answer { status: Status::Accepted, id: accepted, .. }) => {
+                Ok(Answer { status: Status::Accepted, id: accepted, unknown, .. }) => {
                     id = Some(accepted);
                     if started.elapsed() >= patience {
+                        if unknown.is_some() {
+                            return Err(ClientError::Unknown { id: accepted });
+                        }
                         return Err(ClientError::TimedOut { id });
                     }
                     // A gateway that shuts down answers early, and its successor will soon be reachable.
@@ -481,21 +504,8 @@ impl Client {
         how: &Deployment,
         changes: &VariableChanges,
     ) -> Result<DeployedFunction, ClientError> {
-        let Deployment { name, export, content_type, public, fuel, memory, input, output } = how.clone();
-        let number = |number: Option<u32>| number.map(|number| number.to_string());
-        let options = [
-            ("name", name),
-            ("export", export),
-            ("content_type", content_type),
-            ("public", public.then(|| "true".to_owned())),
-            ("fuel", number(fuel)),
-            ("memory", number(memory)),
-            ("input", number(input)),
-            ("output", number(output)),
-        ];
-        let option = |(key, value): (&str, Option<String>)| Some(format!("{key}={}", escaped(&value?)));
-        let options: Vec<_> = options.into_iter().filter_map(option).collect();
-        let (path, patience) = (format!("/v1/functions?{}", options.join("&")), upload_time(&module));
+        let path = format!("/v1/functions?{}", query(how));
+        let patience = upload_time(&module) + if how.dry_run { WAIT * 2 } else { Duration::ZERO };
         if changes.is_empty() {
             return self.call(Method::POST, &path, module, patience).await;
         }
@@ -564,9 +574,9 @@ impl Client {
     ///
     /// # Errors
     /// When the version does not exist, or the platform does not answer.
-    pub async fn choose(&mut self, name: &str, version: u32) -> Result<DeployedFunction, ClientError> {
-        let body = serde_json::to_vec(&Chosen { version }).expect("a number serialises");
-        self.call(Method::PUT, &format!("/v1/functions/{}/current", escaped(name)), body.into(), GRACE).await
+    pub async fn choose(&mut self, name: &str, chosen: &Chosen) -> Result<DeployedFunction, ClientError> {
+        let body = serde_json::to_vec(chosen).expect("a number serialises");
+        self.call(Method::PUT, &format!("/v1/functions/{}/current", escaped(name)), body.into(), WAIT).await
     }
 
     /// Removes a function, or one version of it.
@@ -613,6 +623,17 @@ fn form(boundary: &str, module: &[u8], changes: &VariableChanges) -> Bytes {
     let (first, second) = (field("environment"), field("module"));
     let end = format!("\r\n--{boundary}--\r\n");
     [first.as_bytes(), &changes, b"\r\n", second.as_bytes(), module, end.as_bytes()].concat().into()
+}
+
+/// The fields of a struct as a query string.
+fn query(options: &impl serde::Serialize) -> String {
+    let options = serde_json::to_value(options).expect("plain texts and numbers serialise");
+    let option = |(key, value): (&String, &serde_json::Value)| match value {
+        serde_json::Value::Null => None,
+        serde_json::Value::String(text) => Some(format!("{key}={}", escaped(text))),
+        other => Some(format!("{key}={other}")),
+    };
+    options.as_object().into_iter().flatten().filter_map(option).collect::<Vec<_>>().join("&")
 }
 
 /// Percent-encodes a path segment, except for unreserved characters (RFC 3986, section 2.3).

@@ -1,7 +1,7 @@
 //! The state that all routes share.
 
 use crate::{
-    access::Access,
+    access::{Access, RouteScopes},
     admission::Admission,
     api::{Injection, Problem},
     bodies::Bodies,
@@ -18,6 +18,7 @@ use quorate_engines::{
     queue::{Queue, QueueName},
 };
 use quorate_process::shutdown::Shutdown;
+use quorate_records::states::States;
 use quorate_request::Failure;
 use quorate_transport::network::Network;
 use std::{sync::Arc, time::Instant};
@@ -36,6 +37,8 @@ pub(crate) struct Gateway {
     pub(crate) outbound: QueueName,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) access: Access,
+    pub(crate) scopes: RouteScopes,
+    pub(crate) states: States,
     pub(crate) admission: Admission,
     pub(crate) bodies: Bodies,
     pub(crate) callees: Callees,

@@ -1,6 +1,6 @@
 //! The middleware that every request passes on its way to its route.
 
-use crate::{access::scopes, api::Problem, gateway::Gateway, origins};
+use crate::{api::Problem, gateway::Gateway, origins};
 use axum::{
     RequestExt,
     extract::{MatchedPath, Path as Captures, Request, State},
@@ -38,7 +38,10 @@ pub(crate) async fn around(State(gateway): State<Arc<Gateway>>, request: Request
 
 /// Passes a request to its handler unless it is from a foreign page or lacks a token.
 async fn guarded(gateway: &Gateway, mut request: Request, next: Next) -> Response {
-    if let Err(problem) = origins::check(&gateway.access, &gateway.config.gateway.origins, &request) {
+    // Load balancers check a gateway's health by whatever name they know it.
+    if !gateway.scopes.is_public(&request)
+        && let Err(problem) = origins::check(&gateway.access, &gateway.config.gateway.origins, &request)
+    {
         return problem.into_response();
     }
     if let Err(problem) = authorise(gateway, &mut request).await {
@@ -63,7 +66,9 @@ async fn calls_public_program(gateway: &Gateway, request: &mut Request) -> bool 
 async fn authorise(gateway: &Gateway, request: &mut Request) -> Result<(), Problem> {
     let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
     let route = route.filter(|route| !matches!(*route, "/" | "/page/{file}"));
-    let Some(scopes) = route.and_then(|route| scopes(request.method(), route)) else { return Ok(()) };
+    let Some(scopes) = route.and_then(|route| gateway.scopes.get(request.method(), route)) else {
+        return Ok(());
+    };
     match gateway.access.check(request.headers(), scopes, Instant::now()) {
         Ok(caller) if caller.0.is_empty() => {}
         Ok(caller) => _ = request.extensions_mut().insert(caller),

@@ -21,7 +21,6 @@ mod guard;
 mod history;
 mod metrics;
 pub mod monitor;
-#[cfg(feature = "openapi")]
 pub mod openapi;
 mod origins;
 mod problem;
@@ -47,6 +46,7 @@ use quorate_engines::{
     queue::{QueueError, QueueName},
 };
 use quorate_process::shutdown::{Running, Shutdown};
+use quorate_records::states::States;
 use quorate_transport::{network::Network, tls::TlsError};
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -126,8 +126,11 @@ async fn prepare(
     }
     let scaling_history = Arc::new(ScalingHistory::default());
     tracing::info!(address = %listener.local_addr()?, %instance, "gateway listens");
+    let (routes, scopes) = routes::all(injector.is_some());
     let gateway = Arc::new(Gateway {
         access,
+        scopes,
+        states: States::new(network.clone()),
         admission: Admission::new(config.limits.accepted),
         bodies: Bodies::new(config.limits.body_bytes),
         callees: Callees::default(),
@@ -147,7 +150,7 @@ async fn prepare(
     Ok(Box::pin(async move {
         let hints = tokio::spawn(waiters::hand_on(waiters, hints, shutdown.clone()));
         let scaling = tokio::spawn(scaling_history.follow(Arc::clone(&gateway.engine), shutdown.clone()));
-        serve::serve(listener, tls, routes::router(gateway), shutdown).await;
+        serve::serve(listener, tls, routes::router(routes, gateway), shutdown).await;
         hints.abort();
         scaling.abort();
     }))

@@ -5,10 +5,7 @@
 //! page's own that resolves to it (DNS rebinding). Browsers send the page's origin (`Origin`) and the
 //! requested host name (`Host`) with each request, and the gateway refuses unknown ones.
 
-use super::{
-    access::{self, Access},
-    problem::FOREIGN,
-};
+use super::{access::Access, problem::FOREIGN};
 use crate::api::Problem;
 use axum::{
     extract::Request,
@@ -38,8 +35,8 @@ pub(super) fn cors(origins: &[String]) -> CorsLayer {
 
 /// Refuses requests of foreign web pages when the gateway requires no tokens.
 pub(super) fn check(access: &Access, origins: &[String], request: &Request) -> Result<(), Problem> {
-    // Load balancers check a gateway's health by whatever name they know it, and foreign pages have no token.
-    if access::is_public(request) || access.asks_for_tokens(Instant::now()) {
+    // Foreign pages have no token.
+    if access.asks_for_tokens(Instant::now()) {
         return Ok(());
     }
     let (headers, target) = (request.headers(), request.uri().authority());

@@ -70,6 +70,10 @@ kinds! {
     NO_WORKER = "function-unavailable", GATEWAY_TIMEOUT, "No worker answered";
     OVERLOADED = "overloaded", SERVICE_UNAVAILABLE, "The platform is at its capacity";
     UNAVAILABLE = "unavailable", SERVICE_UNAVAILABLE, "The platform is not available";
+    STOPPED = "stopped", SERVICE_UNAVAILABLE, "The function waits for an operator";
+    NOT_RESTORABLE = "not-restorable", UNPROCESSABLE_ENTITY, "This can't become the state";
+    OUTCOME_UNKNOWN = "outcome-unknown", INTERNAL_SERVER_ERROR, "The request may have taken effect";
+    ANSWER_FORGOTTEN = "answer-forgotten", GONE, "The answer to a call is no longer kept";
     TRAP = "trap", INTERNAL_SERVER_ERROR, "The function crashed";
     INTERNAL = "internal", INTERNAL_SERVER_ERROR, "The gateway failed";
 }
@@ -89,6 +93,7 @@ impl Kind {
             span: None,
             id: None,
             log: None,
+            effects: None,
         }
     }
 }
@@ -119,6 +124,7 @@ fn about(kind: &str, status: StatusCode, detail: String) -> Problem {
         span: None,
         id: None,
         log: None,
+        effects: None,
     }
 }
 
@@ -140,7 +146,7 @@ pub(super) fn of_failure(failure: &Failure) -> Problem {
         Some(kind) => kind.with(failure.detail.clone()),
         None => about(&failure.kind, StatusCode::UNPROCESSABLE_ENTITY, failure.detail.clone()),
     };
-    problem.span = failure.span;
+    (problem.span, problem.effects) = (failure.span, failure.effects.clone());
     problem
 }
 
@@ -198,5 +204,13 @@ impl From<StepError> for Problem {
 /// Logs an engine's error; the client is only told to retry, because the details do not help it.
 fn unavailable(error: &dyn std::error::Error) -> Problem {
     tracing::warn!(%error, "an engine failed; the request is answered with 503");
-    UNAVAILABLE.with("nothing was accepted or changed; try again in a second")
+    UNAVAILABLE.with("try again in a second; a request with the same Idempotency-Key is accepted only once")
+}
+
+/// The problem that the replicas of a state can't be asked.
+pub(super) fn of_replicas(status: &tonic::Status) -> Problem {
+    match status.code() {
+        tonic::Code::InvalidArgument => NOT_RESTORABLE.with(status.message()),
+        _ => UNAVAILABLE.with(format!("the replicas can't be asked: {}", status.message())),
+    }
 }

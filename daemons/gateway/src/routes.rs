@@ -1,72 +1,91 @@
 //! The routes of the HTTP API, one module for each subject. `requests` has what those that make requests share.
 
-pub(crate) mod calls;
+mod backups;
+mod calls;
 mod environment;
-pub(crate) mod expressions;
-pub(crate) mod faults;
+mod expressions;
+mod faults;
 pub(crate) mod functions;
-pub(crate) mod logs;
+mod logs;
 mod page;
-pub(crate) mod platform;
+mod platform;
 mod play;
 mod programs;
 mod repeats;
 mod requests;
-pub(crate) mod scaling;
-pub(crate) mod state;
+mod scaling;
+mod state;
 
-use crate::{api::Problem, gateway::Gateway, guard::around, problem};
+use crate::{access::RouteScopes, api::Problem, gateway::Gateway, guard::around, openapi::Document, problem};
 use axum::{
     Router,
     extract::Request,
     http::Uri,
     middleware::from_fn_with_state,
     response::{IntoResponse, Response},
-    routing::{any, delete, get, post, put},
+    routing::{any, get, post},
 };
+use quorate_transport::token::Scope;
 use std::sync::Arc;
+use utoipa::OpenApi;
+use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
 
-pub(crate) fn router(gateway: Arc<Gateway>) -> Router {
-    let play = match gateway.injector {
-        Some(_) => Router::new().route("/v1/inject", post(play::inject)),
-        None => Router::new(),
-    };
-    play.route("/v1/expressions", post(expressions::calculate_expression))
-        .route("/v1/expressions/{id}", get(expressions::get_expression))
-        .route("/v1/expressions/{id}/events", get(expressions::get_events))
-        .route("/v1/expressions/{id}/graph", get(expressions::get_graph))
-        .route("/v1/receipts/{id}", get(expressions::get_receipt))
-        .route("/v1/receipts/{id}/signatures", get(expressions::get_signatures))
-        .route("/v1/status", get(platform::status))
-        .route("/v1/faults", get(faults::faults))
-        .route("/v1/faults/{id}/proof", get(faults::proof))
-        .route("/v1/queues", get(platform::queues))
-        .route("/v1/scaling", get(scaling::scaling))
-        .route("/v1/scaling/history", get(scaling::scaling_history))
-        .route("/v1/queues/{queue}/dead-letters", get(platform::dead_letters))
-        .route("/v1/queues/{queue}/redrive", post(platform::redrive))
-        .route("/v1/functions", get(functions::functions).post(functions::deploy))
-        .route(
-            "/v1/functions/{function}",
-            get(functions::function).post(calls::call).delete(functions::remove),
-        )
-        .route("/v1/functions/{function}/logs", get(logs::logs))
-        .route("/v1/functions/{function}/state", get(state::state))
-        .route("/v1/functions/{function}/current", put(functions::choose))
-        .route("/v1/functions/{function}/versions/{version}", delete(functions::remove_version))
-        .route("/v1/functions/{function}/scale", put(platform::scale))
-        .route("/f/{function}", any(programs::run))
-        .route("/f/{function}/", any(programs::run))
-        .route("/f/{function}/{*path}", any(programs::run))
-        .route("/openapi.json", get(openapi_json))
-        .route("/healthz", get(platform::healthz))
-        .route("/readyz", get(platform::readyz))
-        .route("/metrics", get(platform::metrics))
-        .route("/", get(page::index))
-        .route("/page/{file}", get(page::file))
+/// The routes of the API. The annotation of each handler has its method, its path and the scopes that allow it.
+pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
+    let routes = [
+        routes!(expressions::calculate_expression),
+        routes!(expressions::get_expression),
+        routes!(expressions::get_events),
+        routes!(expressions::get_graph),
+        routes!(expressions::get_receipt),
+        routes!(expressions::get_signatures),
+        routes!(platform::status),
+        routes!(faults::faults),
+        routes!(faults::proof),
+        routes!(platform::queues),
+        routes!(scaling::scaling),
+        routes!(scaling::scaling_history),
+        routes!(platform::dead_letters),
+        routes!(platform::redrive),
+        routes!(functions::functions, functions::deploy),
+        routes!(functions::function, calls::call, functions::remove),
+        routes!(logs::logs),
+        routes!(state::state),
+        routes!(backups::save, backups::restore),
+        routes!(functions::choose),
+        routes!(functions::remove_version),
+        routes!(platform::scale),
+        routes!(platform::healthz),
+        routes!(platform::readyz),
+        routes!(platform::metrics),
+    ];
+    routes.into_iter().fold(OpenApiRouter::with_openapi(Document::openapi()), OpenApiRouter::routes)
+}
+
+/// All routes, and the scopes of each.
+pub(crate) fn all(accepts_faults: bool) -> (Router<Arc<Gateway>>, RouteScopes) {
+    let (mut router, document) = documented().split_for_parts();
+    let mut scopes = RouteScopes::of(&document);
+    let others = [
+        ("/f/{function}", any(programs::run), Some(Scope::Submit)),
+        ("/f/{function}/", any(programs::run), Some(Scope::Submit)),
+        ("/f/{function}/{*path}", any(programs::run), Some(Scope::Submit)),
+        ("/openapi.json", get(openapi_json), None),
+    ];
+    let play = accepts_faults.then(|| ("/v1/inject", post(play::inject), Some(Scope::Admin)));
+    for (path, handler, scope) in others.into_iter().chain(play) {
+        router = router.route(path, handler);
+        scopes.add(path, scope);
+    }
+    (router.route("/", get(page::index)).route("/page/{file}", get(page::file)), scopes)
+}
+
+/// The routes behind their guard.
+pub(crate) fn router(routes: Router<Arc<Gateway>>, gateway: Arc<Gateway>) -> Router {
+    routes
         .fallback(async |uri: Uri| problem::no_path(&uri))
         .method_not_allowed_fallback(method_not_allowed)
         .layer(from_fn_with_state(Arc::clone(&gateway), around))

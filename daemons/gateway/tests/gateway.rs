@@ -198,6 +198,7 @@ fn outcome(request: &Request) -> Outcome {
         detail: error.kind.to_string(),
         span: Some([error.span.start, error.span.end]),
         log: None,
+        effects: None,
     });
     let result = match (result, request.expression.as_str()) {
         (_, "0+0") => Err(Failure {
@@ -205,6 +206,7 @@ fn outcome(request: &Request) -> Outcome {
             detail: "not answered in 60s".into(),
             span: None,
             log: None,
+            effects: None,
         }),
         (result, _) => result.map(|value| match request.digits {
             Some(digits) => value.to_decimal(digits as usize),
@@ -565,8 +567,13 @@ async fn a_receipt_for_an_unreplicated_function_is_refused_at_submission() {
 async fn a_lasting_failure_does_not_suggest_a_retry() {
     let bench = Fixture::idle(|_| {}).await;
     let (_, text) = bench.send(Method::POST, "/v1/expressions", r#"{"expression": "1+2"}"#).await;
-    let failure =
-        Failure { kind: "function-unavailable".into(), detail: "no worker".into(), span: None, log: None };
+    let failure = Failure {
+        kind: "function-unavailable".into(),
+        detail: "no worker".into(),
+        span: None,
+        log: None,
+        effects: None,
+    };
     let outcome = Outcome { result: Err(failure), nodes: 1, elapsed_ms: 1.0, timeline: Vec::new() };
     let id = answer(&text).id;
     bench.engine.records().finish(id, outcome, None).await.expect("finishes");

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_dag::{Limits, Value};
 use quorate_formats::function::{Answer, Call};
-use quorate_request::FunctionLimits;
+use quorate_request::{FunctionLimits, InputKind};
 use quorate_wasm::{CallError, Changes, Input, Module, Output, Surroundings, World};
 
 /// What became of a call.
@@ -15,24 +15,37 @@ pub(crate) struct Executed {
     pub(crate) saw_time: bool,
 }
 
-/// Executes a call on a module.
+impl Executed {
+    /// A call that is malformed.
+    pub(crate) fn invalid() -> Self {
+        Self { answer: Answer::Invalid, log: Bytes::new(), changes: Changes::new(), saw_time: false }
+    }
+}
+
+/// Executes a call on a module. Its encoding does not say what the operands are, so their values do.
 pub(crate) fn execute(module: &Module, call: &Call<'_>, world: &World, around: Surroundings) -> Executed {
+    execute_as(None, module, call, world, around)
+}
+
+/// Executes a call whose operands have to be of a kind, if one is given.
+pub(crate) fn execute_as(
+    kind: Option<InputKind>,
+    module: &Module,
+    call: &Call<'_>,
+    world: &World,
+    around: Surroundings,
+) -> Executed {
     let digits = usize::try_from(call.digits_max).unwrap_or(usize::MAX);
     let limits = Limits { digits, ..Limits::default() };
     let operands: Result<Vec<Value>, _> =
         call.operands.iter().map(|operand| Value::from_bytes(operand, &limits)).collect();
-    let Ok(operands) = operands else {
-        let (log, changes) = Default::default();
-        return Executed { answer: Answer::Invalid, log, changes, saw_time: false };
-    };
+    let Ok(operands) = operands else { return Executed::invalid() };
+    let texts: Option<Vec<&[u8]>> = operands.iter().map(Value::as_text).collect();
     // What does not fit the function's signature is refused by the module.
-    let input = match &*operands {
-        [text] if text.as_text().is_some() => Input::Bytes(text.as_text().unwrap_or_default()),
-        [variables, body] if variables.as_text().is_some() && body.as_text().is_some() => Input::Request {
-            variables: variables.as_text().unwrap_or_default(),
-            body: body.as_text().unwrap_or_default(),
-        },
-        operands => Input::Numbers(operands),
+    let input = match (kind, texts.as_deref()) {
+        (None | Some(InputKind::Bytes), Some([text])) => Input::Bytes(text),
+        (None | Some(InputKind::Request), Some([variables, body])) => Input::Request { variables, body },
+        _ => Input::Numbers(&operands),
     };
     let called = module.call_within(world, call.export, input, &limits_of(&call.limits), around);
     let answer = match called.outcome {

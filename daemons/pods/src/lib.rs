@@ -7,5 +7,5 @@ pub mod liar;
 pub mod program;
 pub mod replica;
 mod room;
-mod state;
+pub mod state;
 pub mod worker;

@@ -7,6 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_dag::BuiltIn;
+use quorate_formats::state::RULES;
 use quorate_formats::{
     environment::Environment,
     function::{Answer, Call, Function, Operation, answer_of},
@@ -20,7 +21,7 @@ use quorate_transport::{
 };
 use quorate_wasm::{ENGINE, Module, Surroundings, World};
 use sha2::{Digest as _, Sha256};
-use std::{sync::Arc, time::SystemTime};
+use std::{ops::RangeInclusive, sync::Arc, time::SystemTime};
 
 /// The longest operation of a built-in function that is certainly quick, in bytes.
 const QUICK_BYTES: usize = 256;
@@ -65,7 +66,7 @@ impl Program {
         let (file, bytes) = module_of(spec)?;
         let module = Module::new(&bytes).map_err(|error| unusable(error.to_string()))?;
         if function.keeps_state() {
-            let code = Code::State(Arc::new(StateModule::new(spec.set.clone(), module)));
+            let code = Code::State(Arc::new(StateModule::new(spec.set.clone(), module, file.key.as_ref())));
             return Ok(Self { function, code });
         }
         let environment = match (&file.environment, &file.variables) {
@@ -253,6 +254,16 @@ impl Program {
 }
 
 impl Service for Program {
+    fn versions(&self) -> RangeInclusive<u32> {
+        0..=if matches!(self.code, Code::State(_)) { RULES } else { 0 }
+    }
+
+    fn migrate(&self, from: u32, _: u32, state: &mut State) {
+        if from == 0 {
+            StateModule::migrate(state);
+        }
+    }
+
     fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
         self.execute_with_remark(context, operation, state).0
     }

@@ -8,8 +8,12 @@ use crate::{liar::Liar, program::Program, state::StateSize};
 use bytes::Bytes;
 use quorate_formats::backup;
 use quorate_pbft::{
-    Backup, Readiness, ReplicaId, Sequence, Service, State,
-    runtime::{self, JournalSetup, ReplicaDetails, ReplicaSetup, ReplicaStatus, ServeFailed, SyncPolicy},
+    Backup, Readiness, RecoveryFailed, ReplicaId, Sequence, Service, State,
+    journal::Damage,
+    runtime::{
+        self, JournalFailed, JournalSetup, ReplicaDetails, ReplicaSetup, ReplicaStatus, ServeFailed,
+        SyncPolicy,
+    },
 };
 use quorate_process::shutdown::Running;
 use quorate_request::Durability;
@@ -34,6 +38,7 @@ use std::{
 use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot, watch},
+    task::JoinSet,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, service::Routes};
@@ -108,7 +113,8 @@ async fn bind(address: &str) -> Result<TcpListener, ReplicaError> {
 
 /// Serves on two listeners until `ended` becomes true, and reports to the cluster service through `send`.
 ///
-/// It reports its addresses only after its journal exists. From then on, it must not be started without one.
+/// It reports its addresses only after its journal exists. A new one votes only after `peers` has its own address, which says
+/// that the cluster service will never start it without a journal again.
 ///
 /// # Errors
 /// When the specification is invalid, the journal can't be opened, or a listener fails.
@@ -130,7 +136,7 @@ type Ports = (TcpListener, TcpListener, watch::Receiver<Vec<Option<String>>>, wa
 
 async fn serve_as(
     spec: PodSpec,
-    (listener, transport, peers, mut ended): Ports,
+    (listener, transport, mut peers, mut ended): Ports,
     send: impl Fn(&FromPod),
     (service, size): (impl Service + Send + Sync + 'static, Option<Arc<StateSize>>),
     adjust: impl FnOnce(&mut ReplicaSetup),
@@ -142,7 +148,18 @@ async fn serve_as(
         transport: Some(transport.local_addr()?.to_string()),
     };
     let path = spec.journal();
-    std::fs::create_dir_all(&path).map_err(|source| ReplicaError::Folder { path: path.clone(), source })?;
+    if !spec.resumes {
+        match runtime::create_journal(&path, spec.chain()?.latest(), ReplicaId(index)) {
+            Ok(()) | Err(JournalFailed::Exists { .. }) => {}
+            Err(error) => return Err(ServeFailed::from(error).into()),
+        }
+        send(&listening);
+        let is_known = |peers: &Vec<Option<String>>| peers.get(index as usize).is_some_and(Option::is_some);
+        tokio::select! {
+            Ok(_) = peers.wait_for(is_known) => {}
+            _ = ended.wait_for(|ended| *ended) => return Ok(()),
+        }
+    }
     let sync = match spec.durability {
         Durability::Disk => SyncPolicy::Data,
         Durability::Process => SyncPolicy::Process,
@@ -154,12 +171,24 @@ async fn serve_as(
     setup.successions = spec.successions()?;
     let network = spec.network()?;
     setup.transport.protection = network.protection(&spec.set);
-    setup.journal = Some(JournalSetup { path, sync, create: !spec.resumes });
-    if let Some(path) = spec.backup.as_ref().filter(|_| !spec.resumes && spec.successions.is_empty()) {
-        setup.state = Some(initial_state(&spec, path)?);
-    }
-    adjust(&mut setup);
-    let mut handle = runtime::start_parallel(setup, service).await?;
+    setup.journal = Some(JournalSetup { path, sync, create: false });
+    let started = async {
+        if let Some(path) = spec.backup.as_ref().filter(|_| spec.successions.is_empty()) {
+            setup.state = Some(initial_state(&spec, path)?);
+        }
+        adjust(&mut setup);
+        Ok::<_, ReplicaError>(runtime::start_parallel(setup, service).await?)
+    };
+    let mut handle = match started.await {
+        Err(error) if error.is_damage() => {
+            tracing::error!(%error, "this replica can't use its journal");
+            send(&FromPod::Damaged { reason: error.to_string() });
+            // The report must not be overtaken by that of its end.
+            let _ = ended.wait_for(|ended| *ended).await;
+            return Err(error);
+        }
+        started => started?,
+    };
     let (reporter, health) = tonic_health::server::health_reporter();
     send(&listening);
     // The replica takes part in consensus from here on. Whether enough replicas do is the worker's readiness.
@@ -176,7 +205,8 @@ async fn serve_as(
         routes = routes.add_service(backups);
     }
     let server = network.listen(listener, "replica", &[Role::Control])?.serve(routes, None);
-    let (mut server, mut reporting) = (pin!(server), pin!(report(reporter, handle.status())));
+    let (mut server, mut reporting) =
+        (pin!(server), pin!(report(reporter, spec.probe.as_deref(), handle.status())));
     loop {
         let answer = tokio::select! {
             served = &mut server => break served.map_err(ReplicaError::Server),
@@ -199,8 +229,10 @@ fn initial_state(spec: &PodSpec, path: &Path) -> Result<State, SpecError> {
     })
 }
 
-/// Reports the replica's readiness through the gRPC health service until it stops.
-async fn report(reporter: HealthReporter, mut status: watch::Receiver<ReplicaStatus>) {
+/// Reports the replica's readiness through the gRPC health service and the port for probes, until it stops.
+async fn report(reporter: HealthReporter, probe: Option<&str>, mut status: watch::Receiver<ReplicaStatus>) {
+    // The port is closed when this is dropped.
+    let mut probes = JoinSet::new();
     let mut said = None;
     // The channel closes when the replica stops.
     while let Ok(now) =
@@ -211,8 +243,23 @@ async fn report(reporter: HealthReporter, mut status: watch::Receiver<ReplicaSta
         }
         said = Some(now);
         reporter.set_service_status("", serving(now)).await;
+        probes.shutdown().await;
+        if let Some(address) = probe.filter(|_| now == Readiness::Ready) {
+            probes.spawn(accept_probes(address.to_owned()));
+        }
     }
     std::future::pending().await
+}
+
+async fn accept_probes(address: String) {
+    match TcpListener::bind(&address).await {
+        Ok(listener) => loop {
+            if listener.accept().await.is_err() {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        },
+        Err(error) => tracing::error!(%address, %error, "can't listen for readiness probes"),
+    }
 }
 
 fn serving(readiness: Readiness) -> ServingStatus {
@@ -295,8 +342,10 @@ impl Replica for StatusOf {
             connected_peers: u32::try_from(status.connected.len()).unwrap_or(u32::MAX),
             refused: ignored.chain(refused).collect(),
             readiness: details.condition.to_owned(),
-            state_entries: size.map(|(entries, _)| entries),
-            state_bytes: size.map(|(_, bytes)| bytes),
+            state_entries: size.map(|size| size.entries),
+            state_bytes: size.map(|size| size.bytes),
+            answer_bytes: size.map(|size| size.answer_bytes),
+            answer_bytes_max: size.and_then(|size| Some(size.release?.answer_bytes_max)),
             time_ahead_s: details.time_ahead_s,
         }))
     }
@@ -319,18 +368,30 @@ pub enum ReplicaError {
         /// The cause.
         source: std::io::Error,
     },
-    /// The folder for the journal can't be created.
-    #[error("can't create the journal folder {}: {source}", path.display())]
-    Folder {
-        /// The folder.
-        path: std::path::PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
     /// A listening socket is unusable.
     #[error("a listening socket of the replica is unusable: {0}")]
     Socket(#[from] std::io::Error),
     /// The gRPC server failed.
     #[error("the replica's gRPC server failed: {0}")]
     Server(#[source] tonic::transport::Error),
+}
+
+impl ReplicaError {
+    /// Whether the replica's own files are the cause, so that a restart can't help, but another member can. A journal that
+    /// needs another build is not damaged.
+    fn is_damage(&self) -> bool {
+        match self {
+            Self::Served(ServeFailed::Journal(JournalFailed::Damaged { source, .. })) => {
+                !matches!(source, Damage::Format(_) | Damage::Unreadable { .. })
+            }
+            Self::Served(ServeFailed::Journal(JournalFailed::Io { source, .. })) => {
+                matches!(source.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+            }
+            Self::Served(ServeFailed::Journal(_)) | Self::Spec(SpecError::Backup { .. }) => true,
+            Self::Served(ServeFailed::Recovery(failed)) => {
+                !matches!(failed, RecoveryFailed::Version { .. } | RecoveryFailed::Diverged { .. })
+            }
+            _ => false,
+        }
+    }
 }

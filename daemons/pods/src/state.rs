@@ -1,329 +1,147 @@
-//! The replicated state of a module: its entries, the module itself, and the answers to calls that may be repeated.
+//! The service around a module with state. It alone decides whether a call happened and which version runs.
 //!
-//! A call is identified by its request and node. A scheduler that does not know whether a call was executed sends it
-//! again, and receives the answer of the first time. Answers are kept for as long as requests can last, measured by the
-//! agreed time. A jump of the clocks counts as one second, so that it does not end this time early.
-//!
-//! The module is a part of the state, so another version becomes current with one operation on all replicas, and a
-//! replica that restarts executes each operation with the module that was current then.
+//! `calls` executes each call once, `releases` changes the version, and `restore` replaces the state by a saved one. `books`
+//! says where everything is in the pages. The module is a part of the state, so a replica that restarts executes each
+//! operation with the module that was current then, and with the version of this service that was: `first` has version 0.
 
-use crate::{
-    call::{Executed, execute, limits_of},
-    room::Room,
-};
+mod books;
+mod calls;
+mod first;
+mod releases;
+mod restore;
+#[cfg(test)]
+mod tests;
+
+pub use restore::Saved;
+
+use crate::room::Room;
+use books::{Books, CODE, MODULE, VARIABLES};
 use bytes::Bytes;
-use quorate_dag::{Limits, Value};
-use quorate_formats::function::{
-    Answer,
-    state::{CallId, ENTRIES as LIST, InstalledCode, MIGRATE, StateCall, StateEntries, StateOperation},
+use first::First;
+use quorate_formats::{
+    encoding::Encoded,
+    environment::{EnvironmentKey, StateKey},
+    hex,
+    state::{Order, Reply, Status},
 };
-use quorate_pbft::{Context, Sequence, SortedMap, State};
-use quorate_wasm::{
-    CallError, Changes, Entries, Input, Module, Signature, Surroundings, VALUE_BYTES_MAX, World,
-};
-use sha2::{Digest as _, Sha256};
-use std::{
-    borrow::Cow,
-    sync::{Arc, Mutex, PoisonError},
-};
+use quorate_pbft::{Context, Sequence, State};
+use quorate_wasm::Module;
+use std::sync::{Arc, Mutex, PoisonError};
 
-/// The most bytes of all keys and values.
-const STATE_BYTES_MAX: u64 = 1 << 30;
-
-/// The page with the numbers about the state.
-const TOTALS: u64 = 0;
-/// The module and its settings.
-const CODE: SortedMap = SortedMap::new(1..1 << 10);
-/// The calls with an answer, by the time until which it is kept.
-const EXPIRIES: SortedMap = SortedMap::new(1 << 10..1 << 20);
-/// The answers by call.
-const ANSWERS: SortedMap = SortedMap::new(1 << 20..1 << 24);
-/// The entries of the module's functions.
-const ENTRIES: SortedMap = SortedMap::new(1 << 24..1 << 30);
-
-const SETTINGS: &[u8] = b"settings";
-const MODULE: &[u8] = b"module";
-
-/// How many answers are removed at most when another one is stored.
-const REMOVALS: usize = 2;
-/// The longest time that passes between two batches, as far as answers are concerned.
-const STEP_NS: u64 = 1_000_000_000;
-
-/// Once a list of entries is this long, it has no more of them.
-const LIST_BYTES: usize = 256 << 10;
+/// The digest that identifies the values of environment variables, if there are some.
+type Variables = Option<[u8; 32]>;
 
 /// A module with its state.
 pub(crate) struct StateModule {
     /// The set, so that no other one has the same random numbers.
     set: String,
-    /// The module that was used last. Compiling it takes long.
-    compiled: Mutex<Arc<Module>>,
+    /// The key of the variables in the state.
+    key: Option<EnvironmentKey>,
+    /// The module that was used last, with its variables. Compiling it takes long.
+    compiled: Mutex<(Variables, Arc<Module>)>,
     size: Arc<StateSize>,
     room: Room,
 }
 
-/// The size of a state when its replica last used it, for other threads. A replica that has just copied its state has not
+/// The status of a state when its replica last used it, for other threads. A replica that has just copied its state has not
 /// used it yet.
 #[derive(Debug, Default)]
-pub(crate) struct StateSize(Mutex<Option<(Sequence, Totals)>>);
+pub(crate) struct StateSize(Mutex<Option<(Sequence, Status)>>);
 
 impl StateSize {
     /// Reads may see earlier states than the last operation.
-    fn note(&self, context: &Context, state: &State) {
+    fn note(&self, context: &Context, status: Status) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.is_none_or(|(sequence, _)| sequence <= context.sequence) {
-            *known = Some((context.sequence, Totals::of(state)));
+            *known = Some((context.sequence, status));
         }
     }
 
-    /// The number of entries, and the length of their keys and values.
-    pub(crate) fn get(&self) -> Option<(u64, u64)> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .map(|(_, totals)| (totals.entries, totals.bytes))
+    pub(crate) fn get(&self) -> Option<Status> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).map(|(_, status)| status)
     }
-}
-
-/// Numbers about the state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Totals {
-    /// The number of entries, and the length of their keys and values.
-    entries: u64,
-    bytes: u64,
-    /// The agreed time of the last change.
-    time: u64,
-    /// How much time has passed before that, without jumps.
-    passed: u64,
-}
-
-impl Totals {
-    fn of(state: &State) -> Self {
-        let mut numbers = state.page(TOTALS).chunks_exact(8);
-        let mut next =
-            || numbers.next().and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes);
-        Self { entries: next(), bytes: next(), time: next(), passed: next() }
-    }
-
-    fn write(self, state: &mut State) {
-        let Self { entries, bytes, time, passed } = self;
-        state.write(TOTALS, &[entries, bytes, time, passed].map(u64::to_be_bytes).concat());
-    }
-
-    /// Changes the entries, and returns whether they had room.
-    fn apply(&mut self, changes: &Changes, state: &mut State) -> bool {
-        let mut after = *self;
-        for (key, value) in changes {
-            let length = |value: &[u8]| (key.len() + value.len()) as u64;
-            if let Some(former) = ENTRIES.get(state, key) {
-                (after.entries, after.bytes) = (after.entries - 1, after.bytes - length(&former));
-            }
-            if let Some(value) = value {
-                (after.entries, after.bytes) = (after.entries + 1, after.bytes + length(value));
-            }
-        }
-        if after.bytes > STATE_BYTES_MAX.max(self.bytes) {
-            return false;
-        }
-        for (key, value) in changes {
-            match value {
-                Some(value) => ENTRIES.insert(state, key, value),
-                None => _ = ENTRIES.remove(state, key),
-            }
-        }
-        *self = after;
-        true
-    }
-
-    /// Stores the answer to a call for some seconds, and removes those that are no longer needed.
-    fn remember(&mut self, now: u64, id: CallId, answer: &[u8], keep_s: u32, state: &mut State) {
-        self.passed += now.saturating_sub(self.time).min(STEP_NS);
-        self.time = now;
-        let id = id.to_bytes();
-        let until = (self.passed + u64::from(keep_s) * 1_000_000_000).to_be_bytes();
-        ANSWERS.insert(state, &id, answer);
-        EXPIRIES.insert(state, &[&until[..], &id].concat(), &[]);
-        for _ in 0..REMOVALS {
-            let first = EXPIRIES.after(state, &[]).map(|entry| entry.key().to_vec());
-            let Some((key, id)) = first.as_deref().and_then(|key| Some((key, key.get(8..)?))) else { return };
-            if key[..8] > self.passed.to_be_bytes()[..] {
-                return;
-            }
-            ANSWERS.remove(state, id);
-            EXPIRIES.remove(state, key);
-        }
-    }
-}
-
-/// The entries as they were before a call. A copy of the state shares its memory.
-#[derive(Debug)]
-struct Before(State);
-
-impl Entries for Before {
-    fn get(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        ENTRIES.get(&self.0, key)
-    }
-
-    fn next(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        ENTRIES.after(&self.0, key).map(|entry| entry.key().into())
-    }
-}
-
-fn installed(state: &State) -> Option<InstalledCode> {
-    CODE.get(state, SETTINGS).and_then(|settings| InstalledCode::read(&settings).map(|(code, _)| code))
 }
 
 impl StateModule {
-    pub(crate) fn new(set: String, module: Module) -> Self {
-        Self { set, compiled: Mutex::new(Arc::new(module)), size: Arc::default(), room: Room::default() }
+    pub(crate) fn new(set: String, module: Module, key: Option<&StateKey>) -> Self {
+        let (key, compiled) = (key.map(StateKey::cipher), Mutex::new((None, Arc::new(module))));
+        Self { set, key, compiled, size: Arc::default(), room: Room::default() }
     }
 
     pub(crate) fn size(&self) -> Arc<StateSize> {
         Arc::clone(&self.size)
     }
 
-    /// The encoded answer to an operation, and the function's log.
-    pub(crate) fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> (Bytes, Bytes) {
-        let answered = match StateOperation::from_bytes(operation) {
-            Some(StateOperation::Call(asked)) => self.call(context, &asked, state),
-            Some(StateOperation::Install { code, module }) => {
-                (self.install(context, code, module, state).to_bytes(), Bytes::new())
-            }
-            None => (Answer::Invalid.to_bytes(), Bytes::new()),
+    /// The encoded reply to an order, and the function's log.
+    pub(crate) fn execute(&self, context: &Context, order: &[u8], state: &mut State) -> (Bytes, Bytes) {
+        if context.version == 0 {
+            return First(self).execute(context, order, state);
+        }
+        let Some(order) = Order::from_slice(order) else { return (Reply::Invalid.to_bytes(), Bytes::new()) };
+        let mut books = Books::of(state);
+        books.advance(context);
+        let (reply, log) = match order {
+            Order::Call(call) => self.call(context, &call, &mut books, state),
+            Order::Install(install) => (self.install(context, &install, &mut books, state), Bytes::new()),
+            Order::Tidy => (restore::tidy(&mut books, state), Bytes::new()),
+            Order::Stage(part) => (restore::stage(part, &mut books, state), Bytes::new()),
+            Order::Switch(switch) => (self.switch(context, &switch, &mut books, state), Bytes::new()),
+            Order::Try(_) | Order::Status | Order::List(_) => self.look(context, &order, &books, state),
         };
-        self.size.note(context, state);
-        answered
+        books.write(state);
+        self.size.note(context, books.status());
+        (reply.to_bytes(), log)
     }
 
-    /// The encoded answer to an operation that was not ordered, and the function's log.
-    pub(crate) fn read(&self, context: &Context, operation: &[u8], state: &State) -> (Bytes, Bytes) {
-        self.size.note(context, state);
-        let needs_order = (Answer::NeedsOrder.to_bytes(), Bytes::new());
-        let Some(StateOperation::Call(asked)) = StateOperation::from_bytes(operation) else {
-            return needs_order;
+    /// The encoded reply to an order that was not ordered, and the function's log.
+    pub(crate) fn read(&self, context: &Context, order: &[u8], state: &State) -> (Bytes, Bytes) {
+        if context.version == 0 {
+            return First(self).read(context, order, state);
+        }
+        let books = Books::of(state);
+        self.size.note(context, books.status());
+        let (reply, log) = match Order::from_slice(order) {
+            Some(order) => self.look(context, &order, &books, state),
+            None => (Reply::Invalid, Bytes::new()),
         };
-        if let Some(answer) = ANSWERS.get(state, &asked.id.to_bytes()) {
-            return (answer.into_owned().into(), Bytes::new());
-        }
-        let _place = self.room.enter(&asked.call.limits);
-        let Executed { answer, log, changes, saw_time } = self.run(context, &asked, state);
-        // The agreed time is old if nothing was ordered for a while.
-        if changes.is_empty() && !saw_time { (answer.to_bytes(), log) } else { needs_order }
+        (reply.to_bytes(), log)
     }
 
-    fn call(&self, context: &Context, asked: &StateCall<'_>, state: &mut State) -> (Bytes, Bytes) {
-        if let Some(answer) = ANSWERS.get(state, &asked.id.to_bytes()) {
-            return (answer.into_owned().into(), Bytes::new());
-        }
-        let _place = self.room.enter_ordered(&asked.call.limits);
-        let Executed { mut answer, log, changes, .. } = self.run(context, asked, state);
-        // Calls without an effect can be repeated.
-        if changes.is_empty() {
-            return (answer.to_bytes(), log);
-        }
-        let mut totals = Totals::of(state);
-        if !totals.apply(&changes, state) {
-            answer = Answer::Failed(CallError::StateFull { limit: STATE_BYTES_MAX }.to_bytes().into());
-        }
-        let answer = answer.to_bytes();
-        let keep_s = installed(state).map_or(0, |code| code.keep_s);
-        totals.remember(context.time, asked.id, &answer, keep_s, state);
-        totals.write(state);
-        (answer, log)
-    }
-
-    /// Executes a call without changing the state.
-    fn run(&self, context: &Context, asked: &StateCall<'_>, state: &State) -> Executed {
-        let invalid = || Executed {
-            answer: Answer::Invalid,
-            log: Bytes::new(),
-            changes: Changes::new(),
-            saw_time: false,
+    fn look(&self, context: &Context, order: &Order, books: &Books, state: &State) -> (Reply, Bytes) {
+        let reply = match order {
+            Order::Call(call) => return self.read_call(context, call, books, state),
+            Order::Try(install) => self.try_install(context, install, books, state),
+            Order::Status => Reply::Done(books.status()),
+            Order::List(_) if books.is_waiting => Reply::Closed,
+            Order::List(from) => Reply::Entries(books.live.list(state, from)),
+            Order::Install(_) | Order::Tidy | Order::Stage(_) | Order::Switch(_) => Reply::NeedsOrder(false),
         };
-        let Some(code) = installed(state) else { return invalid() };
-        let call = &asked.call;
-        if (call.module, call.environment, call.limits) != (code.module, None, code.limits) {
-            return invalid();
-        }
-        if call.export == LIST {
-            let answer = list(state, call.operands.first().copied().unwrap_or_default());
-            return Executed { answer, ..invalid() };
-        }
-        let Some(module) = self.module(&code, state) else { return invalid() };
-        let seed = Sha256::new().chain_update(&self.set).chain_update(context.time.to_be_bytes());
-        let seed = seed.chain_update(asked.id.to_bytes()).finalize().into();
-        let around =
-            Surroundings { entries: Some(Box::new(Before(state.clone()))), caller: asked.caller.to_owned() };
-        execute(&module, call, &World { time: context.time, seed }, around)
+        (reply, Bytes::new())
     }
 
-    /// The current module, which is compiled again only after a change.
-    fn module(&self, code: &InstalledCode, state: &State) -> Option<Arc<Module>> {
+    /// Changes a state of version 0 into one of version 1.
+    pub(crate) fn migrate(state: &mut State) {
+        Books::of_first(state).write(state);
+    }
+
+    /// The module in a state, which is compiled again only after a change.
+    fn module(&self, digest: [u8; 32], variables: Variables, state: &State) -> Option<Arc<Module>> {
         let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
-        if compiled.digest() != code.module {
-            *compiled = Arc::new(Module::new(&CODE.get(state, MODULE)?).ok()?);
+        if (compiled.0, compiled.1.digest()) != (variables, digest) {
+            let sealed = CODE.get(state, VARIABLES).unwrap_or_default();
+            *compiled = (variables, Arc::new(self.compile(&CODE.get(state, MODULE)?, variables, &sealed)?));
         }
-        Some(Arc::clone(&compiled))
+        Some(Arc::clone(&compiled.1))
     }
 
-    /// Makes a module current. Its export `migrate` may change the state before, and refuse it. The answer has the
-    /// settings of the module that is current then, and the error if this is not the new one.
-    fn install(&self, context: &Context, code: InstalledCode, module: &[u8], state: &mut State) -> Answer {
-        let former = installed(state);
-        if former == Some(code) {
-            return Answer::Value(code.to_bytes());
-        }
-        let is_whole = Sha256::digest(module)[..] == code.module;
-        let Some(new) = Some(module).filter(|_| is_whole).and_then(|module| Module::new(module).ok()) else {
-            return Answer::Invalid;
-        };
-        let mut changes = Changes::new();
-        if let Some(former) = former.filter(|former| former.module != code.module)
-            && new.exports().get(MIGRATE) == Some(&Signature::Bytes)
-        {
-            let from = former.version.to_string();
-            let entries = Some(Box::new(Before(state.clone())) as Box<dyn Entries>);
-            let around = Surroundings { entries, caller: String::new() };
-            let world = World { time: context.time, seed: code.module };
-            let input = Input::Bytes(from.as_bytes());
-            let migrated = new.call_within(&world, MIGRATE, input, &limits_of(&code.limits), around);
-            if let Err(error) = migrated.outcome {
-                return Answer::Value([&former.to_bytes()[..], &error.to_bytes()].concat().into());
-            }
-            changes = migrated.changes;
-        }
-        let mut totals = Totals::of(state);
-        if !totals.apply(&changes, state) {
-            let full = CallError::StateFull { limit: STATE_BYTES_MAX };
-            let former = former.unwrap_or(code);
-            return Answer::Value([&former.to_bytes()[..], &full.to_bytes()].concat().into());
-        }
-        totals.write(state);
-        CODE.insert(state, MODULE, module);
-        CODE.insert(state, SETTINGS, &code.to_bytes());
-        *self.compiled.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
-        Answer::Value(code.to_bytes())
+    fn compile(&self, module: &[u8], variables: Variables, sealed: &[u8]) -> Option<Module> {
+        let module = Module::new(module).ok()?;
+        let Some(digest) = variables else { return Some(module) };
+        let environment = self.key.as_ref()?.open(&hex::encode(&digest), sealed).ok()?;
+        Some(module.with_variables(environment.variables()))
+    }
+
+    fn keep_compiled(&self, variables: Variables, module: Module) {
+        *self.compiled.lock().unwrap_or_else(PoisonError::into_inner) = (variables, Arc::new(module));
     }
 }
-
-/// The entries from a key on, as many as fit into an answer.
-fn list(state: &State, from: &[u8]) -> Answer {
-    let Ok(from) = Value::from_bytes(from, &Limits::default()) else { return Answer::Invalid };
-    let Some(from) = from.as_text() else { return Answer::Invalid };
-    let totals = Totals::of(state);
-    let mut list = StateEntries { count: totals.entries, bytes: totals.bytes, entries: Vec::new() };
-    let mut length = 0;
-    for entry in ENTRIES.range(state, from..) {
-        let (key, value) = (Bytes::copy_from_slice(entry.key()), Bytes::from(entry.value().into_owned()));
-        length += key.len() + value.len();
-        list.entries.push((key, value));
-        if length >= LIST_BYTES {
-            break;
-        }
-    }
-    debug_assert!(length <= LIST_BYTES + 2 * VALUE_BYTES_MAX);
-    Answer::Value(Value::from_text(list.to_bytes()).to_bytes().into())
-}
-
-#[cfg(test)]
-mod tests;

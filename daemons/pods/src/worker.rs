@@ -21,17 +21,17 @@ pub use error::WorkerError;
 
 use crate::program::Program;
 use futures::future::LocalBoxFuture;
-use invoke::{Executor, Invoke, TakesCheckpoints};
+use invoke::{Executor, Invoke};
 use quorate_formats::group::Replication;
 use quorate_pbft::runtime::Client;
 use quorate_transport::{
     pod::{self, Attachment, FromPod, PodSpec},
-    proto::{MESSAGE_BYTES_MAX, checkpoints_server::CheckpointsServer, function_server::FunctionServer},
+    proto::{MESSAGE_BYTES_MAX, function_server::FunctionServer, states_server::StatesServer},
     tls::Role,
     witness,
 };
 use replicated::{Connect, Replicas};
-use state::StateCalls;
+use state::{Keepers, StatesService};
 use std::sync::Arc;
 use tokio::{
     net::TcpListener,
@@ -89,7 +89,7 @@ async fn serve_with(
         Replication::Byzantine { .. } => {
             let replicas = Replicas::connect(&spec, &network, peers, connect)?;
             if program.function().keeps_state() {
-                Executor::State(replicas, StateCalls::of(&spec)?)
+                Executor::State(Arc::new(Keepers::new(replicas, &spec)?))
             } else {
                 Executor::Replicated(replicas)
             }
@@ -106,14 +106,12 @@ async fn serve_with(
     if let Some(witness) = executor.witness() {
         routes = routes.add_service(witness::server(witness));
     }
-    if let Executor::State(..) = &*executor {
-        routes = routes.add_service(CheckpointsServer::new(TakesCheckpoints(Arc::clone(&executor))));
+    if let Some(keepers) = executor.keepers() {
+        let states = StatesServer::new(StatesService(Arc::clone(keepers)));
+        routes = routes.add_service(states.max_decoding_message_size(MESSAGE_BYTES_MAX));
     }
     let server = network.listen(listener, "worker", &[Role::Control])?.serve(routes, None);
-    let serving = async {
-        executor.ready().await;
-        executor.install().await.iter().for_each(&send);
-        send(&FromPod::Ready);
+    let reporting = async {
         loop {
             health.set_service_status(service, ServingStatus::Serving).await;
             executor.unready().await;
@@ -121,6 +119,16 @@ async fn serve_with(
             health.set_service_status(service, ServingStatus::NotServing).await;
             executor.ready().await;
         }
+    };
+    let serving = async {
+        executor.ready().await;
+        let Some(keepers) = executor.keepers() else {
+            send(&FromPod::Ready);
+            return reporting.await;
+        };
+        keepers.open(&send).await;
+        send(&FromPod::Ready);
+        tokio::join!(reporting, keepers.keep_up());
     };
     tokio::select! {
         served = server => served.map_err(WorkerError::Server),

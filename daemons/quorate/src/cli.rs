@@ -24,6 +24,7 @@ mod output;
 mod plan;
 mod platform;
 mod run;
+mod saved;
 mod scale;
 mod simulate;
 mod state;

@@ -93,17 +93,29 @@ impl DataLock {
         Ok(Self { _files: files })
     }
 
+    /// Whether something on this machine runs the pods of the folder: `quorate up`, or a cluster service.
+    ///
+    /// # Errors
+    /// As [`DataLock::is_alone`].
+    pub fn has_pods(data: &Path) -> Result<bool, DataLockError> {
+        Ok(Self::is_alone(data)? || is_locked(data.join("cluster.lock"))?)
+    }
+
     /// Whether a `quorate up` is using the folder.
     ///
     /// # Errors
     /// When the folder can't be read, for example because it belongs to another user.
     pub fn is_alone(data: &Path) -> Result<bool, DataLockError> {
-        let path = platform(data);
-        match File::open(&path) {
-            Ok(file) => Ok(matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(source) => Err(DataLockError::Unreadable { path, source }),
-        }
+        is_locked(platform(data))
+    }
+}
+
+/// Whether a process has the exclusive lock of a file.
+fn is_locked(path: PathBuf) -> Result<bool, DataLockError> {
+    match File::open(&path) {
+        Ok(file) => Ok(matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(source) => Err(DataLockError::Unreadable { path, source }),
     }
 }
 

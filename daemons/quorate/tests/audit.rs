@@ -13,7 +13,7 @@ use quorate_pbft::{
     message::{Ending, Leaf},
     receipt::Signers,
 };
-use quorate_records::receipt::{ExpressionReceipt, OperationProof, ReplicaKeys};
+use quorate_records::receipt::{self, ExpressionReceipt, OperationProof, ReplicaKeys};
 use quorate_request::Request;
 use std::{
     collections::BTreeMap,
@@ -68,10 +68,17 @@ impl Set {
         };
         let plan = Expression::parse(&request.expression).expect("an expression").plan();
         let chain = Chain::new(self.0.configuration.clone()).to_bytes();
-        let evidence = OperationProof { value: &sum, set: "add-0", chain: &chain, receipt: &receipt };
-        ExpressionReceipt::assemble(uuid::Uuid::nil(), &request, &plan, DIGITS_MAX, &sum.to_string(), |_| {
-            Some(evidence)
-        })
+        let evidence =
+            OperationProof { value: Some(&sum), set: "add-0", chain: &chain, receipt: &receipt, signed: &[] };
+        let result = sum.to_string();
+        ExpressionReceipt::assemble(
+            (uuid::Uuid::nil(), 0),
+            &request,
+            &plan,
+            DIGITS_MAX,
+            receipt::Ending::Result(&result),
+            |_| Some(evidence),
+        )
         .expect("every operation is signed")
     }
 

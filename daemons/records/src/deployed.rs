@@ -9,7 +9,13 @@
 //! continues the numbers, because worker sets, keys and receipts are named after them.
 //!
 //! The versions of a module that keeps state share one worker set. Its replicas have to agree on another version, so
-//! that one is `next` until the cluster service reports that it is current ([`settle`]).
+//! that one is `next` until the cluster service reports which one they run ([`settle`]).
+
+mod record;
+
+pub use record::{
+    ExportedFunction, FunctionRecord, NewEnvironment, NewVersion, RefusedVersion, StoredEnvironment, Version,
+};
 
 use bytes::Bytes;
 use quorate_dag::{ExternalFunction, FunctionId, Functions, normal_name};
@@ -17,14 +23,11 @@ use quorate_engines::{
     clock,
     store::{Revision, Store, StoreError, Watch},
 };
-use quorate_formats::{
-    environment::SealedEnvironment,
-    function::{Function, is_of_state, version_in},
-    hex,
-};
-use quorate_request::{Callee, FunctionLimits};
+use quorate_formats::{function::Function, hex};
+use quorate_request::Callee;
+use quorate_transport::pod::Switch;
 use ring::digest::{SHA256, digest};
-use serde::{Deserialize, Serialize};
+
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, PoisonError},
@@ -36,233 +39,6 @@ const FUNCTIONS: &str = "functions/";
 const MODULES: &str = "modules/";
 /// The size of a part in bytes.
 const PART: usize = 512 << 10;
-
-/// A deployed function.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FunctionRecord {
-    /// The name in expressions.
-    pub name: String,
-    /// The version that new requests call.
-    pub current: u32,
-    /// The highest version so far. Numbers are not reused.
-    pub latest: u32,
-    /// The versions that were not removed, oldest first.
-    pub versions: Vec<Version>,
-    /// The version that becomes current as soon as the replicas have agreed on it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<u32>,
-    /// The last version that could not continue the state.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refused: Option<RefusedVersion>,
-}
-
-/// A version that could not continue the state of the one before.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RefusedVersion {
-    /// Its number.
-    pub version: u32,
-    /// Why.
-    pub reason: String,
-}
-
-/// One version of a function.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Version {
-    /// Its number, from 1.
-    pub version: u32,
-    /// The function that the module exports.
-    pub export: String,
-    /// The types of its operands and its result, such as `(i64, i64) -> i64`.
-    pub signature: String,
-    /// The number of operands.
-    pub operands: u8,
-    /// Whether it takes a text and returns one, in place of numbers.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_text: bool,
-    /// Whether it returns a number although it takes a text.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub returns_number: bool,
-    /// For a module that keeps state, the version since which it does.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<u32>,
-    /// All functions of a module that keeps state. The fields about one function are empty then.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub functions: Vec<ExportedFunction>,
-    /// The media type of the text that it returns.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub content_type: Option<String>,
-    /// Whether anyone may send requests to this program, without a token.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_public: bool,
-    /// What each call may use.
-    #[serde(default)]
-    pub limits: FunctionLimits,
-    /// The environment variables that its calls see.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub environment: Option<StoredEnvironment>,
-    /// The module's digest, hexadecimal.
-    pub sha256: String,
-    /// The module's size.
-    pub bytes: usize,
-    /// When it was deployed, in milliseconds since the Unix epoch.
-    pub deployed_ms: u64,
-}
-
-/// A function of a module that keeps state.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExportedFunction {
-    /// See [`Version::export`].
-    pub export: String,
-    /// See [`Version::signature`].
-    pub signature: String,
-    /// See [`Version::operands`].
-    pub operands: u8,
-    /// See [`Version::is_text`].
-    pub is_text: bool,
-    /// See [`Version::returns_number`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub returns_number: bool,
-}
-
-/// The environment variables of a version. Their values are encrypted, and stored like a module.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredEnvironment {
-    /// The digest that identifies the values, hexadecimal.
-    pub digest: String,
-    /// The names of the variables.
-    pub variables: Vec<String>,
-    /// The digest of the encrypted variables, hexadecimal.
-    pub sha256: String,
-    /// The size of the encrypted variables.
-    pub bytes: usize,
-}
-
-/// The content of a new version.
-#[derive(Clone, Debug)]
-pub struct NewVersion<'a> {
-    /// The function; for a module that keeps state, nothing.
-    pub function: ExportedFunction,
-    /// See [`Version::functions`].
-    pub functions: Vec<ExportedFunction>,
-    /// See [`Version::content_type`].
-    pub content_type: Option<String>,
-    /// See [`Version::is_public`].
-    pub is_public: bool,
-    /// See [`Version::limits`].
-    pub limits: FunctionLimits,
-    /// See [`Version::environment`].
-    pub environment: NewEnvironment,
-    /// The module.
-    pub module: &'a Bytes,
-}
-
-/// The environment variables of a new version, which follow from those of the current one.
-#[derive(Clone, Debug, Default)]
-pub struct NewEnvironment {
-    /// The digest of the current version's variables.
-    pub former: Option<String>,
-    /// The new variables.
-    pub sealed: Option<SealedEnvironment>,
-}
-
-impl Version {
-    /// What the store keeps under its digest: the module and the encrypted variables, each with its size.
-    pub fn contents(&self) -> impl Iterator<Item = (&str, usize)> {
-        let environment =
-            self.environment.iter().map(|environment| (&*environment.sha256, environment.bytes));
-        std::iter::once((&*self.sha256, self.bytes)).chain(environment)
-    }
-}
-
-impl FunctionRecord {
-    /// Whether the function was not removed.
-    fn is_there(&self) -> bool {
-        !self.versions.is_empty()
-    }
-
-    /// One of its versions.
-    #[must_use]
-    pub fn version(&self, number: u32) -> Option<&Version> {
-        self.versions.iter().find(|version| version.version == number)
-    }
-
-    /// The data that a request stores about the function: the version that it calls. The name can be that of a function in
-    /// a module that keeps state, such as `account.transfer`.
-    #[must_use]
-    pub fn callee(&self, name: &str) -> Option<Callee> {
-        let current = self.version(self.current)?.clone();
-        let environment = self.environment().map(|environment| environment.digest.clone());
-        let Version { version, state, content_type, limits, sha256, functions, .. } = current;
-        let of_module = name.split_once('.').map(|(_, export)| export);
-        let ExportedFunction { export, operands, is_text, returns_number, .. } = match (state, of_module) {
-            (None, None) => ExportedFunction {
-                export: current.export,
-                signature: current.signature,
-                operands: current.operands,
-                is_text: current.is_text,
-                returns_number: current.returns_number,
-            },
-            (None, Some(_)) => return None,
-            // A program is the only function of its module.
-            (Some(_), export) => {
-                functions.into_iter().find(|of| normal_name(&of.export) == export.unwrap_or("_start"))?
-            }
-        };
-        Some(Callee {
-            version,
-            export,
-            operands,
-            is_text,
-            returns_number,
-            state,
-            content_type,
-            sha256,
-            environment,
-            limits,
-        })
-    }
-
-    /// The worker sets of the current version.
-    #[must_use]
-    pub fn function(&self) -> Option<Function> {
-        match self.state() {
-            None => Function::of_version(&self.name, self.current),
-            Some(since) => Function::of_state(&self.name, since),
-        }
-    }
-
-    /// The version since which the current version keeps state, if it does.
-    #[must_use]
-    pub fn state(&self) -> Option<u32> {
-        self.version(self.current)?.state
-    }
-
-    /// Whether one of its versions runs on the worker sets of the function with this name (`Function::name`).
-    #[must_use]
-    pub fn has_sets_of(&self, function: &str) -> bool {
-        let Some((_, number)) = version_in(function) else { return false };
-        if is_of_state(function) {
-            return self.versions.iter().any(|version| version.state == Some(number));
-        }
-        self.version(number).is_some_and(|version| version.state.is_none())
-    }
-
-    /// Makes a version current. The replicas of a module with state have to agree on it first.
-    fn make_current(&mut self, version: &Version) {
-        let continues = version.state.is_some() && version.state == self.state();
-        if continues && version.version != self.current {
-            (self.next, self.refused) = (Some(version.version), None);
-        } else {
-            (self.current, self.next) = (version.version, None);
-        }
-    }
-
-    /// The environment variables of the current version.
-    #[must_use]
-    pub fn environment(&self) -> Option<&StoredEnvironment> {
-        self.version(self.current)?.environment.as_ref()
-    }
-}
 
 /// The digest of a module, hexadecimal.
 #[must_use]
@@ -278,6 +54,12 @@ fn function_key(name: &str) -> String {
 #[must_use]
 pub fn module_of(name: &str) -> &str {
     name.split_once('.').map_or(name, |(module, _)| module)
+}
+
+/// The export that a name calls in a module with state. A program is the only function of its module.
+#[must_use]
+pub fn export_of(name: &str) -> &str {
+    name.split_once('.').map_or("_start", |(_, export)| export)
 }
 
 async fn read(store: &dyn Store, name: &str) -> Result<Option<(FunctionRecord, Revision)>, StoreError> {
@@ -431,11 +213,7 @@ pub async fn deploy(
     let deployed = change(store, name, |before| {
         let mut deployed = before.unwrap_or_else(|| FunctionRecord {
             name: normal_name(name).into_owned(),
-            current: 0,
-            latest: 0,
-            versions: Vec::new(),
-            next: None,
-            refused: None,
+            ..FunctionRecord::default()
         });
         if deployed.environment().map(|environment| &environment.digest) != new.environment.former.as_ref() {
             return (Some(deployed).filter(|deployed| deployed.latest > 0), None);
@@ -445,27 +223,21 @@ pub async fn deploy(
             .versions
             .iter()
             .find(|version| {
-                (&version.sha256, &version.export) == (&sha256, &new.function.export)
+                (&version.sha256, &version.function) == (&sha256, &new.function)
                     && (&version.functions, version.state) == (&new.functions, state)
-                    && (&version.content_type, version.limits) == (&new.content_type, new.limits)
-                    && (version.is_public, &version.environment) == (new.is_public, &environment)
+                    && (&version.settings, version.limits) == (&new.settings, new.limits)
+                    && version.environment == environment
             })
             .cloned();
         let version = same.unwrap_or_else(|| {
             deployed.latest += 1;
-            let ExportedFunction { export, signature, operands, is_text, returns_number } =
-                new.function.clone();
+            deployed.untried.insert(deployed.latest);
             let version = Version {
                 version: deployed.latest,
-                export,
-                signature,
-                operands,
-                is_text,
-                returns_number,
+                function: new.function.clone(),
                 state: (!new.functions.is_empty()).then_some(state.unwrap_or(deployed.latest)),
                 functions: new.functions.clone(),
-                content_type: new.content_type.clone(),
-                is_public: new.is_public,
+                settings: new.settings.clone(),
                 limits: new.limits,
                 environment: environment.clone(),
                 sha256: sha256.clone(),
@@ -475,7 +247,7 @@ pub async fn deploy(
             deployed.versions.push(version.clone());
             version
         });
-        deployed.make_current(&version);
+        deployed.make_current(&version, new.switch);
         (Some(deployed.clone()), Some(deployed))
     })
     .await?;
@@ -520,12 +292,13 @@ pub async fn choose(
     store: &dyn Store,
     name: &str,
     version: u32,
+    switch: Switch,
 ) -> Result<Option<FunctionRecord>, StoreError> {
     change(store, name, |before| {
         let mut after = before;
         let chosen = after.as_mut().and_then(|deployed| {
             let version = deployed.version(version)?.clone();
-            deployed.make_current(&version);
+            deployed.make_current(&version, switch);
             Some(deployed.clone())
         });
         (after, chosen)
@@ -533,30 +306,58 @@ pub async fn choose(
     .await
 }
 
-/// Reports whether the replicas could continue the state of a function with its next version.
+/// Changes the record of the function whose state these sets keep, unless that state was deleted.
+async fn change_of_state(
+    store: &dyn Store,
+    function: Function,
+    update: impl Fn(&mut FunctionRecord),
+) -> Result<(), StoreError> {
+    let Some((name, _)) = function.version() else { return Ok(()) };
+    change(store, &name, |mut deployed| {
+        deployed.iter_mut().filter(|deployed| deployed.function() == Some(function)).for_each(&update);
+        (deployed, ())
+    })
+    .await
+}
+
+/// Reports which version the replicas of a state run. `asked` is the one that they were asked to switch to, if any, with the
+/// reason of their refusal.
 ///
 /// # Errors
 /// When the store can't be reached.
 pub async fn settle(
     store: &dyn Store,
-    name: &str,
-    version: u32,
-    failure: Option<&str>,
+    function: Function,
+    runs: u32,
+    asked: Option<(u32, Option<&str>)>,
 ) -> Result<(), StoreError> {
-    change(store, name, |before| {
-        let mut after = before;
-        if let Some(deployed) = after.as_mut().filter(|deployed| deployed.next == Some(version)) {
-            deployed.next = None;
-            match failure {
-                None => deployed.current = version,
-                Some(reason) => {
-                    deployed.refused = Some(RefusedVersion { version, reason: reason.to_owned() });
-                }
-            }
+    change_of_state(store, function, |deployed| {
+        if deployed.version(runs).is_some_and(|version| version.state == deployed.state()) {
+            deployed.current = runs;
+            deployed.untried.remove(&runs);
         }
-        (after, ())
+        if let Some((version, refused)) = asked.filter(|(version, _)| deployed.next == Some(*version)) {
+            deployed.next = None;
+            deployed.refused = refused.map(|reason| RefusedVersion { version, reason: reason.to_owned() });
+        }
     })
     .await
+}
+
+/// Reports why the replicas of a state can't answer, or that they can.
+///
+/// # Errors
+/// When the store can't be reached.
+pub async fn report_stop(store: &dyn Store, function: Function, why: Option<&str>) -> Result<(), StoreError> {
+    change_of_state(store, function, |deployed| deployed.stopped = why.map(str::to_owned)).await
+}
+
+/// Asks the cluster service for a new group in place of this set.
+///
+/// # Errors
+/// When the store can't be reached.
+pub async fn abandon(store: &dyn Store, function: Function, set: &str) -> Result<(), StoreError> {
+    change_of_state(store, function, |deployed| deployed.abandoned = Some(set.to_owned())).await
 }
 
 /// The result of a removal.
@@ -580,9 +381,11 @@ pub async fn remove(store: &dyn Store, name: &str, version: Option<u32>) -> Resu
             return (before, (Removal::Unknown, Vec::new()));
         };
         let Some(number) = version else {
-            (deployed.current, deployed.next, deployed.refused) = (0, None, None);
-            let versions = std::mem::take(&mut deployed.versions);
-            return (Some(deployed), (Removal::Gone, versions));
+            let FunctionRecord { name, latest, versions, .. } = deployed;
+            return (
+                Some(FunctionRecord { name, latest, ..FunctionRecord::default() }),
+                (Removal::Gone, versions),
+            );
         };
         let Some(place) = deployed.versions.iter().position(|version| version.version == number) else {
             return (Some(deployed), (Removal::Unknown, Vec::new()));
@@ -591,6 +394,7 @@ pub async fn remove(store: &dyn Store, name: &str, version: Option<u32>) -> Resu
             return (Some(deployed), (Removal::Current, Vec::new()));
         }
         let version = deployed.versions.remove(place);
+        deployed.untried.remove(&number);
         (Some(deployed), (Removal::Gone, vec![version]))
     })
     .await?;
@@ -658,11 +462,11 @@ pub fn functions(callees: &BTreeMap<String, Callee>) -> Functions {
 /// How expressions call a function.
 #[must_use]
 pub fn external(name: &str, id: FunctionId, callee: &Callee) -> ExternalFunction {
-    let mut external = ExternalFunction::new(name, id).operands(callee.operands.into());
-    if callee.is_text {
+    let mut external = ExternalFunction::new(name, id).operands(callee.shape.operands.into());
+    if callee.shape.is_text {
         external = external.takes_texts();
     }
-    if callee.is_text && !callee.returns_number {
+    if callee.shape.is_text && !callee.shape.returns_number {
         external = external.returns_text();
     }
     if callee.state.is_some() { external.has_effects() } else { external }

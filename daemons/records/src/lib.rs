@@ -7,3 +7,4 @@ pub mod progress;
 pub mod receipt;
 pub mod scaling;
 pub mod set;
+pub mod states;

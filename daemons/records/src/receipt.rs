@@ -4,37 +4,38 @@
 //! result and the [`Receipt`] of the set that executed it. The verifier plans the expression again and checks
 //! that every operand is a number in the text, a parameter or the result of a previous operation, and that at
 //! least 2f+1 replicas of a set have signed each operation with its result. Every field of a receipt is
-//! checked.
+//! checked. The receipt of a refusal ends with the call on state that the function refused.
 //!
 //! Signatures don't prove that the signers belong to the platform. For that, the verifier needs the sets'
 //! public keys from a trusted source ([`ReplicaKeys`], `quorate keys show --json`).
 
 mod audit;
+mod error;
+mod state;
 #[cfg(test)]
 mod tests;
 
 pub use audit::{Audit, AuditError, ContradictorySet};
+pub use error::ReceiptError;
 
 use crate::deployed::{self, external};
 use bytes::Bytes;
 use quorate_dag::{
-    Expression, ExpressionError, Functions, Limits, NodeId, Operand, Parameters, Plan, Value, ValueError,
+    Expression, Functions, Limits, NodeId, Operand, Parameters, Plan, Value, ValueError, normal_name,
 };
 use quorate_formats::{
     function::{
-        Answer, Call, Function, Operation,
+        Answer, Call, Function, Operation, is_of_state,
         state::{CALLER_BYTES_MAX, CallId, StateCall, StateOperation},
+        version_in,
     },
     hex,
     text::utf8,
 };
-use quorate_pbft::{
-    group::Configuration,
-    membership::{Chain, InvalidSuccession},
-    receipt::{InvalidReceipt, Receipt},
-};
-use quorate_request::{Callee, FunctionLimits, Request};
+use quorate_pbft::{group::Configuration, membership::Chain, receipt::Receipt};
+use quorate_request::{Callee, FunctionLimits, Request, Shape};
 use serde::{Deserialize, Serialize};
+use state::SignedCall;
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -60,13 +61,19 @@ pub struct ExpressionReceipt {
     /// The request's id, which is a part of calls of functions that keep state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     request: Option<Uuid>,
+    /// When the request was accepted, which is a part of these calls, too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    accepted_ms: Option<u64>,
     /// The name of the token that the request came with, which these functions see.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     caller: String,
     /// The largest allowed number of digits of a value, which is a part of every operation.
     digits_max: u32,
-    /// The result.
+    /// The result; empty for a refusal.
     result: String,
+    /// Whether the last operation was refused. Its result is the function's message then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    refused: bool,
     /// The deployed functions that the expression calls.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     functions: BTreeMap<String, DeployedCode>,
@@ -85,16 +92,9 @@ struct DeployedCode {
     /// The digest that identifies the values of its environment variables, hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     environment: Option<String>,
-    /// The function that the module exports.
-    export: String,
-    /// The number of operands.
-    operands: u8,
-    /// Whether it takes a text and returns one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_text: bool,
-    /// Whether it returns a number although it takes a text.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    returns_number: bool,
+    /// How it is called.
+    #[serde(flatten)]
+    shape: Shape,
     /// The version since which its module keeps state, if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     state: Option<u32>,
@@ -104,28 +104,14 @@ struct DeployedCode {
 
 impl DeployedCode {
     fn of(callee: &Callee) -> Self {
-        let Callee { export, operands, is_text, returns_number, state, sha256, environment, limits, .. } =
-            callee.clone();
-        Self { sha256, environment, export, operands, is_text, returns_number, state, limits }
+        let Callee { shape, state, sha256, environment, limits, .. } = callee.clone();
+        Self { sha256, environment, shape, state, limits }
     }
 
     /// The version's number does not matter, because the module is identified by its digest.
     fn callee(&self) -> Callee {
-        let Self { sha256, environment, export, operands, is_text, returns_number, state, limits } =
-            self.clone();
-        let (version, content_type) = (0, None);
-        Callee {
-            version,
-            export,
-            operands,
-            is_text,
-            returns_number,
-            state,
-            content_type,
-            sha256,
-            environment,
-            limits,
-        }
+        let Self { sha256, environment, shape, state, limits } = self.clone();
+        Callee { version: 0, shape, state, content_type: None, sha256, environment, limits }
     }
 }
 
@@ -133,6 +119,9 @@ impl DeployedCode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SignedOperation {
+    /// Its number in the plan, if operations before it are missing, because a call was refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    node: Option<u32>,
     function: String,
     /// The operands of a built-in function. A function with one operand has the same value in both fields.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -143,6 +132,9 @@ struct SignedOperation {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     operands: Vec<String>,
     result: String,
+    /// What the replicas of a state have signed besides the result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    state: Option<SignedCall>,
     set: String,
     /// A [`Receipt`], hexadecimal.
     receipt: String,
@@ -161,14 +153,25 @@ pub struct ReplicaKeys {
 /// The proof of one operation, as collected by a scheduler.
 #[derive(Clone, Copy, Debug)]
 pub struct OperationProof<'a> {
-    /// The operation's value.
-    pub value: &'a Value,
+    /// The operation's value; `None` if it was refused.
+    pub value: Option<&'a Value>,
     /// The set that executed it.
     pub set: &'a str,
     /// Its longest known PBFT [`Chain`].
     pub chain: &'a [u8],
     /// The PBFT receipt's bytes.
     pub receipt: &'a [u8],
+    /// For a call on state, what else was signed (`Signed`).
+    pub signed: &'a [u8],
+}
+
+/// How a request has ended.
+#[derive(Clone, Copy, Debug)]
+pub enum Ending<'a> {
+    /// It has this result.
+    Result(&'a str),
+    /// A function refused this call on state, with this message.
+    Refused(NodeId, &'a str),
 }
 
 /// The content of a verified receipt.
@@ -179,8 +182,14 @@ pub struct VerifiedReceipt {
     pub expression: String,
     /// The values of its names in lowest terms, as used by the operations.
     pub parameters: BTreeMap<String, String>,
-    /// Its result.
+    /// Its result; empty for a refusal.
     pub result: String,
+    /// The function that refused its call, and its message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
+    /// The name of the token that functions with state were called with.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub caller: String,
     /// The number of operations. All of them are signed.
     pub operations: usize,
     /// The sets that executed them.
@@ -191,8 +200,8 @@ pub struct VerifiedReceipt {
     /// The digest that identifies the values of each function's environment variables, by the function's name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub environments: BTreeMap<String, String>,
-    /// For each function that keeps state, the position of its last call in the history of its set. It tells which of two
-    /// receipts about the same set is the later one.
+    /// For each function that keeps state, the position of its last call in the history of that state. It tells which of two
+    /// receipts about the same state is the later one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub positions: BTreeMap<String, u64>,
     /// Who signed each operation, by its number in the plan.
@@ -218,103 +227,15 @@ pub struct SignedResult {
     pub of: usize,
 }
 
-/// Why a receipt is invalid.
-#[derive(Debug, thiserror::Error)]
-pub enum ReceiptError {
-    /// The file is not a receipt.
-    #[error("not a receipt: {0}")]
-    Malformed(#[from] serde_json::Error),
-    /// The receipt has another version.
-    #[error("unknown {field} {found}; this version verifies {expected}")]
-    Version {
-        /// The field with the version.
-        field: &'static str,
-        /// The version in the receipt.
-        found: u32,
-        /// The version that this program supports.
-        expected: u32,
-    },
-    /// The expression is invalid.
-    #[error("the expression is invalid: {}", .0.kind)]
-    Expression(#[from] ExpressionError),
-    /// A parameter is not a number or is not used, or a name of the expression has no value.
-    #[error("parameter `{0}` is not a number, or the expression does not use it")]
-    Parameter(String),
-    /// The number of operations differs from that of the expression.
-    #[error("the expression has {planned} operations, but the receipt has {found}")]
-    Operations {
-        /// The number in the plan.
-        planned: usize,
-        /// The number in the receipt.
-        found: usize,
-    },
-    /// The description of a function is invalid, or the expression does not call it.
-    #[error("the description of function `{0}` is invalid, or the expression does not call it")]
-    Function(String),
-    /// An operation differs from the plan.
-    #[error("operation {node}: {field} is `{found}`, expected `{expected}`")]
-    Operation {
-        /// The operation's number.
-        node: usize,
-        /// What differs.
-        field: &'static str,
-        /// The value in the receipt.
-        found: String,
-        /// The value in the plan.
-        expected: String,
-    },
-    /// An operation's result is not a number in canonical form.
-    #[error("operation {node}: the result `{found}` is not a number in the platform's format")]
-    Value {
-        /// The operation's number.
-        node: usize,
-        /// The value in the receipt.
-        found: String,
-    },
-    /// An operation's receipt is invalid.
-    #[error("operation {node}: {source}")]
-    Receipt {
-        /// The operation's number.
-        node: usize,
-        /// Why.
-        source: InvalidReceipt,
-    },
-    /// A field is not hexadecimal.
-    #[error("{0} is not lower-case hexadecimal")]
-    Hexadecimal(&'static str),
-    /// A set is used without a description, or described without being used.
-    #[error("worker set `{0}` lacks its members, or did not execute any operation")]
-    Set(String),
-    /// The proof of a set's members is invalid.
-    #[error("worker set `{set}`: {source}")]
-    Chain {
-        /// The set.
-        set: String,
-        /// Why.
-        source: InvalidSuccession,
-    },
-    /// A set's keys differ from the verifier's keys.
-    #[error("the replicas of worker set `{0}` do not have the given keys")]
-    Keys(String),
-    /// The result differs from that of the last operation.
-    #[error("the result is `{found}`, but the operations yield `{expected}`")]
-    Result {
-        /// The result in the receipt.
-        found: String,
-        /// The last operation's result.
-        expected: String,
-    },
-}
-
 impl ExpressionReceipt {
     /// Creates a receipt from a scheduler's evidence; `None` if the evidence of an operation is missing.
     #[must_use]
     pub fn assemble<'a>(
-        id: Uuid,
+        (id, accepted_ms): (Uuid, u64),
         request: &Request,
         plan: &Plan,
         digits_max: u32,
-        result: &str,
+        ending: Ending<'_>,
         evidence: impl Fn(NodeId) -> Option<OperationProof<'a>>,
     ) -> Option<Self> {
         let limits = limits(digits_max);
@@ -322,44 +243,61 @@ impl ExpressionReceipt {
             .parameters()
             .map(|name| Some((name.to_owned(), request.parameters.get(name)?.clone())))
             .collect::<Option<_>>()?;
-        let text = |operand: Operand<'_>| match operand {
-            Operand::Value(value) => Some(value.to_string()),
-            Operand::Parameter(name) => Some(Value::read(&parameters[name], &limits).ok()?.to_string()),
-            Operand::Node(node) => Some(evidence(node)?.value.to_string()),
+        let value = |operand: Operand<'_>| match operand {
+            Operand::Value(value) => Some(value.clone()),
+            Operand::Parameter(name) => Value::read(&parameters[name], &limits).ok(),
+            Operand::Node(node) => evidence(node)?.value.cloned(),
         };
-        let mut sets = BTreeMap::new();
+        let (result, refused) = match ending {
+            Ending::Result(result) => (result, None),
+            Ending::Refused(node, message) => ("", Some((node, message))),
+        };
+        let codes = request.functions.iter().map(|(name, callee)| (name.clone(), DeployedCode::of(callee)));
+        let (mut functions, mut sets): (BTreeMap<_, _>, BTreeMap<_, _>) = (codes.collect(), BTreeMap::new());
         let mut operations = Vec::with_capacity(plan.len());
-        for node in plan.nodes() {
-            let proof = evidence(node)?;
+        let is_listed = |node: &NodeId| {
+            let has_value = || evidence(*node).is_some_and(|proof| proof.value.is_some());
+            refused.is_none_or(|(last, _)| *node == last || *node < last && has_value())
+        };
+        for node in plan.nodes().filter(is_listed) {
+            let (proof, name) = (evidence(node)?, plan.function_name(node));
             sets.entry(proof.set.to_owned()).or_insert_with(|| hex::encode(proof.chain));
-            let operands: Option<Vec<String>> = plan.arguments(node).into_iter().map(text).collect();
-            let [left, right, operands] = fields(plan, node, operands?);
+            let values: Vec<Value> = plan.arguments(node).into_iter().map(value).collect::<Option<_>>()?;
+            let state = match functions.get_mut(name).filter(|code| code.state.is_some()) {
+                None => None,
+                Some(code) => {
+                    let content = state::content(&request.caller, code, digits_max, &values);
+                    Some(SignedCall::adopt(proof.signed, &content, code)?)
+                }
+            };
+            let [left, right, operands] =
+                fields(plan, node, values.iter().map(ToString::to_string).collect());
             operations.push(SignedOperation {
-                function: plan.function_name(node).to_owned(),
+                node: Some(node.get()).filter(|_| node.index() != operations.len()),
+                function: name.to_owned(),
                 left: left.concat(),
                 right: right.concat(),
                 operands,
-                result: proof.value.to_string(),
+                result: proof.value.map(ToString::to_string).or_else(|| Some(refused?.1.to_owned()))?,
+                state,
                 set: proof.set.to_owned(),
                 receipt: hex::encode(proof.receipt),
             });
         }
-        let keeps_state = request.functions.values().any(|callee| callee.state.is_some());
+        let keeps_state = request.uses_state();
         Some(Self {
             format: FORMAT,
             plan_version: Plan::VERSION,
             expression: request.expression.clone(),
             parameters,
-            digits: request.digits,
+            digits: request.digits.filter(|_| refused.is_none()),
             request: keeps_state.then_some(id),
+            accepted_ms: keeps_state.then_some(accepted_ms),
             caller: if keeps_state { request.caller.clone() } else { String::new() },
             digits_max,
             result: result.to_owned(),
-            functions: request
-                .functions
-                .iter()
-                .map(|(name, callee)| (name.clone(), DeployedCode::of(callee)))
-                .collect(),
+            refused: refused.is_some(),
+            functions,
             sets,
             operations,
         })
@@ -393,32 +331,51 @@ impl ExpressionReceipt {
         let plan = parsed.plan();
         let parameters = self.parameters(&plan, &limits)?;
         let sets = self.chains(keys)?;
-        if plan.len() != self.operations.len() {
-            let (planned, found) = (plan.len(), self.operations.len());
+        let (planned, found) = (plan.len(), self.operations.len());
+        if if self.refused { !(1..=planned).contains(&found) } else { found != planned } {
             return Err(ReceiptError::Operations { planned, found });
         }
+        self.check_state_fields()?;
 
-        let mut values: Vec<Value> = Vec::with_capacity(plan.len());
-        let (mut positions, mut signatures) = (BTreeMap::new(), Vec::with_capacity(plan.len()));
-        for (node, signed) in plan.nodes().zip(&self.operations) {
-            let operands = plan.arguments(node).into_iter();
-            let operands: Vec<Value> = operands.map(|operand| value(operand, &parameters, &values)).collect();
+        let mut values: Vec<Option<Value>> = Vec::with_capacity(planned);
+        let (mut positions, mut signatures) = (BTreeMap::new(), Vec::with_capacity(found));
+        for (place, signed) in self.operations.iter().enumerate() {
+            let index = signed.node.map_or(place, |node| node as usize);
+            let is_next =
+                (values.len()..planned).contains(&index) && signed.node.is_some() == (index != place);
+            let node = u32::try_from(index)
+                .ok()
+                .filter(|_| is_next)
+                .map(NodeId::new)
+                .ok_or(ReceiptError::Field("node"))?;
+            values.resize(index, None);
+            let operands =
+                plan.arguments(node).into_iter().map(|operand| value(operand, &parameters, &values));
+            let operands: Vec<Value> = operands.collect::<Option<_>>().ok_or(ReceiptError::Field("node"))?;
             signed.check(&plan, node, operands.iter().map(ToString::to_string).collect())?;
-            let operation = self.operation(&plan, node, &operands);
-            let (result, signature) = signed.verify(&operation, values.len(), self.digits_max, &sets)?;
+            let is_refused = self.refused && place + 1 == found;
+            let result = if is_refused { None } else { Some(signed.value(index, &limits)?) };
+            self.check_function(signed, &operands, result.as_ref())?;
+            let (operation, answer) = self.signed_bytes(&plan, node, signed, &operands, result.as_ref())?;
+            let signature = signed.verify(&operation, &answer, index, &sets)?;
             if self.functions.get(&signed.function).is_some_and(|code| code.state.is_some()) {
-                positions.insert(signed.function.clone(), signature.position);
+                let position = signed.state.as_ref().map_or(signature.position, |call| call.position);
+                positions.insert(signed.function.clone(), position);
             }
             values.push(result);
             signatures.push(signature);
         }
 
-        let root = value(plan.root(), &parameters, &values);
-        let expected = match self.digits {
-            Some(digits) if digits > self.digits_max => String::new(),
-            Some(digits) => root.to_decimal(usize::try_from(digits).unwrap_or(usize::MAX)),
-            None => root.to_string(),
+        let expected = match (value(plan.root(), &parameters, &values), self.digits) {
+            (None, None) => String::new(),
+            (None, Some(_)) => return Err(ReceiptError::Field("digits")),
+            (_, Some(digits)) if digits > self.digits_max => String::new(),
+            (Some(root), Some(digits)) => root.to_decimal(usize::try_from(digits).unwrap_or(usize::MAX)),
+            (Some(root), None) => root.to_string(),
         };
+        let refusal = self.operations.last().filter(|_| self.refused);
+        let ran = |name: &String| self.operations.iter().any(|operation| operation.function == *name);
+        let functions = || self.functions.iter().filter(|(name, _)| ran(name));
         if self.result != expected {
             return Err(ReceiptError::Result { found: self.result.clone(), expected });
         }
@@ -429,12 +386,12 @@ impl ExpressionReceipt {
                 .filter_map(|name| Some((name.to_owned(), parameters.value(name)?.to_string())))
                 .collect(),
             result: expected,
-            operations: values.len(),
+            refusal: refusal.map(|last| format!("{}: {}", last.function, last.result)),
+            caller: self.caller.clone(),
+            operations: found,
             sets: sets.into_keys().map(str::to_owned).collect(),
-            modules: self.functions.iter().map(|(name, code)| (name.clone(), code.sha256.clone())).collect(),
-            environments: self
-                .functions
-                .iter()
+            modules: functions().map(|(name, code)| (name.clone(), code.sha256.clone())).collect(),
+            environments: functions()
                 .filter_map(|(name, code)| Some((name.clone(), code.environment.clone()?)))
                 .collect(),
             positions,
@@ -447,14 +404,14 @@ impl ExpressionReceipt {
     fn callable(&self) -> Result<Functions, ReceiptError> {
         let mut functions = Functions::built_in();
         for (name, code) in &self.functions {
-            let is_called = self.operations.iter().any(|operation| operation.function == *name);
+            let is_called =
+                self.refused || self.operations.iter().any(|operation| operation.function == *name);
             let function = deployed::function(name, &code.callee()).filter(|_| {
                 is_called
                     && digest(&code.sha256).is_some()
                     && code.environment.as_deref().is_none_or(|environment| digest(environment).is_some())
-                    && code.export.len() <= 255
-                    && (1..=16).contains(&code.operands)
-                    && (code.state.is_none() || self.request.is_some())
+                    && code.shape.export.len() <= 255
+                    && (1..=16).contains(&code.shape.operands)
                     && self.caller.len() <= CALLER_BYTES_MAX
             });
             let function = function.ok_or_else(|| ReceiptError::Function(name.clone()))?;
@@ -463,22 +420,82 @@ impl ExpressionReceipt {
         Ok(functions)
     }
 
-    /// The operation that the replicas executed for a node.
-    fn operation(&self, plan: &Plan, node: NodeId, operands: &[Value]) -> Bytes {
-        let operands: Vec<_> = operands.iter().map(Value::to_bytes).collect();
-        let digits_max = self.digits_max;
-        if let Some(code) = self.functions.get(plan.function_name(node)) {
-            let module = digest(&code.sha256).expect("it was checked");
-            let environment = code.environment.as_deref().and_then(digest);
-            let operands = operands.iter().map(Vec::as_slice).collect();
-            let (export, limits) = (&*code.export, code.limits);
-            let call = Call { module, environment, export, digits_max, limits, operands };
-            let Some(request) = self.request.filter(|_| code.state.is_some()) else { return call.to_bytes() };
-            let id = CallId { request: request.into_bytes(), node: node.get() };
-            return StateOperation::Call(StateCall { id, caller: &self.caller, call }).to_bytes();
+    /// Checks that the set which signed an operation is one of its function, and that the values fit that function.
+    fn check_function(
+        &self,
+        signed: &SignedOperation,
+        operands: &[Value],
+        result: Option<&Value>,
+    ) -> Result<(), ReceiptError> {
+        let (name, of_set) =
+            (&*signed.function, signed.set.rsplit_once('-').map_or("", |(function, _)| function));
+        let Some(DeployedCode { shape, state, .. }) = self.functions.get(name) else {
+            return if of_set == name {
+                Ok(())
+            } else {
+                Err(ReceiptError::OtherFunction { set: signed.set.clone(), function: name.to_owned() })
+            };
+        };
+        let is_its_set = version_in(of_set).is_some_and(|(module, number)| match state {
+            None => module == name && !is_of_state(of_set),
+            Some(since) => {
+                (&*module, number) == (deployed::module_of(name), *since)
+                    && is_of_state(of_set)
+                    && normal_name(&shape.export) == deployed::export_of(name)
+            }
+        });
+        let is_text = |value: &Value| value.as_text().is_some();
+        let fits = operands.iter().all(|operand| is_text(operand) == shape.is_text)
+            && result.is_none_or(|result| is_text(result) == (shape.is_text && !shape.returns_number))
+            && (shape.is_text || !shape.returns_number);
+        match (is_its_set, fits) {
+            (false, _) => {
+                Err(ReceiptError::OtherFunction { set: signed.set.clone(), function: name.to_owned() })
+            }
+            (_, false) => Err(ReceiptError::Function(name.to_owned())),
+            _ => Ok(()),
         }
-        let (left, right) = (&operands[0], operands.last().expect("there is one"));
-        Operation { function: plan.built_in(node), digits_max, left, right }.to_bytes()
+    }
+
+    /// The operation that the replicas executed for a node, and their answer.
+    fn signed_bytes(
+        &self,
+        plan: &Plan,
+        node: NodeId,
+        signed: &SignedOperation,
+        operands: &[Value],
+        result: Option<&Value>,
+    ) -> Result<(Bytes, Bytes), ReceiptError> {
+        let (digits_max, code) = (self.digits_max, self.functions.get(&signed.function));
+        let id = self.request.map(|request| CallId { request: request.into_bytes(), node: node.get() });
+        if let (Some(call), Some(code), Some(id), Some(accepted_ms)) =
+            (&signed.state, code, id, self.accepted_ms)
+        {
+            let content = state::content(&self.caller, code, digits_max, operands);
+            return call.signed_bytes((id, accepted_ms), content, result.ok_or(&*signed.result));
+        }
+        let answer =
+            Answer::Value(result.ok_or(ReceiptError::Field("refused"))?.to_bytes().into()).to_bytes();
+        let operands: Vec<_> = operands.iter().map(Value::to_bytes).collect();
+        let Some(code) = code else {
+            let (left, right) = (&operands[0], operands.last().expect("there is one"));
+            return Ok((
+                Operation { function: plan.built_in(node), digits_max, left, right }.to_bytes(),
+                answer,
+            ));
+        };
+        let module = digest(&code.sha256).expect("it was checked");
+        let environment = code.environment.as_deref().and_then(digest);
+        let operands = operands.iter().map(Vec::as_slice).collect();
+        let (export, limits) = (&*code.shape.export, code.limits);
+        let call = Call { module, environment, export, digits_max, limits, operands };
+        Ok(match id.filter(|_| code.state.is_some()) {
+            None => (call.to_bytes(), answer),
+            // Version 0 of the state's service has signed it.
+            Some(id) => {
+                (StateOperation::Call(StateCall { id, caller: &self.caller, call }).to_bytes(), answer)
+            }
+        })
     }
 
     fn check_versions(&self) -> Result<(), ReceiptError> {
@@ -560,35 +577,33 @@ impl SignedOperation {
         Ok(())
     }
 
-    /// Checks that its set has signed the operation with its result. Returns the result, and the operation's position in the
-    /// history of the set.
+    /// Its result, which has only one form.
+    fn value(&self, node: usize, limits: &Limits) -> Result<Value, ReceiptError> {
+        let value = Value::read(&self.result, limits).ok().filter(|value| value.to_string() == self.result);
+        value.ok_or_else(|| ReceiptError::Value { node, found: self.result.clone() })
+    }
+
+    /// Checks that its set has signed the operation with this answer.
     fn verify(
         &self,
         operation: &[u8],
+        answer: &[u8],
         node: usize,
-        digits_max: u32,
         sets: &BTreeMap<&str, Chain>,
-    ) -> Result<(Value, SignedResult), ReceiptError> {
-        let result = Value::read(&self.result, &limits(digits_max))
-            .ok()
-            .filter(|value| value.to_string() == self.result)
-            .ok_or_else(|| ReceiptError::Value { node, found: self.result.clone() })?;
-        let answer = Answer::Value(result.to_bytes().into()).to_bytes();
-
+    ) -> Result<SignedResult, ReceiptError> {
         let bytes = from_hex(&self.receipt).ok_or(ReceiptError::Hexadecimal("an operation's receipt"))?;
         let chain = sets.get(self.set.as_str()).ok_or_else(|| ReceiptError::Set(self.set.clone()))?;
         let invalid = |source| ReceiptError::Receipt { node, source };
         let receipt = Receipt::from_bytes(&bytes).map_err(invalid)?;
         let members = signers(chain, &receipt);
-        receipt.verify_contents(members, operation, &answer).map_err(invalid)?;
-        let signed = SignedResult {
+        receipt.verify_contents(members, operation, answer).map_err(invalid)?;
+        Ok(SignedResult {
             result: self.result.clone(),
             set: self.set.clone(),
             position: receipt.position,
             replicas: receipt.signers().iter().map(|replica| replica.0).collect(),
             of: members.replicas.len(),
-        };
-        Ok((result, signed))
+        })
     }
 }
 
@@ -604,8 +619,8 @@ impl ReplicaKeys {
     /// Checks that the first members of a set have these keys.
     pub(crate) fn check(&self, set: &str, genesis: &Configuration) -> Result<(), ReceiptError> {
         let members = genesis.replicas.iter().map(|key| hex::encode(&key.to_der()));
-        let known = self.sets.get(set).is_some_and(|keys| keys.iter().cloned().eq(members));
-        if known { Ok(()) } else { Err(ReceiptError::Keys(set.to_owned())) }
+        let keys = self.sets.get(set).ok_or_else(|| ReceiptError::UnknownSet(set.to_owned()))?;
+        if keys.iter().cloned().eq(members) { Ok(()) } else { Err(ReceiptError::Keys(set.to_owned())) }
     }
 }
 
@@ -615,12 +630,12 @@ fn signers<'a>(chain: &'a Chain, receipt: &Receipt) -> &'a Configuration {
     chain.get(receipt.configuration).unwrap_or_else(|| chain.latest())
 }
 
-/// An operand's value. Operands precede the nodes that use them.
-fn value(operand: Operand<'_>, parameters: &Parameters, values: &[Value]) -> Value {
+/// An operand's value, unless the receipt lacks its operation. Operands precede the nodes that use them.
+fn value(operand: Operand<'_>, parameters: &Parameters, values: &[Option<Value>]) -> Option<Value> {
     match operand {
-        Operand::Value(value) => value.clone(),
-        Operand::Parameter(name) => parameters.value(name).expect("every name was looked up").clone(),
-        Operand::Node(node) => values[node.index()].clone(),
+        Operand::Value(value) => Some(value.clone()),
+        Operand::Parameter(name) => parameters.value(name).cloned(),
+        Operand::Node(node) => values.get(node.index())?.clone(),
     }
 }
 

@@ -16,6 +16,7 @@ use quorate_engines::{
 use quorate_formats::group::Replication;
 use quorate_formats::{function::Function, hex};
 use quorate_pbft::{Configuration, ReplicaId, membership::Chain};
+use quorate_transport::pod::Switch;
 use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
 
@@ -77,6 +78,9 @@ pub struct SetRecord {
     /// The time in milliseconds from then until it was first ready for operations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_ms: Option<u64>,
+    /// Whether its replicas have reported that they wait for a state to be restored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_waiting: bool,
 }
 
 /// What the members of a set execute, when their function was deployed.
@@ -88,6 +92,12 @@ pub struct Code {
     /// The engine of all members: another one may count fuel differently.
     #[serde(default)]
     pub engine: String,
+    /// The newest version of the service around a state that the members were started with.
+    #[serde(default)]
+    pub rules: u32,
+    /// Set while the worker of a module with state asks its replicas to switch to this version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub switch: Option<Switch>,
 }
 
 /// An order to replace a replica.
@@ -110,6 +120,7 @@ impl SetRecord {
             transport: None,
             pid: None,
             incarnation: 1,
+            journal: Journal::None,
         };
         Self {
             name: name.into(),
@@ -124,6 +135,7 @@ impl SetRecord {
             succession: None,
             ordered_ms: 0,
             start_ms: None,
+            is_waiting: false,
         }
     }
 
@@ -172,7 +184,31 @@ impl SetRecord {
         self.successions[..count].to_vec()
     }
 
-    /// The name of that group, hexadecimal. It changes whenever the set is created again.
+    /// The number of replicas that have lost their journals, if the others are too few to replace them.
+    #[must_use]
+    pub fn too_many_lost(&self) -> Option<usize> {
+        let is_lost = |replica: &&Member| matches!(replica.journal, Journal::Missing | Journal::Damaged);
+        Some(self.replicas.iter().filter(is_lost).count())
+            .filter(|lost| *lost > self.replication.faulty() as usize)
+    }
+
+    /// Why a set with state can't answer until an operator acts, and what to do.
+    #[must_use]
+    pub fn stopped(&self) -> Option<String> {
+        let (name, _) = self.function.version().filter(|_| self.function.keeps_state())?;
+        if let Some(lost) = self.too_many_lost() {
+            return Some(format!(
+                "{lost} of the {} replicas of `{name}` have lost their journals; bring the disks back, or begin a new group \
+                 with `quorate functions recover {name}`",
+                self.replicas.len()
+            ));
+        }
+        self.is_waiting.then(|| {
+            format!("the replicas of `{name}` wait for its state; give it to them with `quorate functions recover {name} FILE`")
+        })
+    }
+
+    /// The name of the set's group, hexadecimal. It changes whenever the set is created again.
     #[must_use]
     pub fn group(&self) -> Option<String> {
         Some(hex::encode(&self.genesis()?.group.0))
@@ -208,6 +244,25 @@ pub struct Member {
     pub pid: Option<u32>,
     /// The number of its starts, from 1.
     pub incarnation: u64,
+    /// What is known about a replica's journal.
+    #[serde(default)]
+    pub journal: Journal,
+}
+
+/// What is known about the journal of a replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Journal {
+    /// The member has never voted, so it may begin without one.
+    None,
+    /// It may have voted, and must never start without it. This is stored before its first vote, and assumed if a record says
+    /// nothing.
+    #[default]
+    Begun,
+    /// It was not there at the last look.
+    Missing,
+    /// The replica can't use it.
+    Damaged,
 }
 
 /// The state of a pod.

@@ -2,8 +2,12 @@
 //!
 //! The JSON of these types is a part of the stored data, so a new field needs a default.
 
+mod function;
+
+pub use function::{Callee, FunctionLimits, InputKind, Settings, Shape, code};
+
 use serde::{Deserialize, Serialize};
-use std::{borrow::Cow, collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 use uuid::Uuid;
 
 /// The request's content.
@@ -28,74 +32,11 @@ pub struct Request {
     pub caller: String,
 }
 
-/// One version of a function that was deployed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Callee {
-    /// Its number.
-    pub version: u32,
-    /// The function that its module exports.
-    pub export: String,
-    /// How many operands it takes.
-    pub operands: u8,
-    /// Whether it takes a text and returns one, in place of numbers.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_text: bool,
-    /// Whether it returns a number although it takes a text.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub returns_number: bool,
-    /// For a module that keeps state, the version since which it does.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<u32>,
-    /// The media type of the text that it returns.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub content_type: Option<String>,
-    /// Its module's digest, hexadecimal.
-    pub sha256: String,
-    /// The digest that identifies the values of its environment variables, hexadecimal.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub environment: Option<String>,
-    /// What each call may use.
-    #[serde(default)]
-    pub limits: FunctionLimits,
-}
-
-impl Callee {
-    /// What its workers run: the digest of the module and, after a `/`, that of the variables.
+impl Request {
+    /// Whether it calls a function that keeps state.
     #[must_use]
-    pub fn code(&self) -> Cow<'_, str> {
-        code(&self.sha256, self.environment.as_deref())
-    }
-}
-
-/// See [`Callee::code`].
-#[must_use]
-pub fn code<'a>(module: &'a str, environment: Option<&str>) -> Cow<'a, str> {
-    environment.map_or(module.into(), |environment| format!("{module}/{environment}").into())
-}
-
-/// What one call of a deployed function may use. All replicas of a set have the same limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct FunctionLimits {
-    /// Units of fuel: most instructions take one.
-    pub fuel: u32,
-    /// Bytes of memory.
-    pub memory: u32,
-    /// Bytes of input.
-    pub input: u32,
-    /// Bytes of output.
-    pub output: u32,
-}
-
-impl FunctionLimits {
-    /// The largest limits that a function can have. This much fuel lasts for several seconds, and inputs and outputs are
-    /// stored in records.
-    pub const MOST: Self = Self { fuel: 4_000_000_000, memory: 1 << 30, input: 4 << 20, output: 4 << 20 };
-}
-
-impl Default for FunctionLimits {
-    fn default() -> Self {
-        Self { fuel: 100_000_000, memory: 64 << 20, input: 1 << 20, output: 1 << 20 }
+    pub fn uses_state(&self) -> bool {
+        self.functions.values().any(|callee| callee.state.is_some())
     }
 }
 
@@ -162,6 +103,20 @@ pub struct Failure {
     /// The end of what a failed function wrote to its log, such as a panic's message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
+    /// The calls that have changed state, in their order; `None` if the request calls no function with state. Its other calls
+    /// have had no effect and will never have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub effects: Option<Vec<Effect>>,
+}
+
+/// A call that has changed state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Effect {
+    /// The function, such as `account.transfer`.
+    pub function: String,
+    /// Where the call begins in the expression, in bytes.
+    pub at: usize,
 }
 
 /// The failures that acknowledged writes survive.

@@ -1,7 +1,11 @@
 //! The scheduler's API on a single port: `Scheduler.Report`, `Scheduler.Samples` and health over gRPC, and
 //! `POST /v1/parse` over REST.
 
-use super::{event::Event, meters::Meters, work::Work};
+use super::{
+    event::Event,
+    meters::Meters,
+    work::{Origin, Work},
+};
 use axum::{
     Json, Router,
     extract::{DefaultBodyLimit, State},
@@ -76,7 +80,10 @@ pub(super) async fn serve(
 /// Returns the graph of `{"expression": "…", "parameters": {…}}` without executing it.
 async fn parse(State(config): State<Arc<Config>>, Json(request): Json<Request>) -> Response {
     let limits = expression::limits(&config.limits);
-    let planned = expression::aside(move || Work::plan(&request, &limits, &Costs::default())).await;
+    let planned = expression::aside(move || {
+        Work::resume(Origin::default(), &request, &limits, &Costs::default(), None)
+    })
+    .await;
     match planned {
         Ok(Ok(work)) => Json(graph(work.graph())).into_response(),
         Ok(Err(failure)) => problem(&failure),

@@ -52,8 +52,6 @@ pub(super) struct PlannedRun {
     pub(super) ticket: Ticket,
     /// Boxed, because a run moves through several futures and maps.
     pub(super) work: Box<Work>,
-    /// Whether all results so far would be the same again.
-    pub(super) is_repeatable: bool,
     pub(super) accepted: Instant,
     pub(super) deadline: Instant,
     pub(super) deadline_ms: u64,
@@ -139,8 +137,6 @@ pub(super) struct OperationInput<'a> {
     pub(super) module: Cow<'a, str>,
     pub(super) receipt: bool,
     pub(super) digits_max: u32,
-    /// For a module that keeps state, its function and the name of who calls it.
-    pub(super) of_state: Option<(&'a str, &'a str)>,
 }
 
 impl OperationInput<'_> {
@@ -163,9 +159,6 @@ impl OperationInput<'_> {
             module: self.module.into_owned(),
             ..proto::Operation::default()
         };
-        if let Some((export, caller)) = self.of_state {
-            (operation.export, operation.caller) = (export.to_owned(), caller.to_owned());
-        }
         if function.is_built_in() {
             // A function with one operand has the same value in both fields.
             operation.left = self.operands.first().cloned().unwrap_or_default();

@@ -16,16 +16,15 @@ use super::{
     logs::Logs,
     memory,
     meters::Meters,
-    progress::{self, NodeProof},
-    proof,
+    progress,
 };
 use bytes::Bytes;
 use functions::{ASK_AGAIN, FunctionState};
 use quorate_config::Config;
-use quorate_dag::{Costs, NodeError, NodeId};
-use quorate_formats::function::Function;
+use quorate_dag::{Costs, NodeId};
+use quorate_formats::{function::Function, state::Attempt};
 use quorate_records::deployed::module_of;
-use quorate_request::{Failure, NodeRun, Outcome, milliseconds};
+use quorate_request::{Failure, NodeRun, milliseconds};
 use quorate_transport::{
     network::Network,
     proto::{self, AHEAD_WIDTH, NodeOutcome, failure::Kind, outcome::Result as FromPod},
@@ -200,7 +199,7 @@ impl EventLoop {
             Event::Sets(records) => self.on_sets(records),
             Event::Set(record) => self.on_set(*record),
             Event::NoSet(name) => self.on_no_set(&name),
-            Event::Removed(function) => self.on_removed(now, function),
+            Event::Removed(function) => self.on_removed(function),
             Event::Taken { function, taken } => self.on_taken(now, function, taken),
             Event::NotSpilled(items) => {
                 for item in items {
@@ -270,7 +269,7 @@ impl EventLoop {
         }
         if let Some(outcome) = running.work.outcome() {
             let running = self.end(id).expect("it was just found");
-            self.conclude(now, running, outcome.map(Some));
+            self.conclude(running, outcome);
         }
     }
 
@@ -302,7 +301,7 @@ impl EventLoop {
     }
 
     /// If all requests together hold too much, fails the one that holds the most.
-    fn limit_memory(&mut self, now: Instant) {
+    fn limit_memory(&mut self) {
         if !self.context.inbound.memory().is_exceeded() {
             return;
         }
@@ -314,47 +313,25 @@ impl EventLoop {
             );
             // They are freed soon.
             running.memory.set(0);
-            self.abort(now, id, failure("too-large", detail));
+            self.abort(id, failure("too-large", detail));
         }
     }
 
-    fn abort(&mut self, now: Instant, id: Uuid, failure: Failure) {
+    fn abort(&mut self, id: Uuid, failure: Failure) {
         if let Some(running) = self.end(id) {
-            self.conclude(now, running, Err(failure));
+            self.conclude(running, Err(failure));
         }
     }
 
-    fn conclude(
-        &mut self,
-        now: Instant,
-        mut running: PlannedRun,
-        result: Result<Option<quorate_dag::Value>, Failure>,
-    ) {
-        let elapsed = now.saturating_duration_since(running.accepted);
+    fn conclude(&mut self, running: PlannedRun, result: Result<quorate_dag::Value, Failure>) {
         let inbound = Arc::clone(&self.context.inbound);
+        // Formatting large numbers and receipts takes long and must not delay the event loop.
         self.tasks.spawn(async move {
-            // Formatting large numbers and receipts takes long and must not delay the event loop.
-            let (result, receipt) = match result {
-                Ok(value) => {
-                    let value = value.expect("a run that did not fail has its value");
-                    let text = running.work.text(&value);
-                    match proof::receipt(running.ticket.id, &running.work, &text) {
-                        Ok(receipt) => (Ok(text), receipt),
-                        Err(failure) => (Err(failure), None),
-                    }
-                }
-                Err(failure) => (Err(failure), None),
-            };
-            let outcome = Outcome {
-                result,
-                nodes: u32::try_from(running.work.nodes()).unwrap_or(u32::MAX),
-                elapsed_ms: milliseconds(elapsed),
-                timeline: running.work.take_timeline(),
-            };
-            running.progress_writer.end(inbound.engine().store(), running.ticket.id).await;
-            inbound.conclude(&running.ticket, outcome, receipt, running.is_repeatable).await;
+            let PlannedRun { ticket, work, accepted, progress_writer, room, memory, .. } = running;
+            progress_writer.end(inbound.engine().store(), ticket.id).await;
+            inbound.finish(&ticket, work, accepted, result).await;
             // The run's capacity is only released now.
-            drop(running.room);
+            drop((room, memory));
         });
     }
 
@@ -442,44 +419,15 @@ impl EventLoop {
         if let Some((name, callee)) = running.work.callee(node).filter(|_| !running.work.is_done(node)) {
             self.context.logs.add(module_of(name), callee.version, id, &outcome.log);
         }
-        match outcome.result {
-            Some(FromPod::Value(value)) => {
-                if running.work.is_done(node) {
-                    return; // the first answer counts
-                }
-                running.is_repeatable &= outcome.repeatable;
-                if !running.work.complete(node, &value) {
-                    let detail = format!("worker set {set} returned a malformed value for node {node}");
-                    return self.abort(now, id, failure("internal", detail));
-                }
-                if running.work.wants_receipt() {
-                    let (receipt, chain) = (outcome.receipt, outcome.chain);
-                    if running.work.is_too_long(&receipt) {
-                        let detail = format!(
-                            "a receipt of {} operations would be too long; submit parts of the expression",
-                            running.work.nodes()
-                        );
-                        return self.abort(now, id, failure("receipt-unavailable", detail));
-                    }
-                    let evidence = NodeProof { set: Arc::clone(set), receipt, chain };
-                    running.work.proven(node, evidence);
-                }
-                running.memory.set(running.work.held());
-            }
-            Some(FromPod::Failure(said)) => match said.kind() {
-                Kind::DivisionByZero => running.work.fail(node, NodeError::DivisionByZero),
-                Kind::Overflow => running.work.fail(node, running.work.overflow()),
-                Kind::FractionalExponent => running.work.fail(node, NodeError::FractionalExponent),
-                Kind::Failed => running.work.failed(node, said.reason, said.detail, &outcome.log),
-                Kind::Invalid | Kind::Busy | Kind::Unavailable | Kind::Unspecified => {
-                    let detail = format!("worker set {set} refused node {node}: {}", said.detail);
-                    return self.abort(now, id, failure("internal", detail));
-                }
-            },
-            None => return,
+        if running.work.is_done(node) || outcome.result.is_none() {
+            return; // the first answer counts
         }
+        if let Err(failure) = running.work.take(node, set, outcome) {
+            return self.abort(id, failure);
+        }
+        running.memory.set(running.work.held());
         running.work.ran(ran);
-        self.limit_memory(now);
+        self.limit_memory();
         self.advance(now, id);
     }
 
@@ -544,7 +492,7 @@ impl EventLoop {
         while let Some(&(at, id)) = self.deadlines.first()
             && at <= now
         {
-            self.abort(now, id, deadline_failure());
+            self.abort(id, deadline_failure());
             self.deadlines.remove(&(at, id));
         }
         if now.saturating_duration_since(self.costs_told) >= COSTS_EVERY {
@@ -603,7 +551,7 @@ impl EventLoop {
             match action {
                 Action::Send { worker, tags } => self.send(now, worker, &tags),
                 Action::Spill { function, items } => self.spill(function, items),
-                Action::GiveUp(item) => self.give_up(now, item),
+                Action::GiveUp(item) => self.give_up(item),
             }
         }
         for ((function, owner), done) in self.reports.drain() {
@@ -640,17 +588,24 @@ impl EventLoop {
         let operation = match &item.payload {
             Job::Own { run, node } => {
                 let running = self.runs.get(run)?;
+                let patience_ms =
+                    self.patience(item.function, running.deadline.saturating_duration_since(now));
+                if item.function.keeps_state() {
+                    let attempt = if item.failures == 0 { Attempt::First } else { Attempt::Again };
+                    return Some(proto::Operation {
+                        tag: tag.0,
+                        patience_ms,
+                        ..running.work.state_call(*node, attempt)
+                    });
+                }
                 let operands = running.work.arguments(*node).into_iter().map(|value| value.to_bytes().into());
-                let callee = running.work.callee(*node).filter(|(_, callee)| callee.state.is_some());
                 let asked = OperationInput {
                     operands: operands.collect(),
                     module: running.work.module(*node),
                     receipt: running.work.wants_receipt(),
                     digits_max: running.work.digits_max(),
-                    of_state: callee.map(|(_, callee)| (&*callee.export, &*running.work.request().caller)),
                 };
-                let left = running.deadline.saturating_duration_since(now);
-                asked.operation(tag, *run, node.get(), item.function, self.patience(item.function, left))
+                asked.operation(tag, *run, node.get(), item.function, patience_ms)
             }
             Job::Other(taken) => {
                 let message = &taken.message;
@@ -660,7 +615,6 @@ impl EventLoop {
                     module: (&*message.module).into(),
                     receipt: message.receipt,
                     digits_max: message.digits_max,
-                    of_state: None,
                 };
                 let patience = self.patience(item.function, left);
                 asked.operation(tag, message.request, message.node, item.function, patience)
@@ -712,14 +666,14 @@ impl EventLoop {
         self.tasks.spawn(async move { layers.spill(function, messages).await });
     }
 
-    fn give_up(&mut self, now: Instant, item: Item<Job>) {
+    fn give_up(&mut self, item: Item<Job>) {
         match item.payload {
             Job::Own { run, node } => {
                 let detail = format!(
                     "no worker answered node {node} in {} attempts; its function is `{}`",
                     item.failures, item.function
                 );
-                self.abort(now, run, failure("function-unavailable", detail));
+                self.abort(run, failure("function-unavailable", detail));
             }
             // The message is redelivered when its lease expires, possibly to another scheduler.
             Job::Other(taken) => self.context.layers.release(item.function, &taken.handle),

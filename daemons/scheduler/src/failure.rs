@@ -3,7 +3,7 @@
 use quorate_request::Failure;
 
 pub(super) fn failure(kind: &str, detail: String) -> Failure {
-    Failure { kind: kind.into(), detail, span: None, log: None }
+    Failure { kind: kind.into(), detail, span: None, log: None, effects: None }
 }
 
 pub(super) fn removed_failure(function: &str, version: u32) -> Failure {

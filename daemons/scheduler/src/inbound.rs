@@ -1,5 +1,8 @@
 //! The inbound queue: receives requests, reads their records, plans them and passes them to the event loop.
 
+mod conclusion;
+mod settlement;
+
 use super::{
     event::{Capacity, Event, PlannedRun, Ticket},
     failure::{deadline_failure, failure, removed_failure},
@@ -7,19 +10,22 @@ use super::{
     memory::Memory,
     meters::Meters,
     progress::{self, ProgressWriter},
-    work::Work,
+    work::{Origin, Work},
 };
 use bytes::Bytes;
 use quorate_config::{Config, Replication, expression};
 use quorate_dag::Costs;
 use quorate_engines::{
-    Conclusion, Engine, StepError,
+    Engine, StepError,
     queue::{Handle, Message, QueueError, QueueName},
-    records::{Finished, Lookup, RecordsError},
+    records::Lookup,
 };
+use quorate_formats::function::Function;
 use quorate_records::deployed::KnownFunctions;
-use quorate_request::{Failure, Outcome, Record, milliseconds};
+use quorate_request::{Failure, Request};
+use quorate_transport::network::Network;
 use serde::{Deserialize, Serialize};
+use settlement::Settlement;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -43,9 +49,6 @@ const FRESH: Duration = Duration::from_millis(100);
 /// The duration of a long poll, and the pause after the queue could not be reached.
 const POLL: Duration = Duration::from_secs(20);
 const REST: Duration = Duration::from_millis(500);
-/// The first pause before a failed step is retried, which doubles up to the upper limit.
-const BACKOFF: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// A message on the inbound queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +76,7 @@ pub(super) struct Inbound {
     text: Arc<Semaphore>,
     memory: Memory,
     functions: KnownFunctions,
+    settlement: Settlement,
     costs: watch::Receiver<Costs>,
     meters: Arc<Meters>,
     events: mpsc::Sender<Event>,
@@ -82,6 +86,7 @@ impl Inbound {
     pub(super) async fn open(
         config: Arc<Config>,
         engine: Arc<Engine>,
+        network: Network,
         costs: watch::Receiver<Costs>,
         meters: Arc<Meters>,
         events: mpsc::Sender<Event>,
@@ -91,7 +96,8 @@ impl Inbound {
         let runs = Arc::new(Semaphore::new(RUNS_MAX));
         let text = Arc::new(Semaphore::new(TEXT_KIB_MAX as usize));
         let (memory, functions) = Default::default();
-        Ok(Self { config, engine, leases, runs, text, memory, functions, costs, meters, events })
+        let settlement = Settlement::new(network);
+        Ok(Self { config, engine, leases, runs, text, memory, functions, settlement, costs, meters, events })
     }
 
     /// What all running requests hold.
@@ -133,7 +139,7 @@ impl Inbound {
         }
     }
 
-    async fn admit(&self, batch: Vec<(Message, OwnedSemaphorePermit)>) {
+    async fn admit(self: &Arc<Self>, batch: Vec<(Message, OwnedSemaphorePermit)>) {
         let looks = batch.into_iter().map(|(message, run)| self.look(message, run));
         let started: Vec<PlannedRun> = futures::future::join_all(looks).await.into_iter().flatten().collect();
         if !started.is_empty() {
@@ -143,7 +149,7 @@ impl Inbound {
     }
 
     /// Reads the record of a message and plans the request, unless it is already finished.
-    async fn look(&self, message: Message, run: OwnedSemaphorePermit) -> Option<PlannedRun> {
+    async fn look(self: &Arc<Self>, message: Message, run: OwnedSemaphorePermit) -> Option<PlannedRun> {
         let inbound: InboundMessage = match serde_json::from_slice(&message.body) {
             Ok(inbound) => inbound,
             Err(error) => {
@@ -173,7 +179,7 @@ impl Inbound {
     }
 
     async fn start(
-        &self,
+        self: &Arc<Self>,
         ticket: &Ticket,
         is_again: bool,
         run: OwnedSemaphorePermit,
@@ -219,40 +225,55 @@ impl Inbound {
         let now = self.engine.records().now_ms().max(record.accepted_ms);
         let elapsed = Duration::from_millis(now.saturating_sub(record.accepted_ms));
         let accepted = Instant::now().checked_sub(elapsed).unwrap_or_else(Instant::now);
-        if record.deadline_ms <= now {
-            self.conclude_failed(ticket, &record, deadline_failure(), elapsed).await;
-            return Ok(None);
-        }
         // The gateway has looked before it accepted the request.
         let has_waited = is_again || elapsed > FRESH;
-        if has_waited
-            && let Some(removed) =
-                self.functions.removed(self.engine.store(), &record.request.functions).await
-        {
-            let failure = removed_failure(&removed.0, removed.1);
-            self.conclude_failed(ticket, &record, failure, elapsed).await;
+        let functions = &record.request.functions;
+        let removed =
+            if has_waited { self.functions.removed(self.engine.store(), functions).await } else { None };
+        let failure = (record.deadline_ms <= now).then(deadline_failure);
+        let failure = failure.or(removed.map(|(name, version)| removed_failure(&name, version)));
+        if let Some(failure) = failure.clone().filter(|_| !record.request.uses_state()) {
+            self.conclude_unplanned(ticket, failure, accepted).await;
             return Ok(None);
         }
-        let deadline = Instant::now() + Duration::from_millis(record.deadline_ms - now);
-        let progress = if is_again { progress::find(self.engine.store(), ticket.id).await } else { None };
+        let deadline = Instant::now() + Duration::from_millis(record.deadline_ms.saturating_sub(now));
+        let progress = if is_again && failure.is_none() {
+            progress::find(self.engine.store(), ticket.id).await
+        } else {
+            None
+        };
         let is_stored = progress.is_some();
-        match self.plan(&record, progress).await {
-            Ok(work) => Ok(Some(PlannedRun {
-                ticket: ticket.clone(),
-                work,
-                is_repeatable: !is_stored,
-                progress_writer: ProgressWriter::started(is_stored),
-                memory: self.memory.part(),
-                accepted,
-                deadline,
-                deadline_ms: record.deadline_ms,
-                room: Capacity { _run: run, _text: text },
-            })),
-            Err(failure) => {
-                self.conclude_failed(ticket, &record, failure, elapsed).await;
-                Ok(None)
+        let origin = Origin { id: ticket.id, accepted_ms: record.accepted_ms, is_again };
+        match (self.plan(origin, &record.request, progress).await, failure) {
+            (Ok(work), None) => {
+                if let Some(failure) = self.lacks_signers(&work) {
+                    self.finish(ticket, work, accepted, Err(failure)).await;
+                    return Ok(None);
+                }
+                return Ok(Some(PlannedRun {
+                    ticket: ticket.clone(),
+                    work,
+                    progress_writer: ProgressWriter::started(is_stored),
+                    memory: self.memory.part(),
+                    accepted,
+                    deadline,
+                    deadline_ms: record.deadline_ms,
+                    room: Capacity { _run: run, _text: text },
+                }));
             }
+            (Ok(work), Some(failure)) => self.finish_aside(ticket, work, accepted, failure, run),
+            // The limits have changed since another scheduler began it.
+            (Err(cause), _) if is_again && record.request.uses_state() => {
+                self.conclude_unplanned(
+                    ticket,
+                    crate::failure::failure("outcome-unknown", cause.detail),
+                    accepted,
+                )
+                .await;
+            }
+            (Err(failure), _) => self.conclude_unplanned(ticket, failure, accepted).await,
         }
+        Ok(None)
     }
 
     /// Reserves capacity for an expression of this size in KiB.
@@ -264,119 +285,33 @@ impl Inbound {
     /// The gateway has already planned the same text, so this only fails if the limits have changed.
     async fn plan(
         &self,
-        record: &Record,
+        origin: Origin,
+        request: &Request,
         progress: Option<progress::StoredProgress>,
     ) -> Result<Box<Work>, Failure> {
         let limits = expression::limits(&self.config.limits);
         let costs = self.costs.borrow().clone();
-        let work = if record.request.expression.len() > expression::LONG_BYTES {
-            let request = record.request.clone();
-            expression::aside(move || Work::resume(&request, &limits, &costs, progress))
+        let work = if request.expression.len() > expression::LONG_BYTES {
+            let request = request.clone();
+            expression::aside(move || Work::resume(origin, &request, &limits, &costs, progress))
                 .await
                 .map_err(|error| failure("internal", format!("can't plan the expression: {error}")))??
         } else {
-            Work::resume(&record.request, &limits, &costs, progress)?
+            Work::resume(origin, request, &limits, &costs, progress)?
         };
-        if work.wants_receipt() {
-            let plain = work
-                .functions()
-                .iter()
-                .find(|f| self.config.functions.of(**f).replication == Replication::None);
-            if let Some(function) = plain {
-                return Err(failure(
-                    "receipt-unavailable",
-                    format!("function `{function}` has no replicas to sign a receipt"),
-                ));
-            }
-        }
         Ok(Box::new(work))
     }
 
-    async fn conclude_failed(&self, ticket: &Ticket, record: &Record, failure: Failure, elapsed: Duration) {
-        let outcome = Outcome {
-            result: Err(failure),
-            nodes: 0,
-            elapsed_ms: milliseconds(elapsed),
-            timeline: Vec::new(),
+    /// The failure of a request for a receipt with a function that has no replicas. One with state always has them.
+    fn lacks_signers(&self, work: &Work) -> Option<Failure> {
+        let is_plain = |function: &&Function| {
+            self.config.functions.of(**function).replication == Replication::None && !function.keeps_state()
         };
-        debug_assert_eq!(record.id, ticket.id);
-        self.conclude(ticket, outcome, None, false).await;
-    }
-
-    /// Writes a request's outcome, notifies the gateway and deletes the message. Retries until this succeeds
-    /// or the engine has been unreachable for so long that another scheduler may run the request.
-    pub(super) async fn conclude(
-        &self,
-        ticket: &Ticket,
-        outcome: Outcome,
-        receipt: Option<Bytes>,
-        is_repeatable: bool,
-    ) {
-        self.meters.ended(outcome.result.is_ok(), Duration::from_secs_f64(outcome.elapsed_ms.max(0.0) / 1e3));
-        let (mut outcome, mut receipt) = (outcome, receipt);
-        let mut pause = BACKOFF;
-        for _ in 0..16 {
-            match self.try_conclude(ticket, &outcome, receipt.as_ref(), is_repeatable).await {
-                Ok(finished) => {
-                    self.judge(ticket, &outcome, finished);
-                    break;
-                }
-                Err(StepError::Records(RecordsError::TooLarge { bytes, limit }))
-                    if outcome.result.is_ok() =>
-                {
-                    let detail =
-                        format!("the result with its details has {bytes} bytes, over the limit of {limit}");
-                    outcome.result = Err(failure("too-large", detail));
-                    outcome.timeline.clear();
-                    receipt = None;
-                }
-                Err(error) => {
-                    tracing::warn!(request = %ticket.id, %error, "can't save the result of a request; retrying");
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(BACKOFF_MAX);
-                }
-            }
-        }
-        self.leases.release(&ticket.handle);
-    }
-
-    async fn try_conclude(
-        &self,
-        ticket: &Ticket,
-        outcome: &Outcome,
-        receipt: Option<&Bytes>,
-        is_repeatable: bool,
-    ) -> Result<Finished, StepError> {
-        let is_repeatable = is_repeatable && outcome.result.is_ok() && receipt.is_none();
-        let (id, receipt) = (ticket.id, receipt.cloned());
-        let Some(reply_to) = &ticket.reply_to else {
-            let finished = self.engine.records().finish(id, outcome.clone(), receipt).await?;
-            self.leases.queue().delete(std::slice::from_ref(&ticket.handle)).await?;
-            return Ok(finished);
-        };
-        let outbound = self.engine.queue(reply_to).await?;
-        let end = Conclusion {
-            id,
-            outcome,
-            receipt,
-            is_repeatable,
-            outbound: &*outbound,
-            announcement: announcement(id),
-            inbound: &**self.leases.queue(),
-            handle: &ticket.handle,
-        };
-        self.engine.conclude(end).await
-    }
-
-    /// Checks that two runs of the same request have the same result, because functions are pure.
-    fn judge(&self, ticket: &Ticket, outcome: &Outcome, finished: Finished) {
-        let Finished::Before(before) = finished else { return };
-        if let (Ok(ours), Ok(theirs)) = (&outcome.result, &before.result)
-            && ours != theirs
-        {
-            tracing::error!(request = %ticket.id, %ours, %theirs, "a request was finished twice with different results");
-            self.meters.disagreed();
-        }
+        let function = work.wants_receipt().then(|| work.functions().iter().find(is_plain))??;
+        Some(failure(
+            "receipt-unavailable",
+            format!("function `{function}` has no replicas to sign a receipt"),
+        ))
     }
 
     /// Sends new messages for requests whose message was lost or became a dead letter.

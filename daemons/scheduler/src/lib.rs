@@ -90,6 +90,7 @@ async fn work(
     let inbound = Inbound::open(
         Arc::clone(&config),
         Arc::clone(&engine),
+        network.clone(),
         costs_learnt,
         Arc::clone(&meters),
         events.clone(),
@@ -120,9 +121,13 @@ async fn work(
         let layers = Arc::clone(&layers);
         async move { layers.renew().await }
     });
+    tasks.spawn({
+        let (inbound, scale) = (Arc::clone(&inbound), scale.clone());
+        async move { inbound.take_up(|function| _ = scale.send(function)).await }
+    });
     tasks.spawn(scale::run(Arc::clone(&engine), network.clone(), functions_wanted, events.clone()));
     tasks.spawn(sets::watch(Arc::clone(&engine), events.clone()));
-    tasks.spawn(sweep::run(Arc::clone(&engine), config.timeouts.clone(), events.clone()));
+    tasks.spawn(sweep::run(Arc::clone(&inbound), config.timeouts.clone(), events.clone()));
 
     let incoming = network.listen(listener, "scheduler", &[Role::Control])?;
     let server = api::serve(Arc::clone(&config), Arc::clone(&meters), events.clone(), incoming);

@@ -31,6 +31,8 @@ pub(super) struct NodeProof {
     /// The PBFT receipt, and the set's chain for verifying it.
     pub(super) receipt: Bytes,
     pub(super) chain: Bytes,
+    /// What else the replicas of a state have signed.
+    pub(super) signed: Bytes,
 }
 
 /// The state of a run.
@@ -74,6 +76,8 @@ pub(super) struct StoredNodeProof {
     chain: Bytes,
     #[prost(bytes = "bytes", tag = "4")]
     receipt: Bytes,
+    #[prost(bytes = "bytes", tag = "5")]
+    signed: Bytes,
 }
 
 impl StoredNodeProof {
@@ -83,13 +87,14 @@ impl StoredNodeProof {
             set: evidence.set.to_string(),
             chain: evidence.chain.clone(),
             receipt: evidence.receipt.clone(),
+            signed: evidence.signed.clone(),
         }
     }
 }
 
 impl From<StoredNodeProof> for NodeProof {
     fn from(proof: StoredNodeProof) -> Self {
-        Self { set: proof.set.into(), receipt: proof.receipt, chain: proof.chain }
+        Self { set: proof.set.into(), receipt: proof.receipt, chain: proof.chain, signed: proof.signed }
     }
 }
 

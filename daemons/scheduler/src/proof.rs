@@ -1,20 +1,26 @@
 //! Creates the receipt of an expression from those of its operations.
 
-use super::{failure::failure, work::Work};
+use super::{
+    failure::failure,
+    progress::NodeProof,
+    work::{Origin, Work},
+};
 use bytes::Bytes;
 use quorate_dag::NodeId;
-use quorate_records::receipt::{ExpressionReceipt, OperationProof};
+use quorate_records::receipt::{Ending, ExpressionReceipt, OperationProof};
 use quorate_request::Failure;
 use std::collections::HashMap;
-use uuid::Uuid;
 
 /// Creates the receipt of a finished request.
-pub(super) fn receipt(id: Uuid, work: &Work, result: &str) -> Result<Option<Bytes>, Failure> {
+pub(super) fn receipt(work: &Work, ending: Ending<'_>) -> Result<Option<Bytes>, Failure> {
     let Some(evidence) = work.evidence() else { return Ok(None) };
     let unavailable = |detail| failure("receipt-unavailable", detail);
     let mut chains: HashMap<&str, &[u8]> = HashMap::new();
     for (node, proof) in evidence.iter().enumerate() {
         let Some(proof) = proof.as_ref().filter(|proof| !proof.receipt.is_empty()) else {
+            if matches!(ending, Ending::Refused(..)) {
+                continue;
+            }
             return Err(unavailable(format!(
                 "the worker set of node {node} returned a value without a receipt"
             )));
@@ -33,9 +39,22 @@ pub(super) fn receipt(id: Uuid, work: &Work, result: &str) -> Result<Option<Byte
     let of_node = |node: NodeId| {
         let proof = evidence.get(node.index())?.as_ref()?;
         let chain = chains.get(&*proof.set)?;
-        Some(OperationProof { value: work.value(node)?, set: &proof.set, chain, receipt: &proof.receipt })
+        let NodeProof { set, receipt, signed, .. } = proof;
+        Some(OperationProof { value: work.value(node), set, chain, receipt, signed })
     };
-    ExpressionReceipt::assemble(id, work.request(), work.graph(), work.digits_max(), result, of_node)
-        .map(|receipt| Some(receipt.to_json()))
-        .ok_or_else(|| unavailable("the value of an operation is missing".into()))
+    let Origin { id, accepted_ms, .. } = work.origin();
+    ExpressionReceipt::assemble(
+        (id, accepted_ms),
+        work.request(),
+        work.graph(),
+        work.digits_max(),
+        ending,
+        of_node,
+    )
+    .map(|receipt| Some(receipt.to_json()))
+    .ok_or_else(|| {
+        unavailable(
+            "the replicas can't prove a call that was repeated with other operands or after a restore".into(),
+        )
+    })
 }

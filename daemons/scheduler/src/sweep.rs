@@ -1,6 +1,9 @@
 //! Finds overdue requests and removes expired records.
 
-use super::{event::Event, inbound::InboundMessage};
+use super::{
+    event::Event,
+    inbound::{Inbound, InboundMessage},
+};
 use quorate_config::Timeouts;
 use quorate_engines::{
     Engine,
@@ -22,7 +25,8 @@ const LETTERS: usize = 100;
 const AGAIN: Duration = Duration::from_secs(30);
 
 /// Sweeps regularly. Never returns.
-pub(super) async fn run(engine: Arc<Engine>, timeouts: Timeouts, events: mpsc::Sender<Event>) {
+pub(super) async fn run(inbound: Arc<Inbound>, timeouts: Timeouts, events: mpsc::Sender<Event>) {
+    let engine = Arc::clone(inbound.engine());
     let mut sent: HashMap<Uuid, Instant> = HashMap::new();
     let mut revived = Instant::now();
     let mut ticks = tokio::time::interval(EVERY);
@@ -38,9 +42,11 @@ pub(super) async fn run(engine: Arc<Engine>, timeouts: Timeouts, events: mpsc::S
                 tracing::warn!(%error, "can't return dead letters to the inbound queue");
             }
         }
-        match overdue(&engine, &timeouts).await {
+        // They are the oldest ones, and must not hide others.
+        let put_off = inbound.put_off_requests();
+        match overdue(&engine, &timeouts, OVERDUE + put_off.len()).await {
             Ok(mut ids) => {
-                ids.retain(|id| !sent.contains_key(id));
+                ids.retain(|id| !sent.contains_key(id) && !put_off.contains(id));
                 sent.extend(ids.iter().map(|id| (*id, now)));
                 if !ids.is_empty() && events.send(Event::Overdue(ids)).await.is_err() {
                     return;
@@ -79,10 +85,14 @@ async fn remove_expired(records: &dyn Records) -> Result<(), RecordsError> {
 /// Finds overdue requests: those that have waited longer than an expired lease would explain. While the
 /// inbound queue has waiting messages, theirs are probably among them, so only requests after their deadline
 /// are sent again.
-async fn overdue(engine: &Engine, timeouts: &Timeouts) -> Result<Vec<Uuid>, quorate_engines::StepError> {
+async fn overdue(
+    engine: &Engine,
+    timeouts: &Timeouts,
+    most: usize,
+) -> Result<Vec<Uuid>, quorate_engines::StepError> {
     let waiting = engine.queue(&QueueName::inbound()).await?.depth().await?.waiting;
     let age = if waiting == 0 { (timeouts.lease * 5).max(Duration::from_secs(10)) } else { timeouts.request };
-    Ok(engine.records().overdue(age, OVERDUE).await?)
+    Ok(engine.records().overdue(age, most).await?)
 }
 
 #[cfg(test)]

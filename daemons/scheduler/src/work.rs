@@ -1,11 +1,17 @@
 //! The computation of one request: its plan, its values so far, and the data for its timeline and receipt.
 
+mod calls;
+mod outcomes;
+
+pub(super) use calls::Origin;
+
 use super::{
     expected_work::ExpectedWork,
     failure::failure,
     progress::{FunctionFailure, NodeProof, StoredNodeProof, StoredProgress},
 };
 use bytes::Bytes;
+use calls::StateCalls;
 use quorate_dag::{
     Costs, ErrorKind, Evaluation, Expression, ExpressionError, Limits, NodeError, NodeId, NodeState,
     Parameters, Plan, Value,
@@ -51,17 +57,17 @@ pub(super) struct Work {
     expected_work: Option<Box<ExpectedWork>>,
     /// The number of finished nodes when its progress was last stored.
     done_stored: usize,
+    /// Its calls of functions that keep state.
+    calls: StateCalls,
+    /// Whether all results so far would be the same again.
+    is_repeatable: bool,
 }
 
 impl Work {
-    /// Parses and plans a request.
-    pub(super) fn plan(request: &Request, limits: &Limits, costs: &Costs) -> Result<Self, Failure> {
-        Self::resume(request, limits, costs, None)
-    }
-
-    /// Does the same and continues from the progress that another scheduler has stored, if it matches the
+    /// Parses and plans a request, and continues from the progress that another scheduler has stored, if it matches the
     /// plan.
     pub(super) fn resume(
+        origin: Origin,
         request: &Request,
         limits: &Limits,
         costs: &Costs,
@@ -82,6 +88,10 @@ impl Work {
         let nodes = plan.len();
         let function = |node| Function::from_id(plan.graph().function(node));
         let functions = plan.nodes().map(function).collect();
+        let calls = StateCalls::new(
+            origin,
+            plan.nodes().filter(|node| request.uses_state() && function(*node).keeps_state()),
+        );
         let evaluation = Evaluation::new(Arc::clone(&plan), &parameters, costs)
             .map_err(|error| of_expression(error, &request.expression))?;
         let mut work = Self {
@@ -97,6 +107,8 @@ impl Work {
             reasons: Vec::new(),
             expected_work: None,
             done_stored: 0,
+            calls,
+            is_repeatable: progress.is_none(),
             request: request.clone(),
         };
         if let Some(progress) = progress.filter(|progress| progress.plan_version == Plan::VERSION)
@@ -181,9 +193,14 @@ impl Work {
         u32::try_from(self.limits.digits).unwrap_or(u32::MAX)
     }
 
-    /// Starts the next node whose operands are available, if there is one.
+    /// Whether its outcome would be the same again.
+    pub(super) fn is_repeatable(&self) -> bool {
+        self.is_repeatable
+    }
+
+    /// Starts the next node that may run, if there is one.
     pub(super) fn start_next(&mut self) -> Option<NodeId> {
-        let node = self.evaluation.start_next()?;
+        let node = self.next_in_turn()?;
         let function = self.function(node);
         if let Some(expected_work) = &mut self.expected_work {
             expected_work.arrived(function);
@@ -235,7 +252,7 @@ impl Work {
     }
 
     /// Stores a node's value, unless it already has one. Returns whether the bytes are a valid value.
-    pub(super) fn complete(&mut self, node: NodeId, value: &[u8]) -> bool {
+    fn complete(&mut self, node: NodeId, value: &[u8]) -> bool {
         let size = value.len() + VALUE_BYTES;
         let Ok(value) = Value::from_bytes(value, &self.limits) else { return false };
         // A node that is not in flight was already answered or does not belong to this plan.
@@ -251,20 +268,23 @@ impl Work {
     }
 
     /// Records that a node has failed for good.
-    pub(super) fn fail(&mut self, node: NodeId, error: NodeError) {
+    fn fail(&mut self, node: NodeId, error: NodeError) {
         // See `complete`.
         let _ = self.evaluation.fail(node, error);
     }
 
     /// Records that a function failed, with its reason and its log.
-    pub(super) fn failed(&mut self, node: NodeId, kind: String, detail: String, log: &[u8]) {
+    fn failed(&mut self, node: NodeId, kind: String, detail: String, log: &[u8]) {
         let name = self.evaluation.plan().function_name(node);
         let reason = u32::try_from(self.reasons.len()).expect("a plan has fewer nodes");
+        if kind == "failed" && self.function(node).keeps_state() {
+            self.calls.refusal = Some((node, detail.clone()));
+        }
         self.reasons.push(FunctionFailure { kind, detail: format!("{name}: {detail}"), log: end_of(log) });
         self.fail(node, NodeError::Failed(reason));
     }
 
-    pub(super) fn overflow(&self) -> NodeError {
+    fn overflow(&self) -> NodeError {
         NodeError::Overflow { limit: self.limits.digits }
     }
 
@@ -276,7 +296,7 @@ impl Work {
 
     /// Adds the proof of a node. All proofs of a set share the memory for its members, and none keeps the message that
     /// contained it.
-    pub(super) fn proven(&mut self, node: NodeId, proof: NodeProof) {
+    fn proven(&mut self, node: NodeId, proof: NodeProof) {
         let Some(evidence) = &mut self.evidence else { return };
         let known = self.chains.iter().find(|chain| **chain == proof.chain).cloned();
         let chain = known.unwrap_or_else(|| {
@@ -286,13 +306,18 @@ impl Work {
         });
         if let Some(slot @ None) = evidence.get_mut(node.index()) {
             self.held += proof.receipt.len();
-            *slot = Some(NodeProof { receipt: Bytes::copy_from_slice(&proof.receipt), chain, ..proof });
+            *slot = Some(NodeProof {
+                receipt: Bytes::copy_from_slice(&proof.receipt),
+                signed: Bytes::copy_from_slice(&proof.signed),
+                chain,
+                ..proof
+            });
         }
     }
 
     /// Whether the proofs of all nodes, each at least as long as this one, are too long for a receipt, which contains
     /// them in hexadecimal.
-    pub(super) fn is_too_long(&self, proof: &[u8]) -> bool {
+    fn is_too_long(&self, proof: &[u8]) -> bool {
         self.evidence.is_some() && self.nodes().saturating_mul(2 * proof.len()) > RECEIPT_BYTES_MAX
     }
 
@@ -346,5 +371,6 @@ fn of_expression(error: ExpressionError, text: &str) -> Failure {
         detail: error.kind.to_string(),
         span: Some([error.span.start, error.span.end]),
         log: None,
+        effects: None,
     }
 }

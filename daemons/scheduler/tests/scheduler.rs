@@ -356,10 +356,7 @@ async fn a_request_whose_function_was_removed_meanwhile_fails_and_says_so() {
     let platform = Platform::with_clock(config(256), clock.clone());
     let callee = Callee {
         version: 2,
-        export: "price".into(),
-        operands: 1,
-        is_text: false,
-        returns_number: false,
+        shape: quorate_request::Shape { export: "price".into(), operands: 1, ..Default::default() },
         state: None,
         content_type: None,
         sha256: "00".repeat(32),

@@ -18,7 +18,11 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_formats::group::{Replication, succession};
-use quorate_formats::{environment::Environment, function::Function, hex};
+use quorate_formats::{
+    environment::{Environment, StateKey},
+    function::Function,
+    hex,
+};
 use quorate_pbft::{
     Configuration, ReplicaId,
     crypto::{Identity, InvalidIdentity},
@@ -71,10 +75,10 @@ pub struct PodSpec {
     pub probe: Option<String>,
     /// Its own folder, which contains a replica's journal.
     pub data: PathBuf,
-    /// Whether a replica has reported its addresses before. Its journal must exist then. A replica that lost
-    /// its journal must not start again, because it could contradict its former messages.
+    /// Whether the set's record says that a replica has begun. Its journal must exist then: a replica that lost it could
+    /// contradict its former messages. Otherwise, it creates the journal, and waits until the record says so.
     pub resumes: bool,
-    /// The file with the state of an earlier group, with which a new replica begins ([`quorate_formats::backup`]).
+    /// The file with the state of an earlier group, with which a replica begins unless its journal has it ([`quorate_formats::backup`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<PathBuf>,
     /// The failures that its journal survives.
@@ -111,15 +115,36 @@ pub struct ModuleFile {
     /// The number of the version.
     #[serde(default)]
     pub version: u32,
-    /// For how many seconds a scheduler may repeat a call.
-    #[serde(default)]
-    pub keep_s: u32,
+    /// What only a module with state has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<StateSettings>,
+    /// The key for the variables in such a state, when it was received.
+    #[serde(skip)]
+    pub key: Option<StateKey>,
     /// What each call may use.
     #[serde(default)]
     pub limits: FunctionLimits,
     /// The engine that all members of the set execute it with.
     #[serde(default)]
     pub engine: String,
+}
+
+/// The settings of a version that keeps state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateSettings {
+    /// For how many seconds the answer to a call can be asked for.
+    pub keep_s: u64,
+    /// The most bytes of kept answers.
+    pub answer_bytes_max: u64,
+    /// Whether the worker makes this version current. Otherwise, the replicas go on with theirs, if they have one.
+    pub switch: Option<Switch>,
+}
+
+/// The wish that replicas continue their state with another version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Switch {
+    /// Whether it may go back across a migration without one of its own.
+    pub is_forced: bool,
 }
 
 impl PodSpec {
@@ -160,12 +185,12 @@ impl PodSpec {
         serde_json::from_slice(&text).map_err(|source| SpecError::Malformed { path: path.into(), source })
     }
 
-    /// Waits for the module of its function, unless there is a file, and for the environment variables. Returns early
-    /// when the pod has to end.
+    /// Waits for the module of its function, unless there is a file, and for its secrets. Returns early when
+    /// the pod has to end.
     pub async fn receive(&mut self, attachment: &Attachment) {
         let Some(module) = &mut self.module else { return };
         let (mut parts, mut environment) = (attachment.module.clone(), attachment.environment.clone());
-        let mut ended = attachment.ended.clone();
+        let (mut key, mut ended) = (attachment.key.clone(), attachment.ended.clone());
         let receive = async {
             if module.path.is_none()
                 && let Ok(whole) = parts.wait_for(|parts| parts.len() >= module.bytes).await
@@ -176,6 +201,11 @@ impl PodSpec {
                 && let Ok(received) = environment.wait_for(Option::is_some).await
             {
                 module.variables.clone_from(&received);
+            }
+            if module.state.is_some()
+                && let Ok(received) = key.wait_for(Option::is_some).await
+            {
+                module.key.clone_from(&received);
             }
         };
         tokio::select! {
@@ -370,12 +400,20 @@ pub enum FromPod {
         /// The proof (`quorate_pbft::membership::Succession`), hexadecimal.
         succession: String,
     },
-    /// A worker has asked its replicas to continue their state with a version of their module.
+    /// A worker has learnt which version of their module its replicas run.
     Installed {
         /// The version.
         version: u32,
-        /// Why they go on with the former one, if they do.
+        /// Why it is not the one that the worker asked for.
         refused: Option<String>,
+        /// Whether they wait for a state to be restored.
+        #[serde(default)]
+        is_waiting: bool,
+    },
+    /// A replica can't use its journal, so it has to be replaced.
+    Damaged {
+        /// Why.
+        reason: String,
     },
 }
 
@@ -402,6 +440,8 @@ pub enum ToPod {
     },
     /// The environment variables of the pod's function.
     Environment(Environment),
+    /// The key for the variables in the state of the pod's module.
+    Key(StateKey),
 }
 
 /// Asks the kernel to end this process with its parent, so that even a stopped one does not outlive it.
@@ -426,6 +466,8 @@ pub struct Attachment {
     pub module: watch::Receiver<Vec<u8>>,
     /// The received environment variables of the function.
     pub environment: watch::Receiver<Option<Environment>>,
+    /// The received key for the variables in its state.
+    pub key: watch::Receiver<Option<StateKey>>,
     /// Becomes true when the pod has to end.
     pub ended: watch::Receiver<bool>,
 }
@@ -458,6 +500,7 @@ struct LatestMessages {
     orders: watch::Sender<Option<String>>,
     module: watch::Sender<Vec<u8>>,
     environment: watch::Sender<Option<Environment>>,
+    key: watch::Sender<Option<StateKey>>,
 }
 
 impl LatestMessages {
@@ -468,9 +511,15 @@ impl LatestMessages {
         let (to_orders, orders) = watch::channel(None);
         let (to_module, module) = watch::channel(Vec::new());
         let (to_environment, environment) = watch::channel(None);
-        let latest =
-            Self { peers: to_peers, orders: to_orders, module: to_module, environment: to_environment };
-        (latest, Attachment { send, peers, orders, module, environment, ended })
+        let (to_key, key) = watch::channel(None);
+        let latest = Self {
+            peers: to_peers,
+            orders: to_orders,
+            module: to_module,
+            environment: to_environment,
+            key: to_key,
+        };
+        (latest, Attachment { send, peers, orders, module, environment, key, ended })
     }
 
     fn update(&self, message: ToPod) {
@@ -478,6 +527,7 @@ impl LatestMessages {
             ToPod::Peers { transports } => drop(self.peers.send_replace(transports)),
             ToPod::Reconfigure { order } => drop(self.orders.send_replace(Some(order))),
             ToPod::Environment(variables) => drop(self.environment.send_replace(Some(variables))),
+            ToPod::Key(key) => drop(self.key.send_replace(Some(key))),
             ToPod::Module { at, part } => {
                 self.module.send_if_modified(|module| match hex::decode(&part) {
                     // Other parts were received on an earlier connection.

@@ -42,7 +42,8 @@ impl Operation {
     /// The bytes of its operands.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.left.len() + self.right.len() + self.operands.iter().map(Bytes::len).sum::<usize>()
+        let operands: usize = self.operands.iter().map(Bytes::len).sum();
+        self.left.len() + self.right.len() + operands + self.state_call.len()
     }
 }
 

@@ -38,6 +38,8 @@ pub struct Surroundings {
     pub entries: Option<Box<dyn Entries>>,
     /// The name of who made the request.
     pub caller: String,
+    /// The request's id.
+    pub request: String,
 }
 
 /// The entries as a call sees them.

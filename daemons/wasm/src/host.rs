@@ -7,7 +7,7 @@ use crate::{
 };
 use std::{alloc::Layout, fmt};
 use wasmi::{
-    Caller, Engine, Error, FuncType, Linker, Memory, ResourceLimiter, TrapCode, ValType,
+    Caller, Error, Memory, ResourceLimiter, TrapCode,
     errors::{HostError, LimiterError, MemoryError, TableError},
 };
 
@@ -99,6 +99,11 @@ impl Host {
         }
     }
 
+    /// The state of a store in which nothing is called.
+    pub(crate) fn idle() -> Self {
+        Self::new(Given { input: &[], variables: &[], is_program: false }, 0, 0, World::default())
+    }
+
     /// The length of the input that standard input still has.
     pub(crate) fn unread(&self) -> usize {
         self.input.len() - self.read
@@ -132,29 +137,9 @@ impl Host {
     }
 }
 
-/// The imports for input and output with their types.
-pub(crate) fn imports() -> [(&'static str, FuncType); 3] {
-    const SPAN: [ValType; 2] = [ValType::I32, ValType::I32];
-    [
-        ("input", FuncType::new(SPAN, [ValType::I32])),
-        ("output", FuncType::new(SPAN, [])),
-        ("fail", FuncType::new(SPAN, [])),
-    ]
-}
-
-pub(crate) fn linker(engine: &Engine) -> Linker<Host> {
-    let mut linker = Linker::new(engine);
-    linker
-        .func_wrap(MODULE, "input", input)
-        .and_then(|linker| linker.func_wrap(MODULE, "output", output))
-        .and_then(|linker| linker.func_wrap(MODULE, "fail", fail))
-        .expect("each name is defined once");
-    linker
-}
-
 // Pointers and lengths are unsigned in WebAssembly, even though the types of parameters are signed.
 
-fn input(mut caller: Caller<'_, Host>, to: u32, capacity: u32) -> Result<u32, Error> {
+pub(crate) fn input(mut caller: Caller<'_, Host>, to: u32, capacity: u32) -> Result<u32, Error> {
     let whole = caller.data().input.len();
     let length = whole.min(capacity as usize);
     charge(&mut caller, length)?;
@@ -165,7 +150,7 @@ fn input(mut caller: Caller<'_, Host>, to: u32, capacity: u32) -> Result<u32, Er
     Ok(u32::try_from(whole).expect("an input is shorter than 4 GiB"))
 }
 
-fn output(mut caller: Caller<'_, Host>, from: u32, length: u32) -> Result<(), Error> {
+pub(crate) fn output(mut caller: Caller<'_, Host>, from: u32, length: u32) -> Result<(), Error> {
     caller.data().check_room(length as usize)?;
     charge(&mut caller, length as usize)?;
     let (memory, host) = memory(&caller).data_and_store_mut(&mut caller);
@@ -173,7 +158,7 @@ fn output(mut caller: Caller<'_, Host>, from: u32, length: u32) -> Result<(), Er
     Ok(())
 }
 
-fn fail(mut caller: Caller<'_, Host>, from: u32, length: u32) -> Result<(), Error> {
+pub(crate) fn fail(mut caller: Caller<'_, Host>, from: u32, length: u32) -> Result<(), Error> {
     let (memory, _) = memory(&caller).data_and_store_mut(&mut caller);
     let message = span(memory, from, length)?;
     let mut message = String::from_utf8_lossy(&message[..message.len().min(MESSAGE_BYTES_MAX)]).into_owned();

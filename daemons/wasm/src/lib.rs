@@ -49,6 +49,7 @@ mod complexity;
 mod entries;
 mod error;
 mod host;
+mod imports;
 mod instance;
 mod limits;
 mod module;

@@ -4,15 +4,16 @@ use crate::{
     complexity,
     error::ModuleError,
     host,
+    imports::{self, IMPORTS},
     instance::{Compiled, INITIALIZE},
     limits::MODULE_BYTES_MAX,
     signature::Signature,
-    state, wasi,
+    wasi,
 };
 use quorate_dag::normal_name;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use wasmi::{CompilationMode, Config, Engine, ExternType, errors::ErrorKind};
+use wasmi::{CompilationMode, Config, Engine, ExternType, Linker, errors::ErrorKind};
 use wasmparser::{Parser, Payload, Validator, WasmFeatures};
 
 /// The deepest recursion. The interpreter has its own stack, so a deep recursion needs memory but can't
@@ -52,13 +53,12 @@ impl Module {
         let module = wasmi::Module::new(&engine, bytes).map_err(|error| refusal(bytes, &error))?;
         check_imports(&module)?;
         let (exports, initializes) = exports(&module)?;
-        let mut linker = host::linker(&engine);
+        let mut linker = Linker::new(&engine);
+        IMPORTS.iter().for_each(|import| (import.link)(&mut linker));
         if is_for_wasi(&module) {
             wasi::link(&mut linker);
         }
-        if keeps_state(&module) {
-            state::link(&mut linker);
-        }
+
         Ok(Self {
             compiled: Compiled::new(bytes, module, linker, initializes),
             exports,
@@ -204,8 +204,7 @@ fn has_start(bytes: &[u8]) -> bool {
 
 fn check_imports(module: &wasmi::Module) -> Result<(), ModuleError> {
     let of_wasi = || wasi::imports().map(|(name, ty)| (wasi::MODULE, name, ty));
-    let own = host::imports().into_iter().chain(state::imports());
-    let available: Vec<_> = own.map(|(name, ty)| (host::MODULE, name, ty)).collect();
+    let available: Vec<_> = imports::types().into_iter().map(|(name, ty)| (host::MODULE, name, ty)).collect();
     let name = |module: &str, name: &str, ty: &ExternType| match ty {
         ExternType::Func(ty) => format!("`{module}.{name}{}`", described(ty)),
         _ => format!("`{module}.{name}`"),
@@ -248,10 +247,8 @@ fn is_for_wasi(module: &wasmi::Module) -> bool {
 }
 
 fn keeps_state(module: &wasmi::Module) -> bool {
-    let of_state = state::imports();
-    module.imports().any(|import| {
-        import.module() == host::MODULE && of_state.iter().any(|(name, _)| *name == import.name())
-    })
+    let is_of_state = |name| IMPORTS.iter().any(|known| known.is_of_state && known.name == name);
+    module.imports().any(|import| import.module() == host::MODULE && is_of_state(import.name()))
 }
 
 /// The functions that can be called, and whether the module must be initialised first.

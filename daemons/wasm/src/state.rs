@@ -3,37 +3,14 @@
 use crate::{
     entries::{CHANGES_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX},
     error::CallError,
-    host::{Ended, Host, MODULE, charge, charge_more, memory, span},
+    host::{Ended, Host, charge, charge_more, memory, span},
 };
-use wasmi::{Caller, Error, FuncType, Linker, TrapCode, ValType};
+use wasmi::{Caller, Error, TrapCode};
 
 /// The fuel for finding an entry: about as much as instructions would use in the same time.
 const FUEL_OF_LOOKUP: u64 = 2_000;
 /// The fuel for a change, which the replicas also have to hash and store.
 const FUEL_OF_CHANGE: u64 = 20_000;
-
-/// All imports with their types.
-pub(crate) fn imports() -> [(&'static str, FuncType); 5] {
-    const SPAN: [ValType; 2] = [ValType::I32; 2];
-    const SPANS: [ValType; 4] = [ValType::I32; 4];
-    [
-        ("get", FuncType::new(SPANS, [ValType::I32])),
-        ("set", FuncType::new(SPANS, [])),
-        ("delete", FuncType::new(SPAN, [ValType::I32])),
-        ("next", FuncType::new(SPANS, [ValType::I32])),
-        ("caller", FuncType::new(SPAN, [ValType::I32])),
-    ]
-}
-
-pub(crate) fn link(linker: &mut Linker<Host>) {
-    linker
-        .func_wrap(MODULE, "get", get)
-        .and_then(|linker| linker.func_wrap(MODULE, "set", set))
-        .and_then(|linker| linker.func_wrap(MODULE, "delete", delete))
-        .and_then(|linker| linker.func_wrap(MODULE, "next", next))
-        .and_then(|linker| linker.func_wrap(MODULE, "caller", caller_name))
-        .expect("each name is defined once");
-}
 
 fn refuse(error: CallError) -> Error {
     Error::host(Ended(error))
@@ -56,14 +33,26 @@ fn put(memory: &mut [u8], to: u32, capacity: u32, found: Option<&[u8]>) -> Resul
     Ok(i32::try_from(found.len()).expect("keys and values are limited"))
 }
 
-fn get(mut caller: Caller<'_, Host>, key: u32, length: u32, to: u32, capacity: u32) -> Result<i32, Error> {
+pub(crate) fn get(
+    mut caller: Caller<'_, Host>,
+    key: u32,
+    length: u32,
+    to: u32,
+    capacity: u32,
+) -> Result<i32, Error> {
     let key = key_at(&caller, key, length, 1)?;
     charge_more(&mut caller, FUEL_OF_LOOKUP, (capacity as usize).min(VALUE_BYTES_MAX))?;
     let (memory, host) = memory(&caller).data_and_store_mut(&mut caller);
     Ok(put(memory, to, capacity, host.state.get(&key).as_deref())?)
 }
 
-fn set(mut caller: Caller<'_, Host>, key: u32, length: u32, from: u32, bytes: u32) -> Result<(), Error> {
+pub(crate) fn set(
+    mut caller: Caller<'_, Host>,
+    key: u32,
+    length: u32,
+    from: u32,
+    bytes: u32,
+) -> Result<(), Error> {
     let key = key_at(&caller, key, length, 1)?;
     let bytes = bytes as usize;
     if bytes > VALUE_BYTES_MAX {
@@ -81,7 +70,7 @@ fn set(mut caller: Caller<'_, Host>, key: u32, length: u32, from: u32, bytes: u3
     Ok(())
 }
 
-fn delete(mut caller: Caller<'_, Host>, key: u32, length: u32) -> Result<i32, Error> {
+pub(crate) fn delete(mut caller: Caller<'_, Host>, key: u32, length: u32) -> Result<i32, Error> {
     let key = key_at(&caller, key, length, 1)?;
     charge_more(&mut caller, FUEL_OF_CHANGE, 0)?;
     let state = &mut caller.data_mut().state;
@@ -92,7 +81,13 @@ fn delete(mut caller: Caller<'_, Host>, key: u32, length: u32) -> Result<i32, Er
     Ok(existed.into())
 }
 
-fn next(mut caller: Caller<'_, Host>, key: u32, length: u32, to: u32, capacity: u32) -> Result<i32, Error> {
+pub(crate) fn next(
+    mut caller: Caller<'_, Host>,
+    key: u32,
+    length: u32,
+    to: u32,
+    capacity: u32,
+) -> Result<i32, Error> {
     let key = key_at(&caller, key, length, 0)?;
     let (next, looked_at) = caller.data().state.next(&key);
     charge_more(&mut caller, FUEL_OF_LOOKUP.saturating_mul(looked_at), KEY_BYTES_MAX)?;
@@ -100,8 +95,14 @@ fn next(mut caller: Caller<'_, Host>, key: u32, length: u32, to: u32, capacity: 
     Ok(put(memory, to, capacity, next.as_deref())?)
 }
 
-fn caller_name(mut caller: Caller<'_, Host>, to: u32, capacity: u32) -> Result<i32, Error> {
+pub(crate) fn caller(mut caller: Caller<'_, Host>, to: u32, capacity: u32) -> Result<i32, Error> {
     charge(&mut caller, 0)?;
     let (memory, host) = memory(&caller).data_and_store_mut(&mut caller);
     Ok(put(memory, to, capacity, Some(host.state.around.caller.as_bytes()))?)
+}
+
+pub(crate) fn request(mut caller: Caller<'_, Host>, to: u32, capacity: u32) -> Result<i32, Error> {
+    charge(&mut caller, 0)?;
+    let (memory, host) = memory(&caller).data_and_store_mut(&mut caller);
+    Ok(put(memory, to, capacity, Some(host.state.around.request.as_bytes()))?)
 }

@@ -52,7 +52,7 @@ fn module(text: &str) -> Module {
 
 fn call(module: &Module, state: &State, input: &[u8]) -> Call {
     let entries: Box<dyn Entries> = Box::new(state.clone());
-    let around = Surroundings { entries: Some(entries), caller: "ada".into() };
+    let around = Surroundings { entries: Some(entries), caller: "ada".into(), request: "an id".into() };
     module.call_within(&World::default(), "run", Input::Bytes(input), &CallLimits::default(), around)
 }
 

@@ -207,6 +207,24 @@ impl Backend for ProcessBackend {
         Ok(())
     }
 
+    async fn forget_former(&self, replicas: &[PodSpec]) -> Result<(), BackendError> {
+        let Some(Ok(folders)) =
+            replicas.first().and_then(|spec| Some(std::fs::read_dir(spec.data.parent()?)))
+        else {
+            return Ok(());
+        };
+        // The worker's folder has no journal.
+        let is_former = |folder: &PathBuf| {
+            folder.join("journal").exists() && replicas.iter().all(|spec| spec.data != *folder)
+        };
+        for folder in folders.flatten().map(|folder| folder.path()).filter(is_former) {
+            if let Err(error) = tokio::fs::remove_dir_all(&folder).await {
+                tracing::warn!(folder = %folder.display(), %error, "can't delete the journal of a former replica");
+            }
+        }
+        Ok(())
+    }
+
     async fn list(&self) -> Result<Vec<RunningPod>, BackendError> {
         let mut answered = self.answered.clone();
         loop {

@@ -1,21 +1,21 @@
 //! Creates sets with their keys, genesis, record and pods, and removes them.
 
-use super::{Cluster, ClusterError};
+use super::{Cluster, ClusterError, environment::needs_variables, installation::code};
 use crate::backend::Stop;
 use quorate_config::Replication;
 use quorate_engines::store::StoreError;
-use quorate_formats::{backup, function::Function, hex};
+use quorate_formats::{backup, environment::ENVIRONMENT_BYTES_MAX, function::Function, hex};
 use quorate_pbft::{Configuration, GroupId, Limits};
 use quorate_records::{
     deployed::{self, Version},
-    set::{Code, DESIRED, MemberState, SETS, SetRecord, life},
+    set::{Code, DESIRED, Journal, MemberState, SETS, SetRecord, life},
 };
 use quorate_request::FunctionLimits;
 use quorate_transport::{
     identity::{self, IdentityError, SetKeys},
-    pod::{ModuleFile, PodSpec},
+    pod::{ModuleFile, PodSpec, StateSettings},
 };
-use quorate_wasm::{ENGINE, MODULE_BYTES_MAX};
+use quorate_wasm::MODULE_BYTES_MAX;
 use std::{
     path::PathBuf,
     sync::Arc,
@@ -25,9 +25,6 @@ use std::{
 /// The first pause after keys could not be generated, which doubles each time, and its upper limit. An
 /// unwritable folder, for example, needs an operator.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-
-/// How many seconds after a request's deadline a call for it may still arrive at the replicas.
-const REPEATED_S: u64 = 60;
 
 /// The keys of a set; `None` for unreplicated ones.
 pub(super) type CreatedKeys = Result<Option<SetKeys>, IdentityError>;
@@ -102,7 +99,7 @@ impl Cluster {
                     tracing::warn!(%function, "it was removed, and gets no further sets");
                     return self.set_desired(function, 0).await;
                 };
-                Some(Code { version, engine: ENGINE.into() })
+                Some(code(version, None))
             }
         };
         let record = self.new_record(function, name, keys.as_ref(), deployed)?;
@@ -158,17 +155,25 @@ impl Cluster {
             pod: pod.into(),
             set: set.name.clone(),
             function: set.function.name().into(),
-            module: set.deployed.as_ref().map(|Code { version, engine }| ModuleFile {
+            module: set.deployed.as_ref().map(|Code { version, engine, switch, .. }| ModuleFile {
                 path: Some(self.content_file(&version.sha256)),
                 received: None,
                 bytes: version.bytes,
                 sha256: version.sha256.clone(),
-                environment: version.environment.as_ref().map(|environment| environment.digest.clone()),
+                environment: version
+                    .environment
+                    .as_ref()
+                    .filter(|_| needs_variables(set, pod))
+                    .map(|stored| stored.digest.clone()),
                 variables: None,
-                export: version.export.clone(),
+                export: version.function.shape.export.clone(),
                 version: version.version,
-                keep_s: u32::try_from(self.config.timeouts.request.as_secs() + REPEATED_S)
-                    .unwrap_or(u32::MAX),
+                state: version.state.map(|_| StateSettings {
+                    keep_s: (self.config.timeouts.request + self.config.timeouts.keep).as_secs(),
+                    answer_bytes_max: version.settings.answer_bytes_max(),
+                    switch: *switch,
+                }),
+                key: None,
                 limits: version.limits,
                 engine: engine.clone(),
             }),
@@ -182,7 +187,7 @@ impl Cluster {
             transport: index.map(|_| member.transport.clone().unwrap_or_else(|| ANY_PORT.into())),
             probe: None,
             data: self.folder(set),
-            resumes: member.transport.is_some(),
+            resumes: index.is_some() && member.journal != Journal::None,
             backup: self.backup_of(set.function),
             durability: self.config.durability,
             slots: self.config.functions.of(set.function).slots,
@@ -196,7 +201,7 @@ impl Cluster {
     }
 
     /// The file with the state for a function's new set, if the platform was started from a backup.
-    fn backup_of(&self, function: Function) -> Option<PathBuf> {
+    pub(super) fn backup_of(&self, function: Function) -> Option<PathBuf> {
         let file = backup::file(&self.state, function.name());
         (function.keeps_state() && file.exists()).then_some(file)
     }
@@ -311,10 +316,11 @@ fn limits(version: Option<&Version>) -> Limits {
     let FunctionLimits { input, output, .. } = match version {
         Some(version) if version.state.is_some() => {
             let most = FunctionLimits::MOST;
-            let module = u32::try_from(MODULE_BYTES_MAX).expect("a module is far smaller");
+            let module =
+                u32::try_from(MODULE_BYTES_MAX + 2 * ENVIRONMENT_BYTES_MAX).expect("a module is far smaller");
             FunctionLimits { input: most.input.max(module), ..most }
         }
-        Some(version) if version.is_text => version.limits,
+        Some(version) if version.function.shape.is_text => version.limits,
         _ => return limits,
     };
     let operation_bytes_max = limits.operation_bytes_max.max(input + FRAME);

@@ -1,45 +1,51 @@
 //! Lets the replicas of modules that keep state continue with other versions.
 //!
-//! The set's worker is started again with the new version, and asks its replicas to install it. It reports which version
-//! they run then, and that one becomes the function's current version. Another cluster service can continue at any point.
+//! The set's worker is started again with the new version, and asks its replicas to install it. Each worker reports which
+//! version they run, and that one becomes the function's current version. Another cluster service can continue at any point.
 
 use super::{Cluster, ClusterError};
-use quorate_formats::function::Function;
+use quorate_formats::state::RULES;
 use quorate_records::{
-    deployed::{self, FunctionRecord},
+    deployed::{self, FunctionRecord, Version},
     set::{Code, SetRecord},
 };
+use quorate_transport::pod::Switch;
 use quorate_wasm::ENGINE;
 
+/// What members execute that start now.
+pub(super) fn code(version: Version, switch: Option<Switch>) -> Code {
+    Code { version, engine: ENGINE.into(), rules: RULES, switch }
+}
+
 impl Cluster {
-    /// Starts the workers for the next versions of all functions.
+    /// Starts the workers for the next versions of all functions, and ends the sets that operators have given up.
     pub(super) async fn install_next(&mut self) -> Result<(), ClusterError> {
-        let functions = deployed::all(self.engine.store()).await?;
-        for deployed in functions.iter().filter(|deployed| deployed.next.is_some()) {
-            self.install_version(deployed).await?;
+        for deployed in deployed::all(self.engine.store()).await? {
+            self.abandon(&deployed).await?;
+            self.install_version(&deployed).await?;
         }
         Ok(())
     }
 
     async fn install_version(&mut self, deployed: &FunctionRecord) -> Result<(), ClusterError> {
         let next = deployed.next.and_then(|next| deployed.version(next)).cloned();
-        let function = deployed.state().and_then(|since| Function::of_state(&deployed.name, since));
-        let (Some(version), Some(function)) = (next, function) else { return Ok(()) };
-        let Some(set) = self.sets.values().find(|set| set.function == function) else {
-            if self.making.values().any(|made| *made == function) {
+        let (Some(version), Some(function)) = (next, deployed.function()) else { return Ok(()) };
+        let Some(set) = self.keeper(function) else {
+            let first = format!("{}-0", function.name());
+            if self.making.values().any(|made| *made == function) || self.replaced.contains(&first) {
                 return Ok(()); // it is installed when the set exists
             }
             // There is no state yet.
-            let settled = deployed::settle(self.engine.store(), &deployed.name, version.version, None);
-            return Ok(settled.await?);
+            let asked = Some((version.version, None));
+            return Ok(deployed::settle(self.engine.store(), function, version.version, asked).await?);
         };
-        if set.deployed.as_ref().is_some_and(|code| code.version == version) {
+        let (number, code) = (version.version, Some(code(version, Some(deployed.switch))));
+        if set.deployed == code {
             return Ok(());
         }
         let (name, worker) = (set.name.clone(), set.worker.clone());
-        tracing::info!(set = %name, version = version.version, "installing another version of a module that keeps state");
-        let code = Code { version, engine: ENGINE.into() };
-        self.update(&name, |set| set.deployed = Some(code.clone())).await?;
+        tracing::info!(set = %name, version = number, "installing another version of a module that keeps state");
+        self.update(&name, |set| set.deployed.clone_from(&code)).await?;
         self.start_again(&worker.pod, worker.incarnation).await
     }
 
@@ -47,36 +53,48 @@ impl Cluster {
     pub(super) async fn on_installed(
         &mut self,
         set: &SetRecord,
-        version: u32,
+        runs: u32,
         refused: Option<&str>,
     ) -> Result<(), ClusterError> {
-        let Some((name, _)) = set.function.version() else { return Ok(()) };
-        deployed::settle(self.engine.store(), &name, version, refused).await?;
+        let (Some((name, _)), Some(known)) = (set.function.version(), &set.deployed) else { return Ok(()) };
         let Some(deployed) = deployed::find(self.engine.store(), &name).await? else { return Ok(()) };
-        if let Some(reason) = refused
-            && set.deployed.as_ref().is_some_and(|code| code.version.version == version)
+        // A worker that starts later must not try a refused version again. Messages are processed again with each comparison.
+        if let Some(version) =
+            deployed.version(runs).filter(|version| known.switch.is_some() || known.version != **version)
         {
-            tracing::warn!(set = %set.name, version, reason, "a version can't continue the state of the one before");
-            // A worker that starts later must not try it again.
-            if let Some(version) = deployed.version(deployed.current).cloned() {
-                let code = Code { version, engine: ENGINE.into() };
-                self.update(&set.name, |set| set.deployed = Some(code.clone())).await?;
-            }
+            let code = Some(code(version.clone(), None));
+            self.update(&set.name, |set| set.deployed.clone_from(&code)).await?;
         }
+        let is_as_asked = known.switch == Some(deployed.switch) || refused.is_none();
+        let asked = known.switch.filter(|_| is_as_asked).map(|_| (known.version.version, refused));
+        if let Some((version, Some(reason))) = asked {
+            tracing::warn!(set = %set.name, version, reason, "a version can't continue the state of the one before");
+        }
+        deployed::settle(self.engine.store(), set.function, runs, asked).await?;
         // Another version may have been deployed meanwhile.
-        self.install_version(&deployed).await
+        match deployed::find(self.engine.store(), &name).await? {
+            Some(deployed) => self.install_version(&deployed).await,
+            None => Ok(()),
+        }
     }
 
-    /// Lets the members of sets that keep state use the engine of this program. Other sets are replaced.
-    pub(super) async fn update_engines(&mut self) -> Result<(), ClusterError> {
-        let is_old = |set: &&SetRecord| set.deployed.as_ref().is_some_and(|code| code.engine != ENGINE);
-        let old = self.sets.values().filter(is_old).filter(|set| set.function.keeps_state());
-        for name in old.map(|set| set.name.clone()).collect::<Vec<_>>() {
-            self.update(&name, |set| {
-                set.deployed.iter_mut().for_each(|code| code.engine = ENGINE.into());
-            })
-            .await?;
+    /// Lets the members of sets that keep state use the engine and the service of this program, and returns those that have
+    /// to start again for that. Other sets are replaced.
+    pub(super) async fn update_rules(&mut self) -> Result<Vec<(String, u64)>, ClusterError> {
+        let is_old = |code: &Code| code.engine != ENGINE || code.rules != RULES;
+        let old = self
+            .sets
+            .values()
+            .filter(|set| set.function.keeps_state() && set.deployed.as_ref().is_some_and(is_old));
+        let old: Vec<_> = old.cloned().collect();
+        for set in &old {
+            let renew = |known: &mut Code| *known = code(known.version.clone(), known.switch);
+            self.update(&set.name, |set| set.deployed.iter_mut().for_each(renew)).await?;
         }
-        Ok(())
+        Ok(old
+            .iter()
+            .flat_map(SetRecord::members)
+            .map(|member| (member.pod.clone(), member.incarnation))
+            .collect())
     }
 }

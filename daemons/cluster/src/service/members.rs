@@ -4,7 +4,7 @@ use super::{Cluster, ClusterError, succession::apply_succession};
 use crate::backend::PodEvent;
 use quorate_records::{
     fault::{FailureMode, Fault},
-    set::{CONDEMNED, Member, MemberState, SetRecord, SetState},
+    set::{CONDEMNED, Journal, Member, MemberState, SetRecord, SetState},
 };
 use quorate_transport::pod::{FromPod, ToPod};
 use std::{
@@ -22,7 +22,7 @@ impl Cluster {
         self.sets.values().find_map(|set| set.member(pod))
     }
 
-    fn set_of(&self, pod: &str) -> Option<&SetRecord> {
+    pub(super) fn set_of(&self, pod: &str) -> Option<&SetRecord> {
         self.sets.values().find(|set| set.member(pod).is_some())
     }
 
@@ -47,7 +47,7 @@ impl Cluster {
                 }
             })
             .await?;
-            let Some(after) = self.sets.get(&name) else { continue };
+            let Some(after) = &self.sets.get(&name).cloned() else { continue };
             self.forget_backup(after);
             for event in &events {
                 log(&name, event, after.state);
@@ -69,17 +69,19 @@ impl Cluster {
                 if let PodEvent::Started { pod, .. } = event
                     && after.member(pod).is_some_and(|member| member.state == MemberState::Starting)
                 {
-                    self.tell_environment(after, pod).await?;
+                    self.tell_secrets(after, pod).await?;
                 }
             }
             self.start_newcomers(&before).await?;
             for event in &events {
-                if let PodEvent::Message { message: FromPod::Installed { version, refused }, .. } = event
-                    && let Some(set) = self.sets.get(&name).cloned()
+                if let PodEvent::Message { message: FromPod::Installed { version, refused, .. }, .. } = event
+                    && let Some(set) =
+                        self.sets.get(&name).filter(|_| !self.replaced.contains(&name)).cloned()
                 {
                     self.on_installed(&set, *version, refused.as_deref()).await?;
                 }
             }
+            self.forget_former(after).await?;
         }
         Ok(())
     }
@@ -93,9 +95,7 @@ impl Cluster {
         if !current || self.due.iter().any(|(_, due)| due.pod == fault.pod) {
             return Ok(());
         }
-        if let Some(set) = self.set_of(&fault.pod)
-            && self.has_forgotten(set, &fault.pod).await?
-        {
+        if self.has_forgotten(&fault.set, &fault.pod).await? {
             // The replica stays down until it is replaced. Its fault is published again until then.
             return self.replace_replica(&fault.set, &fault.pod, "it has lost its journal").await;
         }
@@ -163,7 +163,14 @@ impl Cluster {
         else {
             return Ok(());
         };
-        if self.has_forgotten(&self.sets[&name], pod).await? {
+        let set = &self.sets[&name];
+        if set.worker.pod == pod && set.function.keeps_state() && self.replaced.contains(&name) {
+            // Two groups must never change the same state.
+            return self
+                .update(&name, |set| (set.state, set.worker.state) = (SetState::Paused, MemberState::Down))
+                .await;
+        }
+        if self.has_forgotten(&name, pod).await? {
             return self.replace_replica(&name, pod, "it has lost its journal").await;
         }
         self.update(&name, |set| {
@@ -249,10 +256,14 @@ fn apply_message(set: &mut SetRecord, pod: &str, message: &FromPod, now_ms: u64)
         FromPod::Listening { address, transport } => {
             member.address = Some(address.clone());
             member.transport.clone_from(transport);
+            if transport.is_some() && member.journal == Journal::None {
+                member.journal = Journal::Begun;
+            }
         }
         FromPod::Succeeded { succession } => apply_succession(set, succession),
         // The record of the function has the version that is current.
-        FromPod::Installed { .. } => {}
+        FromPod::Installed { is_waiting, .. } => set.is_waiting = *is_waiting,
+        FromPod::Damaged { .. } => (member.journal, member.state) = (Journal::Damaged, MemberState::Down),
         FromPod::Ready => {
             member.state = MemberState::Ready;
             if is_worker && matches!(set.state, SetState::Starting | SetState::Paused) {

@@ -15,7 +15,7 @@
 use super::{Cluster, ClusterError};
 use quorate_formats::hex;
 use quorate_pbft::membership::Reconfigure;
-use quorate_records::set::{LOST, MemberState, ReplacementOrder, SetRecord, SetState, succession};
+use quorate_records::set::{Journal, LOST, MemberState, ReplacementOrder, SetRecord, SetState, succession};
 use quorate_transport::{identity::IdentityError, pod::ToPod};
 use std::{sync::Arc, time::Instant};
 
@@ -33,14 +33,6 @@ pub(super) struct SignedOrder {
 }
 
 impl Cluster {
-    /// Whether a replica may have sent messages that it no longer knows, because its data folder was lost
-    /// with its last incarnation.
-    pub(super) async fn has_forgotten(&self, set: &SetRecord, pod: &str) -> Result<bool, ClusterError> {
-        // Only replicas have a transport.
-        let has_listened = set.member(pod).is_some_and(|member| member.transport.is_some());
-        Ok(has_listened && !self.backend.has_data(&self.spec(set, pod)).await?)
-    }
-
     /// Replaces a replica that must not be restarted. This is called repeatedly until it has happened.
     pub(super) async fn replace_replica(
         &mut self,
@@ -52,6 +44,14 @@ impl Cluster {
         if record.state == SetState::Draining || self.succeeding.contains_key(set) {
             // A replacement is already in progress, of this replica or another one.
             return Ok(());
+        }
+        if record.too_many_lost().is_some() {
+            if record.function.keeps_state() {
+                return Ok(());
+            }
+            return self
+                .replace_whole(LOST, set, pod, "too many of its replicas have lost their journals")
+                .await;
         }
         let (Some(chain), Some(index)) = (record.chain(), record.index_of(pod)) else { return Ok(()) };
         let members = chain.latest().clone();
@@ -161,6 +161,7 @@ pub(super) fn apply_succession(set: &mut SetRecord, text: &str) {
         let Some(member) = set.replicas.get_mut(index.index()) else { continue };
         member.state = MemberState::Starting;
         member.incarnation += 1;
+        member.journal = Journal::None;
         (member.address, member.transport, member.pid) = (None, None, None);
     }
 }

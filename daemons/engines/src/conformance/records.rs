@@ -7,7 +7,7 @@ use crate::{
     records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
 };
 use bytes::Bytes;
-use quorate_request::{Callee, Failure, FunctionLimits, NodeRun, Outcome, Record, Request};
+use quorate_request::{Callee, Failure, FunctionLimits, NodeRun, Outcome, Record, Request, Shape};
 use std::{sync::Arc, time::Duration};
 use uuid::Uuid;
 
@@ -56,10 +56,7 @@ fn records(subject: &EngineUnderTest) -> &dyn Records {
 fn request() -> Request {
     let callee = Callee {
         version: 2,
-        export: "price".into(),
-        operands: 1,
-        is_text: true,
-        returns_number: true,
+        shape: Shape { export: "price".into(), operands: 1, is_text: true, returns_number: true },
         state: Some(1),
         content_type: Some("text/plain".into()),
         sha256: "00ff".into(),
@@ -159,6 +156,7 @@ pub async fn only_the_first_outcome_counts(subject: &EngineUnderTest) {
 pub async fn a_failure_is_stored_with_its_position(subject: &EngineUnderTest) {
     let id = created(subject).await;
     let failure = Failure {
+        effects: Some(vec![quorate_request::Effect { function: "a.b".into(), at: 2 }]),
         kind: "division-by-zero".into(),
         detail: "8 / 0".into(),
         span: Some([12, 13]),

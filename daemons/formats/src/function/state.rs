@@ -1,4 +1,5 @@
-//! The encoding of operations on a module that keeps state, as its replicas order them, and of what they answer.
+//! Version 0 of the operations on a module that keeps state, which old journals and receipts contain. [`crate::state`] has
+//! the current ones.
 //!
 //! ```text
 //! operation   version: 4, request: 16 bytes, node: u32, length of caller: u8, caller, and a call (version 2)

@@ -72,6 +72,17 @@ pub enum ClientError {
     /// The platform answered with a problem document.
     #[error("{}", .0.detail)]
     Problem(Box<Problem>),
+    /// The replicas of a state can't say yet whether a request took effect.
+    #[error(
+        "the outcome of request {id} is unknown until its replicas answer; /v1/expressions/{id} will have it"
+    )]
+    Unknown {
+        /// The request.
+        id: Uuid,
+    },
+    /// A file can't be read or written.
+    #[error(transparent)]
+    File(io::Error),
     /// The client stopped waiting; an accepted request continues.
     #[error("timed out{}", .id.map(|id| format!("; request {id} continues on the platform")).unwrap_or_default())]
     TimedOut {

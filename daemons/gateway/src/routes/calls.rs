@@ -32,10 +32,9 @@ const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// Query parameters of a call.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams))]
+#[derive(Clone, Copy, Debug, Default, Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
+#[into_params(parameter_in = Query)]
 pub(super) struct Options {
     /// Seconds to wait for the result, at most `timeouts.wait`.
     #[serde(default, deserialize_with = "seconds")]
@@ -46,8 +45,8 @@ pub(super) struct Options {
 }
 
 /// Calls a deployed function with the body.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    post, path = "/v1/functions/{function}", tag = "functions", params(
+#[utoipa::path(
+    post, path = "/v1/functions/{function}", security(("token" = ["submit"])), tag = "functions", params(
         ("function" = String, Path, description = "Its name"),
         Options,
         ("Idempotency-Key" = Option<String>, Header, description = "Requests with the same key and body are accepted only once, so a client can retry safely; 1 to 255 visible ASCII characters"),
@@ -62,7 +61,7 @@ pub(super) struct Options {
         (status = 503, description = "Not accepted; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
         (status = 504, description = "Not finished by its deadline", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn call(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
@@ -77,7 +76,7 @@ pub(super) async fn call(
     let name = normal_name(&name);
     let callee = gateway.callees.find(gateway.engine.store(), &name).await?;
     let callee = callee.ok_or_else(|| unknown(&name))?;
-    let (bytes_max, limit) = if callee.is_text {
+    let (bytes_max, limit) = if callee.shape.is_text {
         (usize::try_from(callee.limits.input).unwrap_or(usize::MAX), "the function's limit of input")
     } else {
         (gateway.config.limits.body_bytes, "limits.body_bytes")
@@ -89,9 +88,10 @@ pub(super) async fn call(
     }
     let limits = expression::limits(&gateway.config.limits);
     let request = Request { caller, ..request(&name, callee, &body, options.receipt, &limits)? };
-    let Some(mut record) = submit(&gateway, id, request, wait).await? else {
-        return Ok(accepted(&headers, id));
-    };
+    let mut record = submit(&gateway, id, request, wait).await?;
+    if record.outcome.is_none() {
+        return Ok(accepted(&gateway, &headers, &record));
+    }
     let result = take_result(&gateway, &headers, &mut record, arrived)?;
     let (content_type, body) = match text_of(&result) {
         None => (JSON, result.into_bytes()),
@@ -119,7 +119,7 @@ fn request(
     receipt: bool,
     limits: &Limits,
 ) -> Result<Request, Problem> {
-    let parameters: Vec<(String, String)> = if callee.is_text {
+    let parameters: Vec<(String, String)> = if callee.shape.is_text {
         vec![("input".into(), Value::from_text(body).to_string())]
     } else {
         let operands = operands(name, &callee, body, limits)?;
@@ -138,7 +138,7 @@ fn request(
 
 /// The operands in a JSON array.
 fn operands(name: &str, callee: &Callee, body: &[u8], limits: &Limits) -> Result<Vec<String>, Problem> {
-    let count = usize::from(callee.operands);
+    let count = usize::from(callee.shape.operands);
     let operands: Vec<Parameter> = serde_json::from_slice(body).map_err(|error| {
         let example: Vec<_> = (1..=count).map(|operand| operand.to_string()).collect();
         MALFORMED_BODY.with(format!(

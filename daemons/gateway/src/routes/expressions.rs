@@ -1,7 +1,8 @@
 //! The routes for expressions: submit, read, follow, and fetch receipts.
 
 use super::requests::{
-    LOOK_EVERY, accepted, existing, finished, millis, request_id, seconds, submit, text_of, waiting,
+    LOOK_EVERY, accepted, existing, finished, millis, request_id, seconds, submit, text_of, unfinished,
+    waiting,
 };
 use crate::api::{Answer, Problem, Status, VerifiedReceipt};
 use crate::{
@@ -45,10 +46,9 @@ const GRAPH_NODES_MAX: usize = 4096;
 const FUNCTIONS_MAX: usize = 64;
 
 /// Query parameters.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams))]
+#[derive(Clone, Copy, Debug, Default, Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
+#[into_params(parameter_in = Query)]
 pub(super) struct Options {
     /// Seconds to wait for the result, at most `timeouts.wait`.
     #[serde(default, deserialize_with = "seconds")]
@@ -59,8 +59,8 @@ pub(super) struct Options {
 }
 
 /// Computes an expression.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    post, path = "/v1/expressions", tag = "expressions", params(
+#[utoipa::path(
+    post, path = "/v1/expressions", security(("token" = ["submit"])), tag = "expressions", params(
         Options,
         ("Idempotency-Key" = Option<String>, Header, description = "Requests with the same key and body are accepted only once, so a client can retry safely; 1 to 255 visible ASCII characters"),
     ),
@@ -75,7 +75,7 @@ pub(super) struct Options {
         (status = 503, description = "Not accepted; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
         (status = 504, description = "Not finished by its deadline", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn calculate_expression(
     State(gateway): State<Arc<Gateway>>,
     Query(options): Query<Options>,
@@ -89,12 +89,13 @@ pub(super) async fn calculate_expression(
     let id = request_id(&headers)?;
     let mut request = read_request(&gateway, &headers, body).await?;
     // Only functions that keep state can see it.
-    if request.functions.values().any(|callee| callee.state.is_some()) {
+    if request.uses_state() {
         request.caller = caller;
     }
-    let Some(record) = submit(&gateway, id, request, wait).await? else {
-        return Ok(accepted(&headers, id));
-    };
+    let record = submit(&gateway, id, request, wait).await?;
+    if record.outcome.is_none() {
+        return Ok(accepted(&gateway, &headers, &record));
+    }
     gateway.metrics.answered(&record, arrived.elapsed());
     let answer = answer(&gateway, &headers, record, options);
     match answer.error {
@@ -131,8 +132,9 @@ async fn read_request(gateway: &Gateway, headers: &HeaderMap, body: Body) -> Res
 }
 
 fn answer(gateway: &Gateway, headers: &HeaderMap, record: Record, options: Options) -> Answer {
-    let mut answer = Answer::accepted(record.id);
+    let mut answer = unfinished(gateway, &record);
     if let Some(outcome) = record.outcome {
+        answer.unknown = None;
         answer.nodes = Some(outcome.nodes);
         answer.elapsed_ms = Some(outcome.elapsed_ms);
         if options.timeline {
@@ -156,8 +158,8 @@ fn answer(gateway: &Gateway, headers: &HeaderMap, record: Record, options: Optio
 }
 
 /// Returns a request with its state and result.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/expressions/{id}", tag = "expressions",
+#[utoipa::path(
+    get, path = "/v1/expressions/{id}", security(("token" = ["submit"]), ("token" = ["read"])), tag = "expressions",
     params(("id" = Uuid, Path, description = "The id in the response to the submission"), Options),
     responses(
         (status = 200, description = "The request with its state and result", body = Answer),
@@ -165,7 +167,7 @@ fn answer(gateway: &Gateway, headers: &HeaderMap, record: Record, options: Optio
         (status = 410, description = "The request has expired", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "Not available; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn get_expression(
     State(gateway): State<Arc<Gateway>>,
     Path(id): Path<String>,
@@ -188,8 +190,8 @@ pub(super) async fn get_expression(
 }
 
 /// Streams a request's progress as server-sent events: `accepted`, then `done` or `failed`.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/expressions/{id}/events", tag = "expressions",
+#[utoipa::path(
+    get, path = "/v1/expressions/{id}/events", security(("token" = ["submit"]), ("token" = ["read"])), tag = "expressions",
     params(("id" = Uuid, Path, description = "The id in the response to the submission"), Options),
     responses(
         (status = 200, description = "Events, each with the request's state", content_type = "text/event-stream", body = String),
@@ -197,7 +199,7 @@ pub(super) async fn get_expression(
         (status = 404, description = "No such request", body = Problem, content_type = "application/problem+json"),
         (status = 410, description = "The request has expired", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn get_events(
     State(gateway): State<Arc<Gateway>>,
     Path(id): Path<String>,
@@ -240,15 +242,15 @@ pub(super) async fn get_events(
 }
 
 /// Returns a request's receipt, for `quorate verify`.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/receipts/{id}", tag = "expressions",
+#[utoipa::path(
+    get, path = "/v1/receipts/{id}", security(("token" = ["submit"]), ("token" = ["read"])), tag = "expressions",
     params(("id" = Uuid, Path, description = "The id in the response to the submission")),
     responses(
         (status = 200, description = "The receipt", body = Object),
         (status = 404, description = "The request does not exist, did not ask for a receipt, or is not done", body = Problem, content_type = "application/problem+json"),
         (status = 410, description = "The request has expired", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn get_receipt(
     State(gateway): State<Arc<Gateway>>,
     Path(id): Path<String>,
@@ -259,15 +261,15 @@ pub(super) async fn get_receipt(
 /// Verifies a request's receipt, and returns who signed each operation.
 ///
 /// This shows what the receipt proves. It is no substitute for `quorate verify`, which needs no trust in the platform.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/receipts/{id}/signatures", tag = "expressions",
+#[utoipa::path(
+    get, path = "/v1/receipts/{id}/signatures", security(("token" = ["submit"]), ("token" = ["read"])), tag = "expressions",
     params(("id" = Uuid, Path, description = "The id in the response to the submission")),
     responses(
         (status = 200, description = "The content of the receipt, which is valid", body = VerifiedReceipt),
         (status = 404, description = "The request does not exist, did not ask for a receipt, or is not done", body = Problem, content_type = "application/problem+json"),
         (status = 410, description = "The request has expired", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn get_signatures(
     State(gateway): State<Arc<Gateway>>,
     Path(id): Path<String>,
@@ -282,8 +284,8 @@ pub(super) async fn get_signatures(
 }
 
 /// Returns the graph of a request's operations, as `quorate plan` computes it.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/expressions/{id}/graph", tag = "expressions",
+#[utoipa::path(
+    get, path = "/v1/expressions/{id}/graph", security(("token" = ["submit"]), ("token" = ["read"])), tag = "expressions",
     params(("id" = Uuid, Path, description = "The id in the response to the submission")),
     responses(
         (status = 200, description = "The operations with their operands, and the waves in which they can run", body = Object),
@@ -291,7 +293,7 @@ pub(super) async fn get_signatures(
         (status = 410, description = "The request has expired", body = Problem, content_type = "application/problem+json"),
         (status = 413, description = "The expression has too many operations", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn get_graph(
     State(gateway): State<Arc<Gateway>>,
     Path(id): Path<String>,
@@ -336,7 +338,7 @@ impl Gateway {
             Some(_) if !record.request.receipt => "the request did not ask for a receipt",
             Some(_) => match self.engine.records().receipt(id).await? {
                 Some(receipt) => return Ok(receipt),
-                None => "the request failed, or used no function with replicas",
+                None => "the request failed, and not because a function with state refused it",
             },
         };
         Err(NO_RECEIPT.with(why))

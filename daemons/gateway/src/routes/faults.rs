@@ -13,32 +13,33 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
+use quorate_formats::group::keeps_state;
 use quorate_records::fault::{FAULTS, FailureMode, Fault, PROOFS};
 use std::sync::Arc;
 use uuid::Uuid;
 
 /// Lists the latest faults, at most a thousand, oldest first.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/faults", tag = "platform",
+#[utoipa::path(
+    get, path = "/v1/faults", security(("token" = ["read"])), tag = "platform",
     responses(
         (status = 200, description = "One entry for each fault", body = Vec<FaultStatus>),
         (status = 503, description = "The store is not available", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn faults(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<FaultStatus>>, Problem> {
     let (kept, _) = gateway.engine.store().list(FAULTS).await?;
     Ok(Json(parsed(&kept).map(status).collect()))
 }
 
 /// Returns the proof that a replica lied, for `quorate verify --fault`.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/faults/{id}/proof", tag = "platform",
+#[utoipa::path(
+    get, path = "/v1/faults/{id}/proof", security(("token" = ["read"])), tag = "platform",
     params(("id" = Uuid, Path, description = "The fault's id")),
     responses(
         (status = 200, description = "The proof, with the genesis of the replica's group", body = Object),
         (status = 404, description = "The fault does not exist or has no proof", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn proof(
     State(gateway): State<Arc<Gateway>>,
     Path(id): Path<String>,
@@ -68,6 +69,7 @@ fn status(fault: Fault) -> FaultStatus {
     let (kinds, accusers, proven_by) =
         lie.map(|lie| (lie.kinds, lie.accusers, lie.proven_by)).unwrap_or_default();
     FaultStatus {
+        alone: convicted && keeps_state(&set),
         id,
         at_ms: seconds * 1000 + u64::from(nanos / 1_000_000),
         kind,

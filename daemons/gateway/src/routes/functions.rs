@@ -1,9 +1,9 @@
 //! The routes for deployed functions: deploy a module, and list, select and remove versions.
 
-use super::{environment::read_deployment, requests::unknown};
+use super::{environment::read_deployment, requests::unknown, state::refuse_if_stopped};
 use crate::api::{
     Chosen, DeployedFunction, Deployment, FunctionEnvironment, FunctionLimits, FunctionVersion,
-    ModuleFunction, Problem,
+    ModuleFunction, Problem, Refused, Settings,
 };
 use crate::{
     extract::{Path, Query},
@@ -23,23 +23,28 @@ use quorate_records::{
     deployed::{self, ExportedFunction, FunctionRecord, NewEnvironment, NewVersion, Removal, Version},
     function_log,
 };
+use quorate_request::Shape;
+use quorate_transport::pod::Switch;
 use quorate_wasm::{Module, Signature};
 use serde::Deserialize;
 use std::sync::Arc;
+
+/// The most room for kept answers. The memory and the disk of a replica have to hold them beside the entries.
+const ANSWERS_MIB_MAX: u16 = 512;
 
 impl From<Version> for FunctionVersion {
     fn from(version: Version) -> Self {
         Self {
             version: version.version,
-            export: version.export,
-            signature: version.signature,
+            export: version.function.shape.export,
+            signature: version.function.signature,
             functions: version
                 .functions
                 .into_iter()
-                .map(|function| ModuleFunction { name: function.export, signature: function.signature })
+                .map(|function| ModuleFunction { name: function.shape.export, signature: function.signature })
                 .collect(),
-            content_type: version.content_type,
-            public: version.is_public,
+            settings: version.settings,
+            untried: false,
             limits: version.limits,
             environment: version.environment.map(|environment| FunctionEnvironment {
                 variables: environment.variables,
@@ -54,49 +59,67 @@ impl From<Version> for FunctionVersion {
 
 impl From<FunctionRecord> for DeployedFunction {
     fn from(deployed: FunctionRecord) -> Self {
-        let FunctionRecord { name, current, versions, next, .. } = deployed;
-        Self { name, current, versions: versions.into_iter().map(Into::into).collect(), next }
+        let FunctionRecord { name, current, versions, next, refused, untried, stopped, .. } = deployed;
+        let shown = |version: Version| FunctionVersion {
+            untried: untried.contains(&version.version),
+            ..version.into()
+        };
+        let refused = refused.map(|refused| Refused { version: refused.version, reason: refused.reason });
+        Self {
+            name,
+            current,
+            versions: versions.into_iter().map(shown).collect(),
+            next,
+            refused,
+            stopped,
+            would_keep: None,
+        }
     }
 }
 
+/// The response about a function after a change. If the replicas have not decided about it yet, it was only accepted.
+fn changed(status: StatusCode, deployed: FunctionRecord) -> (StatusCode, Json<DeployedFunction>) {
+    (if deployed.next.is_some() { StatusCode::ACCEPTED } else { status }, Json(deployed.into()))
+}
+
 /// Deploys a WebAssembly module as a new version of a function, which new requests call from then on.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    post, path = "/v1/functions", tag = "functions", params(Deployment),
+#[utoipa::path(
+    post, path = "/v1/functions", security(("token" = ["deploy"])), tag = "functions", params(Deployment, Settings),
     request_body(
         description = "The module, up to 4 MiB; in a form, it can have environment variables",
         content((inline(crate::api::Binary) = "application/octet-stream"), (DeploymentForm = "multipart/form-data")),
     ),
     responses(
+        (status = 200, description = "After a dry run, the function as it is", body = DeployedFunction),
+        (status = 202, description = "The replicas of its state have not switched to the version in `next` yet, nor refused it", body = DeployedFunction),
         (status = 201, description = "The function; the version in `current` is the module's", body = DeployedFunction),
         (status = 413, description = "The module is too large", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The module can't be a function, or the name or a variable can't be used", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "The cluster service, which encrypts variables, is not available", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn deploy(
     State(gateway): State<Arc<Gateway>>,
     Query(how): Query<Deployment>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<DeployedFunction>), Problem> {
-    let is_public = how.public;
+    let (is_dry, switch, settings) =
+        (how.dry_run, Switch { is_forced: how.skip_migration }, how.settings.clone());
     let (module, changes) = read_deployment(&gateway, &headers, body).await?;
     let checked = {
         let (module, gateway) = (module.clone(), Arc::clone(&gateway));
         // Compiling a large module takes long and would delay other requests.
         tokio::task::spawn_blocking(move || check(&module, how, &gateway.config)).await
     };
-    let CheckedModule { name, function, functions, content_type, limits } =
+    let CheckedModule { name, function, functions, limits } =
         checked.unwrap_or_else(|error| Err(INTERNAL.with(error.to_string())))?;
     let keeps_state = !functions.is_empty();
-    if keeps_state && !changes.is_empty() {
-        return Err(NOT_DEPLOYABLE.with("a module that keeps state can't have environment variables"));
-    }
     let mut new = NewVersion {
         function,
         functions,
-        content_type,
-        is_public,
+        settings,
+        switch,
         limits,
         environment: NewEnvironment::default(),
         module: &module,
@@ -110,14 +133,14 @@ pub(super) async fn deploy(
                  another name"
             )));
         }
-        let current = current.as_ref().and_then(FunctionRecord::environment);
-        new.environment = match current {
-            // A module that keeps state has no variables, so those of the version before end with it.
-            Some(current) if keeps_state => {
-                NewEnvironment { former: Some(current.digest.clone()), sealed: None }
-            }
-            current => gateway.new_environment(&name, current, &changes).await?,
-        };
+        current.iter().try_for_each(refuse_if_stopped)?;
+        let variables = current.as_ref().and_then(FunctionRecord::environment);
+        new.environment = gateway.new_environment(&name, variables, &changes).await?;
+        if is_dry {
+            let current = current.unwrap_or_else(|| FunctionRecord { name, ..FunctionRecord::default() });
+            let would_keep = gateway.try_version(&current, &new).await?;
+            return Ok((StatusCode::OK, Json(DeployedFunction { would_keep, ..current.into() })));
+        }
         match deployed::deploy(store, &name, &new).await {
             // Another deployment has changed the variables meanwhile.
             Err(StoreError::Conflict { .. }) => {}
@@ -126,11 +149,10 @@ pub(super) async fn deploy(
     };
     gateway.callees.forget();
     tracing::info!(function = %name, version = deployed.next.unwrap_or(deployed.current), "deployed");
-    Ok((StatusCode::CREATED, Json(gateway.settled(deployed).await?.into())))
+    Ok(changed(StatusCode::CREATED, gateway.settled(deployed).await?))
 }
 
 /// A module with its environment variables.
-#[cfg(feature = "openapi")]
 #[derive(utoipa::ToSchema)]
 #[expect(dead_code, reason = "it only describes the form")]
 pub(crate) struct DeploymentForm {
@@ -148,7 +170,6 @@ struct CheckedModule {
     function: ExportedFunction,
     /// All functions of such a module.
     functions: Vec<ExportedFunction>,
-    content_type: Option<String>,
     limits: FunctionLimits,
 }
 
@@ -188,11 +209,10 @@ fn exported(export: &str, signature: &Signature) -> ExportedFunction {
         }
         Signature::Bytes | Signature::Measure { .. } => 1,
     };
+    let (is_text, returns_number) =
+        (!matches!(signature, Signature::Numbers { .. }), matches!(signature, Signature::Measure { .. }));
     ExportedFunction {
-        export: export.to_owned(),
-        operands,
-        is_text: !matches!(signature, Signature::Numbers { .. }),
-        returns_number: matches!(signature, Signature::Measure { .. }),
+        shape: Shape { export: export.to_owned(), operands, is_text, returns_number },
         signature: signature.to_string(),
     }
 }
@@ -220,11 +240,21 @@ fn check(bytes: &Bytes, how: Deployment, config: &Config) -> Result<CheckedModul
         (how.name.clone().unwrap_or_else(|| export.clone()), exported(export, signature), Vec::new())
     };
     let is_program = exports.contains_key("_start");
-    if how.public && !is_program {
+    if how.settings.public && !is_program {
         return Err(NOT_DEPLOYABLE.with("this is no program, and only programs can be public"));
     }
-    if let Some(content_type) = &how.content_type {
-        let returns_text = |function: &ExportedFunction| function.is_text && !function.returns_number;
+    if how
+        .settings
+        .answers_mib
+        .is_some_and(|mib| !module.keeps_state() || !(1..=ANSWERS_MIB_MAX).contains(&mib))
+    {
+        let detail =
+            format!("answers_mib is for modules that keep state, and must be from 1 to {ANSWERS_MIB_MAX}");
+        return Err(NOT_DEPLOYABLE.with(detail));
+    }
+    if let Some(content_type) = &how.settings.content_type {
+        let returns_text =
+            |function: &ExportedFunction| function.shape.is_text && !function.shape.returns_number;
         if !functions.iter().chain([&function]).any(returns_text) {
             return Err(NOT_DEPLOYABLE.with("the function returns a number, which has no content type"));
         }
@@ -242,7 +272,7 @@ fn check(bytes: &Bytes, how: Deployment, config: &Config) -> Result<CheckedModul
         )));
     }
     let limits = limits(&how, config.call_limits(&name))?;
-    Ok(CheckedModule { name, function, functions, content_type: how.content_type, limits })
+    Ok(CheckedModule { name, function, functions, limits })
 }
 
 /// The function of a module that is deployed: the one with this name, or the only one.
@@ -272,10 +302,10 @@ fn chosen<'a>(module: &'a Module, export: Option<&str>) -> Result<(&'a String, &
 }
 
 /// Lists all deployed functions.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/functions", tag = "functions",
+#[utoipa::path(
+    get, path = "/v1/functions", security(("token" = ["deploy"]), ("token" = ["read"])), tag = "functions",
     responses((status = 200, description = "All functions, sorted by name", body = [DeployedFunction])),
-))]
+)]
 pub(super) async fn functions(
     State(gateway): State<Arc<Gateway>>,
 ) -> Result<Json<Vec<DeployedFunction>>, Problem> {
@@ -283,14 +313,14 @@ pub(super) async fn functions(
 }
 
 /// Returns a deployed function with its versions.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/functions/{function}", tag = "functions",
+#[utoipa::path(
+    get, path = "/v1/functions/{function}", security(("token" = ["deploy"]), ("token" = ["read"])), tag = "functions",
     params(("function" = String, Path, description = "Its name")),
     responses(
         (status = 200, description = "The function", body = DeployedFunction),
         (status = 404, description = "No such function", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn function(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
@@ -300,23 +330,25 @@ pub(super) async fn function(
 }
 
 /// Makes another version current: new requests call it.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    put, path = "/v1/functions/{function}/current", tag = "functions",
+#[utoipa::path(
+    put, path = "/v1/functions/{function}/current", security(("token" = ["deploy"])),
+    tag = "functions",
     params(("function" = String, Path, description = "Its name")),
     request_body = Chosen,
     responses(
+        (status = 202, description = "The replicas of its state have not switched to the version in `next` yet, nor refused it", body = DeployedFunction),
         (status = 200, description = "The function", body = DeployedFunction),
         (status = 404, description = "No such function or version", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn choose(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<DeployedFunction>, Problem> {
+) -> Result<(StatusCode, Json<DeployedFunction>), Problem> {
     let body = gateway.bodies.read_small(&headers, body).await?;
-    let Chosen { version } = serde_json::from_slice(&body)
+    let Chosen { version, skip_migration } = serde_json::from_slice(&body)
         .map_err(|error| MALFORMED_BODY.with(format!("{error}; expected {{\"version\": 1}}")))?;
     let store = gateway.engine.store();
     let unknown = || UNKNOWN_VERSION.with(format!("there is no version {version} of `{name:.80}`"));
@@ -325,16 +357,18 @@ pub(super) async fn choose(
     {
         return Err(KEEPS_STATE.with(format!("`{name}` keeps state, which version {version} can't continue")));
     }
-    let deployed = deployed::choose(store, &name, version).await?.ok_or_else(unknown)?;
+    refuse_if_stopped(&deployed)?;
+    let deployed = deployed::choose(store, &name, version, Switch { is_forced: skip_migration })
+        .await?
+        .ok_or_else(unknown)?;
     gateway.callees.forget();
-    Ok(Json(gateway.settled(deployed).await?.into()))
+    Ok(changed(StatusCode::OK, gateway.settled(deployed).await?))
 }
 
 /// Query parameters of a removal.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams))]
+#[derive(Clone, Copy, Debug, Default, Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
+#[into_params(parameter_in = Query)]
 pub(super) struct RemovalOptions {
     /// Deletes the state, too. Without this, a function that keeps state is not removed.
     #[serde(default)]
@@ -342,15 +376,15 @@ pub(super) struct RemovalOptions {
 }
 
 /// Removes a function with all its versions. Accepted requests that have not started fail.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    delete, path = "/v1/functions/{function}", tag = "functions",
+#[utoipa::path(
+    delete, path = "/v1/functions/{function}", security(("token" = ["deploy"])), tag = "functions",
     params(("function" = String, Path, description = "Its name"), RemovalOptions),
     responses(
         (status = 204, description = "The function or version was removed"),
         (status = 404, description = "No such function", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "The function keeps state", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn remove(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
@@ -373,8 +407,9 @@ pub(super) async fn remove(
 }
 
 /// Removes one version that is not current.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    delete, path = "/v1/functions/{function}/versions/{version}", tag = "functions",
+#[utoipa::path(
+    delete, path = "/v1/functions/{function}/versions/{version}", security(("token" = ["deploy"])),
+    tag = "functions",
     params(
         ("function" = String, Path, description = "Its name"),
         ("version" = u32, Path, description = "The version's number"),
@@ -384,7 +419,7 @@ pub(super) async fn remove(
         (status = 404, description = "No such function or version", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "The version is current", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn remove_version(
     State(gateway): State<Arc<Gateway>>,
     Path((name, version)): Path<(String, u32)>,

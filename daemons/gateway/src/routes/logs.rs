@@ -12,10 +12,9 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 /// Query parameters.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams))]
+#[derive(Clone, Copy, Debug, Default, Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
+#[into_params(parameter_in = Query)]
 pub(super) struct Options {
     /// Leaves out what an earlier answer contained, whose `next` this is.
     #[serde(default)]
@@ -26,15 +25,15 @@ pub(super) struct Options {
 }
 
 /// Returns what a function wrote to its log.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/functions/{function}/logs", tag = "functions",
+#[utoipa::path(
+    get, path = "/v1/functions/{function}/logs", security(("token" = ["deploy"]), ("token" = ["read"])), tag = "functions",
     params(("function" = String, Path, description = "Its name"), Options),
     responses(
         (status = 200, description = "The log as far as it is kept, or what is new in it", body = LogPart),
         (status = 404, description = "No such function", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "Not available; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn logs(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,

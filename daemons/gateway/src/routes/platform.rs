@@ -46,13 +46,13 @@ const SCALE_TIMEOUT: Duration = Duration::from_secs(5);
 const DEAD_LETTERS: usize = 100;
 
 /// Lists the platform's processes: daemons, workers and replicas.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/status", tag = "platform",
+#[utoipa::path(
+    get, path = "/v1/status", security(("token" = ["read"])), tag = "platform",
     responses(
         (status = 200, description = "One entry for each process", body = Vec<ProcessStatus>),
         (status = 503, description = "The store is not available", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<ProcessStatus>>, Problem> {
     let store = gateway.engine.store();
     let (daemons, sets) = tokio::try_join!(store.list(DAEMONS), store.list(SETS))?;
@@ -77,18 +77,10 @@ pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
 fn of_daemon(daemon: DaemonRecord) -> ProcessStatus {
     ProcessStatus {
         daemon: daemon.daemon,
-        function: None,
-        set: None,
-        index: None,
         pid: Some(daemon.pid),
-        pod: None,
         address: daemon.address,
         state: "ready".into(),
-        incarnation: None,
-        view: None,
-        primary: None,
-        state_bytes: None,
-        time_ahead_s: None,
+        ..ProcessStatus::default()
     }
 }
 
@@ -97,7 +89,6 @@ fn of_member(daemon: &str, set: &SetRecord, member: &Member) -> ProcessStatus {
         daemon: daemon.into(),
         function: Some(set.function.name().into()),
         set: Some(set.name.clone()),
-        index: None,
         pid: member.pid,
         pod: Some(member.pod.clone()),
         address: member.address.clone(),
@@ -108,16 +99,13 @@ fn of_member(daemon: &str, set: &SetRecord, member: &Member) -> ProcessStatus {
         }
         .into(),
         incarnation: Some(member.incarnation),
-        view: None,
-        primary: None,
-        state_bytes: None,
-        time_ahead_s: None,
+        ..ProcessStatus::default()
     }
 }
 
 /// The status of a set's worker. A healthy worker has the state of its set.
 fn of_worker(set: &SetRecord) -> ProcessStatus {
-    let mut status = of_member("worker", set, &set.worker);
+    let mut status = ProcessStatus { stopped: set.stopped(), ..of_member("worker", set, &set.worker) };
     if set.worker.state == MemberState::Ready {
         status.state = match set.state {
             SetState::Starting => "starting",
@@ -146,6 +134,8 @@ fn of_replica(
         view: view.map(|status| status.view),
         primary: view.map(|status| status.leads),
         state_bytes: view.and_then(|status| status.state_bytes),
+        answer_bytes: view.and_then(|status| status.answer_bytes),
+        answer_bytes_max: view.and_then(|status| status.answer_bytes_max),
         time_ahead_s: view.map(|status| status.time_ahead_s).filter(|seconds| *seconds > 0),
         ..member
     }
@@ -160,13 +150,13 @@ pub(super) async fn view_of(network: &Network, replica: &Member) -> Option<Repli
 }
 
 /// Lists the queues with their numbers of messages.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/queues", tag = "platform",
+#[utoipa::path(
+    get, path = "/v1/queues", security(("token" = ["read"])), tag = "platform",
     responses(
         (status = 200, description = "One entry for each queue", body = Vec<QueueStatus>),
         (status = 503, description = "The queues are not available", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn queues(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<QueueStatus>>, Problem> {
     let mut all = Vec::new();
     for name in gateway.engine.queues.names().await? {
@@ -183,14 +173,15 @@ pub(super) async fn queues(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
 }
 
 /// Lists a queue's oldest dead letters, at most a hundred.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/queues/{queue}/dead-letters", tag = "platform",
+#[utoipa::path(
+    get, path = "/v1/queues/{queue}/dead-letters", security(("token" = ["admin"])),
+    tag = "platform",
     params(("queue" = String, Path, description = "The queue's name")),
     responses(
         (status = 200, description = "Dead letters, oldest first", body = Vec<DeadMessage>),
         (status = 404, description = "No such queue", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn dead_letters(
     State(gateway): State<Arc<Gateway>>,
     Path(queue): Path<String>,
@@ -205,14 +196,14 @@ pub(super) async fn dead_letters(
 }
 
 /// Returns all dead letters to their queue.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    post, path = "/v1/queues/{queue}/redrive", tag = "platform",
+#[utoipa::path(
+    post, path = "/v1/queues/{queue}/redrive", security(("token" = ["admin"])), tag = "platform",
     params(("queue" = String, Path, description = "The queue's name")),
     responses(
         (status = 200, description = "The messages are back on their queue", body = Redriven),
         (status = 404, description = "No such queue", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn redrive(
     State(gateway): State<Arc<Gateway>>,
     Path(queue): Path<String>,
@@ -222,8 +213,9 @@ pub(super) async fn redrive(
 }
 
 /// Sets a function's number of worker sets.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    put, path = "/v1/functions/{function}/scale", tag = "platform",
+#[utoipa::path(
+    put, path = "/v1/functions/{function}/scale", security(("token" = ["admin"])),
+    tag = "platform",
     params(("function" = String, Path, description = "Its name, such as `add`")),
     request_body = Scale,
     responses(
@@ -232,7 +224,7 @@ pub(super) async fn redrive(
         (status = 404, description = "No such function", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "The cluster service is not available", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn scale(
     State(gateway): State<Arc<Gateway>>,
     Path(function): Path<String>,
@@ -336,22 +328,22 @@ impl Gateway {
 }
 
 /// Succeeds if the gateway's process answers.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/healthz", tag = "platform",
+#[utoipa::path(
+    get, path = "/healthz", security(()), tag = "platform",
     responses((status = 200, description = "The process answers", body = Health)),
-))]
+)]
 pub(super) async fn healthz() -> Json<Health> {
     Json(Health { status: "ok".into() })
 }
 
 /// Succeeds if the gateway can accept requests: it is not shutting down, its disk has room, and its engine answers.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/readyz", tag = "platform",
+#[utoipa::path(
+    get, path = "/readyz", security(()), tag = "platform",
     responses(
         (status = 200, description = "The gateway is ready", body = Health),
         (status = 503, description = "The gateway is not ready", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn readyz(State(gateway): State<Arc<Gateway>>) -> Result<Json<Health>, Problem> {
     if *gateway.leaving.borrow() {
         return Err(UNAVAILABLE.with("the gateway is shutting down"));
@@ -362,10 +354,10 @@ pub(super) async fn readyz(State(gateway): State<Arc<Gateway>>) -> Result<Json<H
 }
 
 /// Returns the metrics of this process in Prometheus' text format.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/metrics", tag = "platform",
+#[utoipa::path(
+    get, path = "/metrics", security(("token" = ["read"])), tag = "platform",
     responses((status = 200, description = "Metrics", body = String, content_type = "text/plain")),
-))]
+)]
 pub(super) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     gateway.measure_queues().await;
     monitor::metrics().await

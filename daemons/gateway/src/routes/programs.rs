@@ -47,7 +47,7 @@ pub(super) async fn run(
     let name = place.get("function").map(|name| normal_name(name).into_owned()).unwrap_or_default();
     let callee = gateway.callees.find(gateway.engine.store(), &name).await?;
     let callee = callee.ok_or_else(|| unknown(&name))?;
-    if callee.export != "_start" {
+    if callee.shape.export != "_start" {
         return Err(NOT_A_PROGRAM.with(format!("call `{name}` with POST /v1/functions/{name}")));
     }
     let bytes_max = usize::try_from(callee.limits.input).unwrap_or(usize::MAX);
@@ -60,20 +60,29 @@ pub(super) async fn run(
         parameters: [(VARIABLES.into(), text(variables.as_bytes())), ("body".into(), text(&body))].into(),
         digits: None,
         receipt: false,
-        functions: [(name, quorate_request::Callee { operands: 2, ..callee })].into(),
+        functions: [(name, quorate_request::Callee { shape: callee.shape.clone().for_request(), ..callee })]
+            .into(),
         caller,
     };
     let id = request_id(&head.headers)?;
     let wait = preferred_wait(&head.headers, gateway.config.timeouts.wait);
-    let Some(mut record) = submit(&gateway, id, request, wait).await? else {
-        return Ok(accepted(&head.headers, id));
-    };
+    let mut record = submit(&gateway, id, request, wait).await?;
+    if record.outcome.is_none() {
+        return Ok(accepted(&gateway, &head.headers, &record));
+    }
     let result = take_result(&gateway, &head.headers, &mut record, arrived).map_err(|problem| {
         // Whatever the client sent, the program should have answered.
         let status = if problem.status == 422 { StatusCode::BAD_GATEWAY.as_u16() } else { problem.status };
         Problem { status, ..problem }
     })?;
-    let mut response = answer(&text_of(&result).unwrap_or_default())?;
+    let mut response = answer(&text_of(&result).unwrap_or_default()).map_err(|problem| {
+        let kept = if record.request.uses_state() {
+            "; it has ended well, so its changes of the state took effect"
+        } else {
+            ""
+        };
+        Problem { detail: problem.detail + kept, id: Some(id), ..problem }
+    })?;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_LOCATION, location(&head.headers, id));
     // A program's page may do what it likes, but not act as one of the gateway's.

@@ -5,7 +5,7 @@
 //! the same anyway, because a request's id is derived from its token.
 
 use quorate_dag::{Limits, Value};
-use quorate_request::Request;
+use quorate_request::{InputKind, Request};
 
 /// The parameter with the environment variables of a request to a program, a line for each.
 pub(super) const VARIABLES: &str = "request";
@@ -36,8 +36,7 @@ pub(super) fn difference(stored: &Request, request: &Request) -> Option<&'static
 
 /// The environment variables of a request to a program; `None` for other requests.
 fn variables(request: &Request) -> Option<Value> {
-    // In expressions, a program has one operand.
-    request.functions.values().find(|callee| callee.export == "_start" && callee.operands == 2)?;
+    request.functions.values().find(|callee| callee.shape.input() == InputKind::Request)?;
     let variables = Value::read(request.parameters.get(VARIABLES)?, &Limits::default()).ok()?;
     variables.as_text().is_some().then_some(variables)
 }

@@ -5,7 +5,7 @@ use crate::api::{Answer, Problem};
 use crate::{
     access::bearer,
     gateway::Gateway,
-    problem::{EXPIRED, KEY_REUSED, MALFORMED_KEY, MALFORMED_QUERY, UNKNOWN_FUNCTION, UNKNOWN_ID},
+    problem::{EXPIRED, KEY_REUSED, MALFORMED_KEY, MALFORMED_QUERY, STOPPED, UNKNOWN_FUNCTION, UNKNOWN_ID},
     waiters::Waiter,
 };
 use axum::{
@@ -49,15 +49,20 @@ pub(super) fn waiting(seconds: Option<f64>, longest: Duration) -> Result<Option<
     seconds.map(wait).transpose()
 }
 
-/// Stores a request, and waits for its end if the client wants to. Returns the finished record, or `None` when there is
-/// none yet.
+/// Stores a request, and waits for its end if the client wants to. Returns the record as it is then.
 pub(super) async fn submit(
     gateway: &Gateway,
     id: Uuid,
     request: Request,
     wait: Option<Duration>,
-) -> Result<Option<Record>, Problem> {
+) -> Result<Record, Problem> {
     let until = wait.map(|wait| Instant::now() + wait);
+    // Requests would pile up without an outcome. One that was accepted before is answered as always.
+    if let Some(why) = gateway.callees.stopped(request.functions.keys())
+        && matches!(gateway.engine.records().get(id).await?, Lookup::Unknown)
+    {
+        return Err(STOPPED.with(why));
+    }
     gateway.admission.admit(gateway.engine.records(), gateway.config.limits.accepted).await?;
 
     // Registered before the request is sent, so that no notification is missed.
@@ -79,11 +84,10 @@ pub(super) async fn submit(
         }
         Created::Expired => return Err(EXPIRED.with(format!("request {id} has expired"))),
     };
-    let record = match (until, waiter) {
-        (Some(until), Some(waiter)) => finished(gateway, waiter, record, until).await?,
-        _ => record,
-    };
-    Ok(Some(record).filter(|record| record.outcome.is_some()))
+    match (until, waiter) {
+        (Some(until), Some(waiter)) => finished(gateway, waiter, record, until).await,
+        _ => Ok(record),
+    }
 }
 
 /// The id of a new request. With an `Idempotency-Key`, it is derived from the client's token and the key. A
@@ -175,9 +179,16 @@ pub(super) fn location(headers: &HeaderMap, id: Uuid) -> HeaderValue {
     HeaderValue::from_str(&format!("{prefix}/v1/expressions/{id}")).expect("all parts are visible ASCII")
 }
 
-pub(super) fn accepted(headers: &HeaderMap, id: Uuid) -> Response {
-    let answer = Json(Answer::accepted(id));
-    (StatusCode::ACCEPTED, [(header::LOCATION, location(headers, id))], answer).into_response()
+/// The answer about a request without an outcome.
+pub(super) fn unfinished(gateway: &Gateway, record: &Record) -> Answer {
+    let is_overdue = record.request.uses_state() && gateway.engine.records().now_ms() > record.deadline_ms;
+    let why = "the replicas have not said yet whether the request took effect; do not send it with another key, but ask again";
+    Answer { unknown: is_overdue.then(|| why.to_owned()), ..Answer::accepted(record.id) }
+}
+
+pub(super) fn accepted(gateway: &Gateway, headers: &HeaderMap, record: &Record) -> Response {
+    let answer = Json(unfinished(gateway, record));
+    (StatusCode::ACCEPTED, [(header::LOCATION, location(headers, record.id))], answer).into_response()
 }
 
 /// Takes the result of a finished call out of its record.

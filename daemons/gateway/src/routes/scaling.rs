@@ -8,13 +8,13 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 /// Returns the autoscaler's latest observation and decision for each function.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/scaling", tag = "platform",
+#[utoipa::path(
+    get, path = "/v1/scaling", security(("token" = ["read"])), tag = "platform",
     responses(
         (status = 200, description = "One entry for each function that the autoscaler has observed", body = Vec<ScalingStatus>),
         (status = 503, description = "The store is not available", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn scaling(
     State(gateway): State<Arc<Gateway>>,
 ) -> Result<Json<Vec<ScalingStatus>>, Problem> {
@@ -23,10 +23,9 @@ pub(super) async fn scaling(
 }
 
 /// Query parameters of the history.
-#[derive(Debug, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams))]
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
+#[into_params(parameter_in = Query)]
 pub(super) struct Of {
     /// The function's name, such as `add`.
     function: String,
@@ -34,13 +33,13 @@ pub(super) struct Of {
 
 /// Returns the autoscaler's observations and decisions for one function in the last hour, as far as this gateway has
 /// heard them.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/scaling/history", tag = "platform", params(Of),
+#[utoipa::path(
+    get, path = "/v1/scaling/history", security(("token" = ["read"])), tag = "platform", params(Of),
     responses(
         (status = 200, description = "Oldest first; empty for a function that the autoscaler has not observed", body = Vec<ScalingStatus>),
         (status = 400, description = "The query is malformed", body = Problem, content_type = "application/problem+json"),
     ),
-))]
+)]
 pub(super) async fn scaling_history(
     State(gateway): State<Arc<Gateway>>,
     Query(of): Query<Of>,

@@ -79,7 +79,13 @@ async fn only_tokens_that_may_read_logs_show_what_a_failed_function_wrote() {
     let bench = Fixture::idle(|config| config.gateway.tokens = Some(path)).await;
     let (_, text) = bench.send_with(Method::POST, "/v1/expressions", &bearer(&submit), SUM).await;
     let (id, log) = (super::answer(&text).id, Some("panicked at main.rs:1".to_owned()));
-    let failure = Failure { kind: "trap".into(), detail: "it panicked".into(), span: None, log: log.clone() };
+    let failure = Failure {
+        kind: "trap".into(),
+        detail: "it panicked".into(),
+        span: None,
+        log: log.clone(),
+        effects: None,
+    };
     let outcome = Outcome { result: Err(failure), nodes: 1, elapsed_ms: 1.0, timeline: Vec::new() };
     bench.engine.records().finish(id, outcome, None).await.expect("finishes");
     for (token, expected) in [(submit, None), (read, log.clone()), (admin, log)] {

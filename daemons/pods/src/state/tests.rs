@@ -1,14 +1,25 @@
-//! Operations on a real state, as a replica executes them.
+//! Orders on a real state, as a replica executes them.
 
 use super::*;
-use quorate_formats::function::Call;
-use quorate_pbft::{ClientId, Sequence};
-use quorate_request::FunctionLimits;
+use quorate_dag::{Limits, Value};
+use quorate_formats::{
+    environment::VariableChanges,
+    function::{self, Answer, state as former},
+    state::{
+        Attempt, Call, CallId, Code, Content, Fate, Install, Origin, Refusal, Release, Staged, Switch,
+        refusal,
+    },
+};
+use quorate_pbft::ClientId;
+use quorate_request::{FunctionLimits, InputKind};
+use sha2::{Digest as _, Sha256};
 
-const KEEP_S: u32 = 60;
+const KEEP_S: u64 = 600;
+const SECOND_NS: u64 = 1_000_000_000;
+const WEEK_MS: u64 = 7 * 86_400_000;
 
 /// Counts in one byte. `migrate` is the body of the function with this name.
-fn counter(migrate: &str) -> Vec<u8> {
+pub(super) fn counter(migrate: &str) -> Vec<u8> {
     let text = format!(
         r#"(module
             (import "quorate" "output" (func $output (param i32 i32)))
@@ -26,145 +37,306 @@ fn counter(migrate: &str) -> Vec<u8> {
             (func (export "value")
                 (drop (call $get (i32.const 0) (i32.const 1) (i32.const 1) (i32.const 1)))
                 (call $output (i32.const 1) (i32.const 1)))
+            (func (export "long") (call $add (i32.const 1)) (call $output (i32.const 1) (i32.const 5000)))
             (func (export "migrate") {migrate}))"#
     );
     wat::parse_str(text).expect("it is valid")
 }
 
+/// The same without a `migrate`.
+fn plain_counter() -> Vec<u8> {
+    let (mut module, name) = (counter(""), b"migrate");
+    let at = module.windows(name.len()).position(|part| part == name).expect("it is exported");
+    module[at] = b'_';
+    module
+}
+
 struct Replica {
     module: StateModule,
     state: State,
-    code: InstalledCode,
-    now: u64,
+    release: Release,
+    context: Context,
 }
 
 impl Replica {
+    fn empty() -> Self {
+        let key = EnvironmentKey::new(b"key").for_state("counter-s1");
+        let module =
+            StateModule::new("counter-s1-0".into(), Module::new(&counter("")).expect("valid"), Some(&key));
+        let code = Code { module: [0; 32], environment: None, limits: FunctionLimits::default() };
+        let release = Release { version: 0, code, keep_s: KEEP_S, answer_bytes_max: 1 << 20 };
+        let context = Context { client: ClientId(0), time: SECOND_NS, sequence: Sequence(0), version: 1 };
+        Self { module, state: State::default(), release, context }
+    }
+
     fn new(module: &[u8]) -> Self {
-        let compiled = Module::new(module).expect("it can be a function");
-        let code = InstalledCode {
-            version: 1,
-            module: compiled.digest(),
-            limits: FunctionLimits::default(),
-            keep_s: KEEP_S,
-        };
-        let module_with_state = StateModule::new("counter-s1-0".into(), compiled);
-        let mut replica = Self { module: module_with_state, state: State::default(), code, now: 1 };
-        assert_eq!(replica.install(1, module), (1, None));
+        let mut replica = Self::empty();
+        assert_eq!(replica.install(1, module, false), None);
         replica
     }
 
-    fn context(&self) -> Context {
-        Context { client: ClientId(0), time: self.now, sequence: Sequence(self.now), version: 0 }
+    fn raw(&mut self, order: &[u8]) -> Bytes {
+        (self.context.time, self.context.sequence) = (self.context.time + 1, self.context.sequence.next());
+        self.module.execute(&self.context, order, &mut self.state).0
     }
 
-    fn execute(&mut self, operation: &StateOperation<'_>) -> Answer {
-        self.now += 1;
-        let (answer, _) = self.module.execute(&self.context(), &operation.to_bytes(), &mut self.state);
-        Answer::from_bytes(&answer).expect("an answer")
+    fn execute(&mut self, order: &Order) -> Reply {
+        Reply::from_bytes(self.raw(&order.to_bytes())).expect("a reply")
     }
 
-    /// The version that is current afterwards, and why it is not the new one.
-    fn install(&mut self, version: u32, module: &[u8]) -> (u32, Option<CallError>) {
-        let code = InstalledCode { version, module: Sha256::digest(module).into(), ..self.code };
-        let Answer::Value(answer) = self.execute(&StateOperation::Install { code, module }) else {
-            panic!("the module can be installed");
-        };
-        let (now, error) = InstalledCode::read(&answer).expect("settings");
-        self.code = now;
-        (now.version, CallError::from_bytes(error))
+    fn read(&self, order: &Order) -> Reply {
+        Reply::from_bytes(self.module.read(&self.context, &order.to_bytes(), &self.state).0).expect("a reply")
     }
 
-    fn asked(&self, node: u32, export: &'static str) -> StateOperation<'static> {
-        static INPUT: std::sync::LazyLock<Vec<u8>> =
-            std::sync::LazyLock::new(|| Value::from_text("").to_bytes());
-        let InstalledCode { module, limits, .. } = self.code;
-        let operands = vec![&**INPUT];
-        let call = Call { module, environment: None, export, digits_max: 100, limits, operands };
-        StateOperation::Call(StateCall { id: CallId { request: [7; 16], node }, caller: "ada", call })
+    fn status(&self) -> Status {
+        Books::of(&self.state).status()
     }
 
-    fn call(&mut self, node: u32, export: &'static str) -> Option<u8> {
-        let asked = self.asked(node, export);
-        byte(&self.execute(&asked))
+    fn installing(&self, version: u32, module: &[u8], is_forced: bool) -> Install {
+        let code = Code { module: Sha256::digest(module).into(), ..self.release.code };
+        let (release, module) = (Release { version, code, ..self.release }, Bytes::copy_from_slice(module));
+        Install { release, module, variables: Bytes::new(), is_forced, is_successor: false }
     }
 
-    fn read(&self, node: u32, export: &'static str) -> Answer {
-        let (answer, _) =
-            self.module.read(&self.context(), &self.asked(node, export).to_bytes(), &self.state);
-        Answer::from_bytes(&answer).expect("an answer")
+    /// Why the version was refused.
+    fn install(&mut self, version: u32, module: &[u8], is_forced: bool) -> Option<Refusal> {
+        refused(self.execute(&Order::Install(self.installing(version, module, is_forced))))
+    }
+
+    /// The fate of a first attempt, and the byte that the function wrote.
+    fn call(&mut self, node: u32, export: &str) -> (Fate, Option<u8>) {
+        answered(self.execute(&Order::Call(call(node, export))))
+    }
+
+    fn attempt(&mut self, attempt: Attempt, node: u32, export: &str) -> Reply {
+        self.execute(&Order::Call(Call { attempt, ..call(node, export) }))
+    }
+
+    fn value(&self) -> Option<u8> {
+        Books::of(&self.state).live.list(&self.state, &[]).entries.first().map(|(_, value)| value[0])
     }
 }
 
-/// The only byte that a function wrote.
-fn byte(answer: &Answer) -> Option<u8> {
-    let Answer::Value(value) = answer else { return None };
-    let value = Value::from_bytes(value, &Limits::default()).expect("a value");
-    value.as_text().and_then(|text| text.first().copied())
+/// The first attempt at a call, whose request was accepted at the time of its number.
+fn call(node: u32, export: &str) -> Call {
+    let operands = vec![Value::from_text("").to_bytes().into()];
+    let content = Content {
+        caller: "ada".into(),
+        export: export.into(),
+        digits_max: 100,
+        input: InputKind::Bytes,
+        operands,
+    };
+    Call {
+        id: CallId { request: [7; 16], node },
+        accepted_ms: node.into(),
+        attempt: Attempt::First,
+        content: Some(content),
+    }
+}
+
+fn refused(reply: Reply) -> Option<Refusal> {
+    match reply {
+        Reply::Done(_) => None,
+        Reply::Refused((_, refusal)) => Some(refusal),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn answered(reply: Reply) -> (Fate, Option<u8>) {
+    let Reply::Answered(answered) = reply else { panic!("{reply:?}") };
+    let Ok(Answer::Value(value)) = Answer::from_bytes(&answered.answer) else { return (answered.fate, None) };
+    (
+        answered.fate,
+        Value::from_bytes(&value, &Limits::default()).expect("a value").as_text().map(|text| text[0]),
+    )
 }
 
 #[test]
-fn a_repeated_call_has_one_effect_while_it_can_be_repeated() {
+fn every_attempt_gets_the_reply_of_the_first_one() {
     let mut replica = Replica::new(&counter(""));
-    assert_eq!((replica.call(1, "count"), replica.call(2, "count")), (Some(1), Some(2)));
-    assert_eq!(replica.call(1, "count"), Some(1), "the answer of the first time");
-    assert_eq!(byte(&replica.read(2, "count")), Some(2), "also when it is only read");
-    // A clock that jumps by a day is no reason to forget.
-    replica.now += 86_400_000_000_000;
-    assert_eq!((replica.call(3, "count"), replica.call(1, "count")), (Some(3), Some(1)));
-    for node in 4..4 + 2 * KEEP_S {
-        replica.now += STEP_NS;
-        replica.call(node, "count");
+    let exports = ["count", "value", "count_and_fail"];
+    let first: Vec<_> =
+        (1..).zip(exports).map(|(node, export)| replica.attempt(Attempt::First, node, export)).collect();
+    let fates = [(Fate::Changed, Some(1)), (Fate::Read, Some(1)), (Fate::Refused, None)];
+    assert_eq!(first.iter().cloned().map(answered).collect::<Vec<_>>(), fates);
+    assert!(
+        matches!(&first[2], Reply::Answered(it) if it.answer == refusal("n").to_bytes()),
+        "receipts rely on it"
+    );
+    assert_eq!(replica.install(2, &counter("(call $add (i32.const 9))"), false), None);
+    for attempt in [Attempt::First, Attempt::Again, Attempt::Last] {
+        let again = (1..).zip(exports).map(|(node, export)| replica.attempt(attempt, node, export));
+        assert_eq!(again.collect::<Vec<_>>(), first, "with its position and its code");
     }
-    assert_eq!(replica.call(1, "value"), Some(u8::try_from(3 + 2 * KEEP_S).expect("it is small")));
-    let kept = ANSWERS.range(&replica.state, ..).count();
-    assert!((KEEP_S as usize..KEEP_S as usize + 3).contains(&kept), "{kept} answers");
-    assert_eq!(EXPIRIES.range(&replica.state, ..).count(), kept);
+    assert_eq!(replica.value(), Some(10));
 }
 
 #[test]
-fn only_a_call_without_effect_is_answered_without_order() {
+fn a_call_that_was_given_up_is_never_executed() {
+    let mut replica = Replica::new(&counter(""));
+    for attempt in [Attempt::Last, Attempt::First, Attempt::Again] {
+        assert_eq!(replica.attempt(attempt, 1, "count"), Reply::Unanswered(Fate::Cancelled));
+    }
+    assert_eq!(replica.value(), None);
+}
+
+#[test]
+fn answers_leave_with_time_but_not_with_a_jump_and_are_then_unknown() {
     let mut replica = Replica::new(&counter(""));
     replica.call(1, "count");
-    assert_eq!(byte(&replica.read(2, "value")), Some(1));
-    assert_eq!(replica.read(2, "count"), Answer::NeedsOrder);
-    assert_eq!(replica.call(3, "value"), Some(1));
+    replica.context.time += 86_400 * SECOND_NS;
+    replica.execute(&Order::Tidy);
+    assert_eq!(answered(replica.attempt(Attempt::Last, 1, "count")), (Fate::Changed, Some(1)));
+    for _ in 0..KEEP_S / 15 {
+        replica.context.time += 15 * SECOND_NS;
+        replica.execute(&Order::Tidy);
+    }
+    assert_eq!(replica.status().answer_bytes, 0, "without further calls");
+    for attempt in [Attempt::Again, Attempt::Last] {
+        assert_eq!(replica.attempt(attempt, 1, "count"), Reply::Forgotten);
+    }
+    // The clock of the gateway was set back.
+    assert_eq!(replica.call(0, "count"), (Fate::Changed, Some(2)));
 }
 
 #[test]
-fn a_call_that_fails_changes_nothing() {
+fn answers_stay_within_their_limit_and_long_ones_leave_first() {
+    let mut replica = Replica::empty();
+    replica.release.answer_bytes_max = 40_000;
+    replica.install(1, &counter(""), false);
+    (1..=20).for_each(|node| assert_eq!(replica.call(node, "long").0, Fate::Changed));
+    assert_eq!(replica.attempt(Attempt::Again, 1, "long"), Reply::Unanswered(Fate::Changed));
+    assert_eq!(answered(replica.attempt(Attempt::Again, 20, "long")), (Fate::Changed, Some(20)));
+    for node in 21..400 {
+        replica.call(node, "value");
+        assert!(replica.status().answer_bytes <= 40_000);
+    }
+    assert_eq!((replica.attempt(Attempt::Again, 20, "long"), replica.value()), (Reply::Forgotten, Some(20)));
+}
+
+#[test]
+fn a_key_is_repeated_or_refused_while_it_lives_and_is_new_afterwards() {
     let mut replica = Replica::new(&counter(""));
     replica.call(1, "count");
-    let before = Totals::of(&replica.state);
-    assert_eq!(replica.call(2, "count_and_fail"), None);
-    assert_eq!(Totals::of(&replica.state), before);
-    assert_eq!(replica.call(3, "value"), Some(1));
+    let mut later =
+        |accepted_ms, export| replica.execute(&Order::Call(Call { accepted_ms, ..call(1, export) }));
+    assert_eq!(answered(later(9000, "count")), (Fate::Changed, Some(1)));
+    assert_eq!(later(9000, "long"), Reply::KeyReused);
+    assert_eq!(answered(later(WEEK_MS, "long")), (Fate::Changed, Some(2)));
 }
 
 #[test]
-fn a_new_version_migrates_the_state_or_the_former_one_stays() {
-    let mut replica = Replica::new(&counter("(unreachable)"));
+fn only_a_function_that_has_never_written_is_answered_without_order() {
+    let mut replica = Replica::new(&counter(""));
+    assert_eq!(replica.read(&Order::Call(call(1, "count"))), Reply::NeedsOrder(true));
     replica.call(1, "count");
+    assert!(matches!(replica.read(&Order::Call(call(2, "value"))), Reply::Read(_)));
+    assert_eq!(
+        replica.read(&Order::Call(Call { attempt: Attempt::Again, ..call(2, "value") })),
+        Reply::NeedsOrder(false)
+    );
+    // It would be refused for its operands, and change nothing.
+    let mut wrong = call(2, "count");
+    wrong.content.iter_mut().for_each(|content| content.operands.clear());
+    assert_eq!(replica.read(&Order::Call(wrong)), Reply::NeedsOrder(true));
+}
+
+#[test]
+fn a_module_without_migration_goes_back_across_one_only_by_force() {
+    let (old, new) = (plain_counter(), counter("(call $add (i32.const 9))"));
+    let mut replica = Replica::new(&old);
+    assert_eq!(
+        (replica.install(2, &counter(""), false), replica.install(1, &old, false)),
+        (None, None),
+        "nothing changed"
+    );
+    let tried = replica.execute(&Order::Try(replica.installing(3, &new, false)));
+    assert!(matches!(tried, Reply::Done(status) if status.entries == 1) && replica.value().is_none());
+    assert_eq!(replica.install(3, &new, false), None);
+    for version in [1, 4] {
+        assert_eq!(replica.install(version, &old, false), Some(Refusal::GoesBack(3)));
+    }
+    assert_eq!((replica.install(1, &old, true), replica.value()), (None, Some(9)));
     let failing = counter("(call $add (i32.const 9)) (call $fail (i32.const 0) (i32.const 1))");
-    assert_eq!(replica.install(2, &failing), (1, Some(CallError::Failed("n".into()))));
-    assert_eq!(replica.call(2, "value"), Some(1));
-    let tenfold = counter("(call $add (i32.const 9))");
-    assert_eq!(replica.install(3, &tenfold), (3, None));
-    assert_eq!(replica.install(3, &tenfold), (3, None), "the same again changes nothing");
-    assert_eq!(replica.call(3, "count"), Some(11));
-    // A replica that has just started finds the module in the state.
-    replica.module = StateModule::new("counter-s1-0".into(), Module::new(&failing).expect("valid"));
-    assert_eq!(replica.call(4, "count"), Some(12));
+    assert!(matches!(replica.install(5, &failing, false), Some(Refusal::Migration(_))));
+    assert_eq!((replica.status().release.map(|runs| runs.version), replica.value()), (Some(1), Some(9)));
 }
 
 #[test]
-fn the_entries_and_their_size_can_be_listed() {
-    let mut replica = Replica::new(&counter(""));
-    replica.call(1, "count");
-    let Answer::Value(value) = replica.read(2, LIST) else { panic!("it is read") };
-    let value = Value::from_bytes(&value, &Limits::default()).expect("a value");
-    let listed = value.as_text().and_then(StateEntries::from_bytes).expect("a list");
-    let entries = vec![(Bytes::from("n"), Bytes::from("\u{1}"))];
-    assert_eq!(listed, StateEntries { count: 1, bytes: 2, entries });
+fn variables_are_encrypted_in_the_state() {
+    let platform = EnvironmentKey::new(b"key");
+    let changes = VariableChanges::from([("SECRET".to_owned(), Some("hunter2".to_owned()))]);
+    let sealed = platform.change("counter", None, &changes).expect("usable").expect("there is one");
+    let environment = platform.open(&sealed.digest, &sealed.bytes).expect("the same key");
+    let mut replica = Replica::empty();
+    replica.release.code.environment = hex::decode(&sealed.digest).and_then(|digest| digest.try_into().ok());
+    let install = replica.installing(1, &counter(""), false);
+    for (function, refusal) in [("other-s1", Some(Refusal::Unusable)), ("counter-s1", None)] {
+        let variables = platform.for_state(function).cipher().encrypt(&environment);
+        assert!(!variables.windows(7).any(|part| part == b"hunter2"));
+        assert_eq!(
+            refused(replica.execute(&Order::Install(Install { variables, ..install.clone() }))),
+            refusal
+        );
+    }
+}
+
+#[test]
+fn a_successor_waits_for_a_restore_which_counts_only_when_it_is_whole() {
+    let mut former = Replica::new(&plain_counter());
+    former.call(1, "count");
+    let books = Books::of(&former.state);
+    let (entries, answers) =
+        (books.live.list(&former.state, &[]).entries, books.live.all_kept(&former.state).collect());
+    let part = Staged { upload: 7, entries, answers };
+    let release = books.release.expect("it runs");
+    let origin = Some(Origin { release, migrated: 0, position: 1, changed_ms: 0, forgotten_ms: 0 });
+    let switch = Order::Switch(Switch { upload: 7, origin, is_forced: false });
+
+    let mut replica = Replica::empty();
+    let install = replica.installing(2, &counter("(call $add (i32.const 9))"), false);
+    replica.execute(&Order::Install(Install { is_successor: true, ..install }));
+    replica.execute(&Order::Stage(part.clone()));
+    assert_eq!(replica.attempt(Attempt::Last, 1, "count"), Reply::Closed);
+    assert_eq!(
+        refused(replica.execute(&Order::Stage(Staged { upload: 8, ..part.clone() }))),
+        Some(Refusal::Interrupted)
+    );
+    replica.execute(&Order::Tidy);
+    assert_eq!(refused(replica.execute(&switch)), Some(Refusal::Interrupted));
+    replica.execute(&Order::Stage(part));
+    assert_eq!((refused(replica.execute(&switch)), refused(replica.execute(&switch))), (None, None));
+    assert_eq!(replica.value(), Some(10), "it was migrated once");
+    assert_eq!(replica.call(1, "count"), (Fate::Changed, Some(1)), "its answers came along");
+}
+
+#[test]
+fn a_state_of_version_0_goes_on_with_its_entries_and_answers() {
+    let (mut replica, module) = (Replica::empty(), counter(""));
+    let (digest, limits) = (Sha256::digest(&module).into(), FunctionLimits::default());
+    replica.context.version = 0;
+    assert_eq!(replica.raw(&Order::Status.to_bytes()), Answer::Invalid.to_bytes());
+    let code = former::InstalledCode { version: 2, module: digest, limits, keep_s: 120 };
+    replica.raw(&former::StateOperation::Install { code, module: &module }.to_bytes());
+    let (id, input) = (call(1, "").id, Value::from_text("").to_bytes());
+    let call = function::Call {
+        module: digest,
+        environment: None,
+        export: "count",
+        digits_max: 100,
+        limits,
+        operands: vec![&input],
+    };
+    replica.raw(&former::StateOperation::Call(former::StateCall { id, caller: "ada", call }).to_bytes());
+
+    StateModule::migrate(&mut replica.state);
+    replica.context.version = 1;
+    assert_eq!(answered(replica.attempt(Attempt::Again, 1, "count")), (Fate::Changed, Some(1)));
+    let Reply::Answered(next) = replica.attempt(Attempt::First, 2, "count") else { panic!("it is executed") };
+    assert!(next.head.is_some_and(|head| head.position > 3 * 1024), "after all that its receipts may show");
+    assert_eq!((replica.status().entries, replica.value()), (1, Some(2)));
+    assert_eq!(replica.install(1, &plain_counter(), false), Some(Refusal::GoesBack(2)));
 }
 
 #[test]

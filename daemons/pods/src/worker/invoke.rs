@@ -3,17 +3,14 @@
 use super::{
     outcome::{failure, outcome_of},
     replicated::Replicas,
-    state::StateCalls,
+    state::Keepers,
 };
 use crate::program::Program;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use quorate_pbft::Options;
 use quorate_transport::{
     pod::FromPod,
-    proto::{
-        self, CheckpointRequest, CheckpointResponse, InvokeRequest, InvokeResponse,
-        checkpoints_server::Checkpoints, failure::Kind, function_server::Function as Service,
-    },
+    proto::{self, InvokeRequest, InvokeResponse, failure::Kind, function_server::Function as Service},
 };
 use std::{
     sync::{
@@ -40,14 +37,15 @@ pub(super) enum Executor {
     /// The replicas of its set.
     Replicated(Replicas),
     /// The replicas of its set, which keep the state of a module.
-    State(Replicas, StateCalls),
+    State(Arc<Keepers>),
 }
 
 impl Executor {
     fn replicas(&self) -> Option<&Replicas> {
         match self {
             Self::Plain(_) => None,
-            Self::Replicated(replicas) | Self::State(replicas, _) => Some(replicas),
+            Self::Replicated(replicas) => Some(replicas),
+            Self::State(keepers) => Some(&keepers.replicas),
         }
     }
 
@@ -58,13 +56,9 @@ impl Executor {
         }
     }
 
-    /// Lets the replicas of a module that keeps state continue with the worker's version, and returns what has to be
-    /// reported about that.
-    pub(super) async fn install(&self) -> Option<FromPod> {
-        match self {
-            Self::State(replicas, calls) => Some(calls.install(replicas).await),
-            _ => None,
-        }
+    /// The replicas of a module with state.
+    pub(super) fn keepers(&self) -> Option<&Arc<Keepers>> {
+        if let Self::State(keepers) = self { Some(keepers) } else { None }
     }
 
     /// The worker's accusations against its replicas.
@@ -86,18 +80,6 @@ impl Executor {
             None => std::future::pending().await,
             Some(replicas) => replicas.unready().await,
         }
-    }
-}
-
-/// The gRPC service that makes the replicas take a checkpoint.
-pub(super) struct TakesCheckpoints(pub(super) Arc<Executor>);
-
-#[tonic::async_trait]
-impl Checkpoints for TakesCheckpoints {
-    async fn take(&self, _: Request<CheckpointRequest>) -> Result<Response<CheckpointResponse>, Status> {
-        let Executor::State(replicas, _) = &*self.0 else { unreachable!("other workers don't offer this") };
-        let sequence = replicas.checkpoint().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(Response::new(CheckpointResponse { sequence: sequence.0 }))
     }
 }
 
@@ -228,7 +210,7 @@ impl Stream {
                     executed.unwrap_or_else(|error| failure(tag, Kind::Unavailable, error.to_string()))
                 }
                 Executor::Replicated(replicas) => invoke(&program, replicas, &operation).await,
-                Executor::State(replicas, calls) => calls.call(replicas, &operation).await,
+                Executor::State(keepers) => keepers.call(&operation).await,
             }
         })
     }

@@ -26,7 +26,7 @@ pub(super) fn outcome_of(tag: u64, answer: Answer, proof: Option<Proof>, log: By
         Answer::NeedsOrder => failure(Kind::Unavailable),
     };
     let (receipt, chain) = proof.map(|proof| (proof.receipt, proof.chain)).unwrap_or_default();
-    proto::Outcome { tag, result: Some(result), receipt, chain, log, repeatable: false }
+    proto::Outcome { tag, result: Some(result), receipt, chain, log, ..proto::Outcome::default() }
 }
 
 pub(super) fn failure(tag: u64, kind: Kind, detail: String) -> proto::Outcome {

@@ -195,13 +195,29 @@ impl Replicas {
         options: Options,
         patience: Duration,
     ) -> impl Future<Output = Result<(Answer, Option<Proof>, Bytes), (Kind, String)>> + Send + use<> {
+        self.submit(operation, options, patience).map(|submitted| {
+            let (answer, proof, log) = submitted?;
+            Ok((
+                Answer::from_bytes(&answer).map_err(|error| (Kind::Unavailable, error.to_string()))?,
+                proof,
+                log,
+            ))
+        })
+    }
+
+    /// The same without decoding the answer.
+    pub(super) fn submit(
+        &self,
+        operation: Bytes,
+        options: Options,
+        patience: Duration,
+    ) -> impl Future<Output = Result<(Bytes, Option<Proof>, Bytes), (Kind, String)>> + Send + use<> {
         let (client, members) = (self.client.clone(), Arc::clone(&self.members));
         let mut status = self.status.clone();
         async move {
             let invoked = client.invoke_with_remark(operation, options, patience).await;
             let (reply, receipt, log) = invoked.map_err(|error| (kind_of(&error), error.to_string()))?;
-            let answer =
-                Answer::from_bytes(&reply.result).map_err(|error| (Kind::Unavailable, error.to_string()))?;
+            let answer = reply.result;
             let Some(receipt) = receipt else { return Ok((answer, None, log)) };
             let is_known = |status: &ClientStatus| {
                 let mut members = locked(&members);

@@ -1,17 +1,25 @@
-//! Calls of a module that keeps state, for which its replicas agree on the order.
+//! The worker of a module with state. It passes orders on to its replicas, and decides nothing.
+
+mod restore;
+mod service;
+
+pub(super) use service::StatesService;
 
 use super::{
     outcome::{failure, outcome_of},
-    replicated::Replicas,
+    replicated::{Proof, Replicas},
 };
 use crate::{call::reason, program::module_of};
 use bytes::Bytes;
 use quorate_formats::{
-    function::{
-        Answer, Call,
-        state::{CallId, InstalledCode, StateCall, StateOperation},
-    },
+    encoding::Encoded,
+    function::Answer,
+    group::set_number,
     hex,
+    state::{
+        Answered, Attempt, Code, Fate, Install, Order, Refusal, Release, Reply, STATE_BYTES_MAX, Signed,
+        Status,
+    },
 };
 use quorate_pbft::Options;
 use quorate_transport::{
@@ -20,105 +28,226 @@ use quorate_transport::{
 };
 use std::{
     collections::BTreeSet,
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
-use uuid::Uuid;
+use tokio::{
+    sync::{Notify, RwLock},
+    time::sleep,
+};
 
-/// How long the replicas may take to compile a module and to migrate their state, until this is asked again.
-const INSTALL: Duration = Duration::from_secs(30);
+/// How long the replicas may take for an order other than a call. They may have to compile a module and to migrate.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The pause until an order is sent again, as while the replicas agree on the version of their service.
+const AGAIN: Duration = Duration::from_millis(20);
+/// How often the replicas remove expired answers, and prove a state that has changed. That state is what a single one of them
+/// can give to a new group.
+const UPKEEP: Duration = Duration::from_secs(15);
 
-/// What a worker knows about the module of its replicas.
-pub(super) struct StateCalls {
-    /// The version that this worker was started for.
-    new: InstalledCode,
-    module: Bytes,
-    /// The version that the replicas run.
-    current: OnceLock<InstalledCode>,
-    /// The functions that have changed something. All others are tried without ordering their calls.
+/// The replicas of a module with state.
+pub(super) struct Keepers {
+    pub(super) replicas: Replicas,
+    /// The version that this worker was started with, and whether the replicas are to switch to it.
+    install: Install,
+    switches: bool,
+    /// The functions whose calls have to be ordered. Lone calls of others are tried without that.
     writers: Mutex<BTreeSet<String>>,
+    /// Shared by the ordered calls in flight, and taken by a backup.
+    calls: Arc<RwLock<()>>,
+    /// Taken by a restore, and by what would remove its parts.
+    spare_side: tokio::sync::Mutex<()>,
+    restored: Notify,
 }
 
-impl StateCalls {
-    pub(super) fn of(spec: &PodSpec) -> Result<Self, SpecError> {
+type Failed = (Kind, String);
+
+impl Keepers {
+    pub(super) fn new(replicas: Replicas, spec: &PodSpec) -> Result<Self, SpecError> {
         let (file, module) = module_of(spec)?;
-        let digest = hex::decode(&file.sha256).and_then(|digest| digest.try_into().ok());
-        let new = InstalledCode {
-            version: file.version,
-            module: digest.expect("it was compared with the module's"),
+        let digest = |text: &String| hex::decode(text).and_then(|digest| digest.try_into().ok());
+        let environment = file.environment.as_ref().and_then(digest);
+        let code = Code {
+            module: digest(&file.sha256).expect("it is the module's"),
+            environment,
             limits: file.limits,
-            keep_s: file.keep_s,
         };
-        Ok(Self { new, module, current: OnceLock::new(), writers: Mutex::default() })
+        let settings = file.state.unwrap_or_default();
+        let (keep_s, answer_bytes_max) = (settings.keep_s, settings.answer_bytes_max);
+        let variables = file.key.as_ref().zip(file.variables.as_ref());
+        let install = Install {
+            release: Release { version: file.version, code, keep_s, answer_bytes_max },
+            module,
+            variables: variables.map(|(key, variables)| key.cipher().encrypt(variables)).unwrap_or_default(),
+            is_forced: settings.switch.is_some_and(|switch| switch.is_forced),
+            is_successor: set_number(&spec.set) > 0,
+        };
+        let (writers, calls, spare_side, restored) = Default::default();
+        Ok(Self {
+            replicas,
+            install,
+            switches: settings.switch.is_some(),
+            writers,
+            calls,
+            spare_side,
+            restored,
+        })
     }
 
-    /// Asks the replicas to continue their state with this worker's version, until they have answered.
-    pub(super) async fn install(&self, replicas: &Replicas) -> FromPod {
-        let operation = StateOperation::Install { code: self.new, module: &self.module }.to_bytes();
-        loop {
-            let answer = replicas.invoke(operation.clone(), Options::default(), INSTALL).await;
-            let installed = match &answer {
-                Ok((Answer::Value(answer), ..)) => InstalledCode::read(answer),
-                _ => None,
-            };
-            let Some((current, error)) = installed else {
-                tracing::warn!(
-                    version = self.new.version,
-                    "the replicas have not installed a module; retrying"
-                );
-                // After an answer that makes no sense, nothing else paces this loop.
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                continue;
-            };
-            self.current.get_or_init(|| current);
-            let refused = (!error.is_empty()).then(|| reason(error).1);
-            return FromPod::Installed { version: self.new.version, refused };
-        }
-    }
-
-    /// The outcome of an operation.
-    pub(super) async fn call(&self, replicas: &Replicas, asked: &proto::Operation) -> proto::Outcome {
-        match self.answer(replicas, asked).await {
-            Ok(outcome) => outcome,
-            Err((kind, detail)) => failure(asked.tag, kind, detail),
-        }
-    }
-
-    async fn answer(
+    async fn submit(
         &self,
-        replicas: &Replicas,
-        asked: &proto::Operation,
-    ) -> Result<proto::Outcome, (Kind, String)> {
-        let code =
-            self.current.get().ok_or((Kind::Unavailable, "the module is being installed".to_owned()))?;
-        // A receipt names the module that the request was accepted for.
-        if asked.receipt && asked.module != hex::encode(&code.module) {
-            let detail =
-                "another version of the function has become current meanwhile; send the request again";
-            return Err((Kind::Invalid, detail.to_owned()));
-        }
-        let request = Uuid::parse_str(&asked.request).map_err(|error| (Kind::Invalid, error.to_string()))?;
-        let call = Call {
-            module: code.module,
-            environment: None,
-            export: &asked.export,
-            digits_max: asked.digits_max,
-            limits: code.limits,
-            operands: asked.operands.iter().map(|operand| &**operand).collect(),
-        };
-        let id = CallId { request: request.into_bytes(), node: asked.node };
-        let operation = StateOperation::Call(StateCall { id, caller: &asked.caller, call }).to_bytes();
-        let patience = Duration::from_millis(asked.patience_ms.into());
-        let writers = || self.writers.lock().unwrap_or_else(PoisonError::into_inner);
-        if !asked.receipt && !writers().contains(&asked.export) {
-            let options = Options { read_only: true, ..Options::default() };
-            match replicas.invoke(operation.clone(), options, patience).await? {
-                (Answer::NeedsOrder, ..) => _ = writers().insert(asked.export.clone()),
-                (answer, proof, log) => return Ok(outcome_of(asked.tag, answer, proof, log)),
+        order: Bytes,
+        options: Options,
+        patience: Duration,
+    ) -> Result<(Reply, Option<Proof>, Bytes), Failed> {
+        let (reply, proof, log) = self.replicas.submit(order, options, patience).await?;
+        let former = || (Kind::Unavailable, "the replicas run a former version of their service".to_owned());
+        Ok((Reply::from_bytes(reply).ok_or_else(former)?, proof, log))
+    }
+
+    async fn order(&self, order: &Order, read_only: bool) -> Result<Reply, Failed> {
+        Ok(self.submit(order.to_bytes(), Options { read_only, receipt: false }, PATIENCE).await?.0)
+    }
+
+    /// Sends an order until the replicas have carried it out or refused it. Returns the status then, and the reason.
+    async fn insist(&self, order: &Order) -> (Option<Status>, Option<String>) {
+        loop {
+            match self.order(order, false).await {
+                Ok(Reply::Done(status)) => return (Some(status), None),
+                Ok(Reply::Refused((status, refusal))) => return (Some(status), Some(described(&refusal))),
+                Err((Kind::Invalid, detail)) => return (None, Some(detail)),
+                _ => sleep(AGAIN).await,
             }
         }
+    }
+
+    /// Installs this worker's version if that is wanted, reports which one runs, and returns when calls can be executed.
+    pub(super) async fn open(&self, send: impl Fn(&FromPod)) {
+        let (mut refused, mut is_asked) = (None, false);
+        loop {
+            let status = self.insist(&Order::Status).await.0.unwrap_or_default();
+            let Release { version, code, .. } = self.install.release;
+            // The settings of the same version can have changed in the configuration.
+            let is_due = |runs: Release| self.switches || (runs.version, runs.code) == (version, code);
+            if !is_asked && status.release.is_none_or(|runs| runs != self.install.release && is_due(runs)) {
+                (refused, is_asked) = (self.insist(&Order::Install(self.install.clone())).await.1, true);
+                continue;
+            }
+            let version = status.release.map_or(0, |runs| runs.version);
+            send(&FromPod::Installed { version, refused: refused.clone(), is_waiting: status.is_waiting });
+            if !status.is_waiting {
+                return;
+            }
+            // A restore of a former worker may still end.
+            let _ = tokio::time::timeout(UPKEEP, self.restored.notified()).await;
+        }
+    }
+
+    /// Lets the replicas remove what they no longer need, and prove their state. Never returns.
+    pub(super) async fn keep_up(&self) {
+        let mut proven_ms = 0;
+        loop {
+            let _ = tokio::time::timeout(UPKEEP, self.restored.notified()).await;
+            let Ok(Reply::Done(status)) = self.order(&Order::Status, true).await else { continue };
+            if let Ok(_spare) = self.spare_side.try_lock()
+                && (status.is_untidy || status.answer_bytes > 0)
+            {
+                self.tidy().await;
+            }
+            if status.changed_ms != proven_ms && self.replicas.checkpoint().await.is_ok() {
+                proven_ms = status.changed_ms;
+            }
+        }
+    }
+
+    async fn tidy(&self) {
+        while matches!(self.order(&Order::Tidy, false).await, Ok(Reply::Done(status)) if status.is_untidy) {}
+    }
+
+    /// The outcome of a call.
+    pub(super) async fn call(&self, asked: &proto::Operation) -> proto::Outcome {
+        self.answer(asked).await.unwrap_or_else(|(kind, detail)| failure(asked.tag, kind, detail))
+    }
+
+    async fn answer(&self, asked: &proto::Operation) -> Result<proto::Outcome, Failed> {
+        let Some(Order::Call(call)) = Order::from_bytes(asked.state_call.clone()) else {
+            // A scheduler of another release may soon be replaced.
+            return Err((Kind::Unavailable, "the call has another encoding".to_owned()));
+        };
+        let patience = Duration::from_millis(asked.patience_ms.into());
+        let writers = || self.writers.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(content) =
+            call.content.filter(|_| asked.alone && !asked.receipt && call.attempt == Attempt::First)
+            && !writers().contains(&content.export)
+        {
+            let options = Options { read_only: true, ..Options::default() };
+            match self.submit(asked.state_call.clone(), options, patience).await? {
+                (Reply::NeedsOrder(true), ..) => _ = writers().insert(content.export),
+                (Reply::NeedsOrder(false), ..) => {}
+                replied => return outcome(asked.tag, call.attempt, replied),
+            }
+        }
+        let _in_flight = self.calls.read().await;
         let options = Options { receipt: asked.receipt, ..Options::default() };
-        let (answer, proof, log) = replicas.invoke(operation, options, patience).await?;
-        Ok(proto::Outcome { repeatable: true, ..outcome_of(asked.tag, answer, proof, log) })
+        outcome(asked.tag, call.attempt, self.submit(asked.state_call.clone(), options, patience).await?)
+    }
+}
+
+/// What a scheduler learns from the reply to a call.
+fn outcome(
+    tag: u64,
+    attempt: Attempt,
+    (reply, proof, log): (Reply, Option<Proof>, Bytes),
+) -> Result<proto::Outcome, Failed> {
+    let decoded =
+        |answer: &Bytes| Answer::from_bytes(answer).map_err(|error| (Kind::Unavailable, error.to_string()));
+    let known = |fate| match fate {
+        Fate::Read => proto::Fate::Read,
+        Fate::Changed => proto::Fate::Changed,
+        Fate::Refused | Fate::Cancelled => proto::Fate::Stopped,
+    };
+    let (fate, reason, detail) = match reply {
+        Reply::Read(answer) => return Ok(outcome_of(tag, decoded(&answer)?, None, log)),
+        Reply::Answered(Answered { fate, head, answer }) => {
+            let signed =
+                head.filter(|_| proof.is_some()).map(|head| Signed { attempt, fate, head }.to_bytes());
+            let (fate, signed) = (known(fate).into(), signed.unwrap_or_default());
+            return Ok(proto::Outcome {
+                fate,
+                signed,
+                repeatable: true,
+                ..outcome_of(tag, decoded(&answer)?, proof, log)
+            });
+        }
+        Reply::Unanswered(Fate::Cancelled) => (proto::Fate::Stopped, "deadline", "the call was given up"),
+        Reply::Unanswered(fate) => (
+            known(fate),
+            "answer-forgotten",
+            "the call was executed, but its answer had to make room for later ones",
+        ),
+        Reply::Forgotten => (
+            proto::Fate::Forgotten,
+            "outcome-unknown",
+            "the replicas have forgotten whether the call was executed, and will not execute it again",
+        ),
+        Reply::KeyReused => {
+            (proto::Fate::Stopped, "idempotency-key-reused", "this key was used before with another body")
+        }
+        _ => return Err((Kind::Unavailable, "the replicas have no module or no state yet".to_owned())),
+    };
+    let failure = proto::Failure { kind: Kind::Failed.into(), reason: reason.into(), detail: detail.into() };
+    let result = Some(proto::outcome::Result::Failure(failure));
+    Ok(proto::Outcome { tag, result, fate: fate.into(), ..proto::Outcome::default() })
+}
+
+fn described(refusal: &Refusal) -> String {
+    match refusal {
+        Refusal::Migration(error) => reason(error).1,
+        Refusal::GoesBack(version) => format!(
+            "version {version} has migrated the entries, and this module is older and has no `migrate` of its own; \
+             `skip_migration=true` (`--skip-migration`) lets it use them as they are"
+        ),
+        Refusal::Unusable => "the replicas can't use the module or its variables".to_owned(),
+        Refusal::TooLarge => format!("the entries would have more than {STATE_BYTES_MAX} bytes"),
+        Refusal::Interrupted => "another restore came between; try again".to_owned(),
     }
 }

@@ -7,35 +7,37 @@ use super::{
 };
 use crate::{
     control::{PLACE, state_folder},
+    data_lock::DataLock,
     process::keep_private,
 };
 use clap::Args;
+use futures::{FutureExt, Stream, StreamExt, future::join_all};
 use quorate_config::Config;
 use quorate_engines::{Durability, sqlite};
-use quorate_formats::backup;
-use quorate_records::set::{Member, MemberState, SETS, SetRecord};
-use quorate_transport::{
-    network::Network,
-    proto::{
-        BackupRequest, CheckpointRequest, backups_client::BackupsClient,
-        checkpoints_client::CheckpointsClient,
-    },
-    tls::{ControlTls, Name},
+use quorate_formats::{backup, function::Function};
+use quorate_records::{
+    set::{SETS, SetRecord},
+    states::{Checkpoint, States, holder, sets_of},
 };
+use quorate_transport::{network::Network, tls::ControlTls};
 use serde_json::json;
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     io::Write,
     path::{Path, PathBuf},
+    pin::pin,
     time::Duration,
 };
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 const AFTER_HELP: &str = "\
 The backup is a consistent copy of the requests with their results and receipts, the queues, the
 replicas' keys, the access tokens, and the state that functions keep, with the proof that their
 replicas held it. The platform can keep running meanwhile, and has to if functions keep state. Data in
-SQS, DynamoDB or etcd is not included.
+SQS, DynamoDB or etcd is not included. Calls that change state wait for a moment, so that all states
+and the requests are of the same time. If the replicas of a function do not work, the backup has what
+they can still prove, and the command fails after it has written everything else.
 
 Examples:
   quorate backup /backups/monday
@@ -44,8 +46,11 @@ Examples:
 The backup has no journals of replicas. A platform that starts from it creates new worker sets with
 new keys. Earlier receipts stay valid, because the backup includes the former keys.";
 
-/// The time limit for connecting to a pod, and for an answer without a state.
-const CONNECT: Duration = Duration::from_secs(5);
+/// How often a backup begins again because something has changed or failed meanwhile.
+const ATTEMPTS: usize = 5;
+
+/// How long a replica may pause while it sends its state.
+const SILENCE: Duration = Duration::from_secs(30);
 
 /// The parts of a backup in the order in which they get their places. The last one makes it a platform's data.
 const PARTS: [&str; 3] = ["identities", "tokens.json", "platform"];
@@ -89,26 +94,25 @@ async fn back_up(config: &Config, to: &Path) -> Result<(), Failure> {
     // The parts get their places when all are complete, so that no platform starts from an incomplete backup. The
     // folder itself may be a mount point or the working directory, which can't be renamed.
     let draft = tempfile::Builder::new().prefix(".incomplete-").tempdir_in(to).map_err(write)?;
-    copy_data(&config.data, draft.path())?;
-    // After the requests, so that the state has every effect that one of them tells of. What is executed again because its
-    // request was not finished yet has no second effect.
-    copy_states(config, draft.path()).await?;
+    let lacks = copy_moment(config, draft.path()).await?;
+    copy_files(&config.data, draft.path())?;
     for part in PARTS {
         match fs::rename(draft.path().join(part), to.join(part)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {} // a platform may have no tokens
             moved => moved.map_err(write)?,
         }
     }
-    Ok(())
+    if lacks.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Incomplete { folder: to.to_owned(), lacks: lacks.join("; ") })
+    }
 }
 
-fn copy_data(data: &Path, to: &Path) -> Result<(), Failure> {
-    let write = |source| Failure::Write { path: to.to_owned(), source };
-    let (from_state, to_state) = (state_folder(data), state_folder(to));
-    fs::create_dir(&to_state).map_err(write)?;
-    sqlite::copy(&from_state.join(sqlite::FILE), &to_state.join(sqlite::FILE))?;
+fn copy_files(data: &Path, to: &Path) -> Result<(), Failure> {
     // A platform that finds another place than its own knows that it starts on a copy.
-    fs::write(to_state.join(PLACE), "a backup\n").map_err(write)?;
+    let place = state_folder(to).join(PLACE);
+    fs::write(&place, "a backup\n").map_err(|source| Failure::Write { path: place, source })?;
     for name in &PARTS[..2] {
         let from = data.join(name);
         copy(&from, &to.join(name)).map_err(|source| Failure::Read { path: from, source })?;
@@ -116,60 +120,96 @@ fn copy_data(data: &Path, to: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Copies the state of each function that keeps one.
-async fn copy_states(config: &Config, to: &Path) -> Result<(), Failure> {
-    let state = state_folder(to);
-    let sets = {
-        let engine = sqlite::open(&state.join(sqlite::FILE), Durability::Disk)?;
-        let (sets, _) =
-            engine.store().list(SETS).await.map_err(|error| Failure::States(error.to_string()))?;
-        let sets = sets.iter().filter_map(|set| serde_json::from_slice::<SetRecord>(&set.value).ok());
-        sets.filter(|set| set.function.keeps_state()).collect::<Vec<_>>()
-    };
-    if sets.is_empty() {
-        return Ok(());
+/// The set that has the state of each function, according to a database.
+async fn holders(database: &Path) -> Result<BTreeMap<Function, SetRecord>, Failure> {
+    let unreadable = |error: &dyn std::fmt::Display| Failure::States(error.to_string());
+    let engine = sqlite::open(database, Durability::Disk)?;
+    let (sets, _) = engine.store().list(SETS).await.map_err(|error| unreadable(&error))?;
+    let sets = sets.iter().filter_map(|set| serde_json::from_slice::<SetRecord>(&set.value).ok());
+    let functions: BTreeSet<_> =
+        sets.map(|set| set.function).filter(|function| function.keeps_state()).collect();
+    let mut holders = BTreeMap::new();
+    for function in functions {
+        let sets = sets_of(engine.store(), function).await.map_err(|error| unreadable(&error))?;
+        holders.extend(holder(&sets).or(sets.last()).map(|set| (function, set.clone())));
     }
-    let network = Network::of_daemon(ControlTls::of(config)?.as_ref());
-    for set in sets {
-        let path = backup::file(&state, set.function.name());
-        let write = |source| Failure::Write { path: path.clone(), source };
-        fs::create_dir_all(path.parent().expect("it lies in a folder")).map_err(write)?;
-        let mut file = fs::File::create(&path).map_err(write)?;
-        let chain = set.chain().ok_or_else(|| Failure::States(format!("{} has no replicas", set.name)))?;
-        backup::begin(&mut file, &chain).map_err(write)?;
-        copy_state(&network, &set, &mut file)
-            .await
-            .map_err(|status| Failure::States(format!("{}: {}", set.function, status.message())))?;
-        file.sync_all().map_err(write)?;
-    }
-    Ok(())
+    Ok(holders)
 }
 
-/// Copies the state of a set from one of its replicas. It contains everything that was executed before.
-async fn copy_state(network: &Network, set: &SetRecord, to: &mut fs::File) -> Result<(), Status> {
-    let mut worker = CheckpointsClient::new(channel(network, &set.worker)?);
-    let sequence = worker.take(CheckpointRequest {}).await?.into_inner().sequence;
-    let mut failed = Status::unavailable("no replica is ready");
-    for replica in set.replicas.iter().filter(|replica| replica.state == MemberState::Ready) {
-        let request = BackupRequest { sequence };
-        let mut parts = match BackupsClient::new(channel(network, replica)?).read(request).await {
-            Ok(parts) => parts.into_inner(),
-            Err(status) => {
-                failed = status;
-                continue;
-            }
-        };
-        while let Some(part) = parts.message().await? {
-            to.write_all(&part.bytes)?;
+/// Copies the database and all states as they are at one moment. Returns what is lacking, in words.
+async fn copy_moment(config: &Config, to: &Path) -> Result<Vec<String>, Failure> {
+    let (from, to) = (state_folder(&config.data).join(sqlite::FILE), state_folder(to));
+    let write = |source| Failure::Write { path: to.clone(), source };
+    // For each function, the number of replicas that have sent something useless.
+    let mut skipped = BTreeMap::<Function, usize>::new();
+    for _ in 0..ATTEMPTS {
+        if to.exists() {
+            fs::remove_dir_all(&to).map_err(write)?;
         }
-        return Ok(());
+        fs::create_dir(&to).map_err(write)?;
+        let sets = if from.exists() { holders(&from).await? } else { BTreeMap::new() };
+        if !sets.is_empty() && !DataLock::has_pods(&config.data)? {
+            return Err(Failure::States("its pods are not running".into()));
+        }
+        let tls = if sets.is_empty() { None } else { ControlTls::of(config)? };
+        let states = States::new(Network::of_daemon(tls.as_ref()));
+        let hold = async |set: &SetRecord| match set.stopped() {
+            Some(why) => Err(Status::unavailable(why)),
+            None => states.checkpoint(set, true).await,
+        };
+        let mut held = join_all(sets.values().map(hold)).await;
+        let saved = sets.values().zip(&held).map(|(set, held)| {
+            let sequence = held.as_ref().map_or(0, |held| held.sequence);
+            states.saved(set, sequence, skipped.get(&set.function).copied().unwrap_or(0))
+        });
+        let saved = join_all(saved).await;
+
+        let (began, copying) = tokio::sync::oneshot::channel();
+        let (live, database) = (from.clone(), to.join(sqlite::FILE));
+        let copied = tokio::task::spawn_blocking(move || {
+            sqlite::copy_and_tell(&live, &database, move || _ = began.send(()))
+        });
+        let _ = copying.await;
+        let is_held = |held: &mut Checkpoint| held.hold.message().now_or_never().is_none();
+        let mut is_whole = held.iter_mut().flatten().all(is_held);
+        // The calls go on from here.
+        let broken: Vec<_> = held.into_iter().map(Result::err).collect();
+        copied.await.expect("copying does not panic")?;
+        is_whole &= holders(&to.join(sqlite::FILE)).await?.keys().eq(sets.keys());
+
+        let mut lacks = Vec::new();
+        for ((function, saved), broken) in sets.into_keys().zip(saved).zip(broken) {
+            let name = function.version().map(|(name, _)| name).unwrap_or_default();
+            match saved {
+                Err(missing) => lacks
+                    .push(format!("it has no state of `{name}` ({})", broken.unwrap_or(missing).message())),
+                Ok(parts) => {
+                    if !receive(parts, &backup::file(&to, function.name())).await.map_err(write)? {
+                        (*skipped.entry(function).or_default()) += 1;
+                        is_whole = false;
+                    }
+                    lacks.extend(broken.map(|why| {
+                        format!("its state of `{name}` may lack the last calls ({})", why.message())
+                    }));
+                }
+            }
+        }
+        if is_whole {
+            return Ok(lacks);
+        }
     }
-    Err(failed)
+    Err(Failure::States(format!("something has failed or changed during each of {ATTEMPTS} attempts")))
 }
 
-fn channel(network: &Network, member: &Member) -> Result<Channel, Status> {
-    let address = member.address.as_ref().ok_or_else(|| Status::unavailable("its pods are not running"))?;
-    network.channel(address, Name::of_pod(&member.pod), CONNECT)
+/// Writes a state to a file, and returns whether it is complete and proven.
+async fn receive(parts: impl Stream<Item = Result<bytes::Bytes, Status>>, path: &Path) -> io::Result<bool> {
+    fs::create_dir_all(path.parent().expect("it lies in a folder"))?;
+    let (mut file, mut parts) = (fs::File::create(path)?, pin!(parts));
+    while let Ok(Some(Ok(part))) = tokio::time::timeout(SILENCE, parts.next()).await {
+        file.write_all(&part)?;
+    }
+    file.sync_all()?;
+    Ok(backup::read(path).is_ok())
 }
 
 /// Copies a file or a folder with its content. Files that disappear meanwhile were temporary.

@@ -5,18 +5,25 @@ use super::{
     input::size,
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
-    platform::Platform,
+    platform::{Platform, progress},
+    saved::{Recover, Restore, Save},
     table::table,
     variables::{Variables, warn_unless_read},
     verify::read,
 };
 use clap::{Args, Subcommand};
-use quorate_gateway::api::{DeployedFunction, Deployment, FunctionVersion};
+use quorate_gateway::{
+    api::{Chosen, DeployedFunction, Deployment, FunctionVersion, Settings},
+    client::Client,
+};
 use quorate_wasm::Module;
 use std::{
     path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
 };
+
+/// How often a command looks whether the replicas have switched.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -49,12 +56,14 @@ pub(crate) struct Deploy {
     /// The export to deploy, if the module has several.
     #[arg(long)]
     export: Option<String>,
-    /// The media type of the output of a function of bytes, such as text/plain.
-    #[arg(long, value_name = "TYPE")]
-    content_type: Option<String>,
-    /// Lets anyone send requests to a program below /f/NAME, without a token.
+    #[command(flatten)]
+    settings: Settings,
+    /// Only tells whether the module would be accepted. Its `migrate` runs on the live state, and nothing changes.
     #[arg(long)]
-    public: bool,
+    dry_run: bool,
+    /// Lets a module without `migrate` use entries that a later version has migrated.
+    #[arg(long)]
+    skip_migration: bool,
     /// Fuel for each call; most instructions take one unit. Without it, the configuration's limit applies.
     #[arg(long, value_name = "UNITS")]
     fuel: Option<u32>,
@@ -87,18 +96,51 @@ impl Deploy {
         let how = Deployment {
             name: self.name.or_else(|| file_name(&self.file, &module?)),
             export: self.export,
-            content_type: self.content_type,
-            public: self.public,
+            settings: self.settings,
+            dry_run: self.dry_run,
+            skip_migration: self.skip_migration,
             fuel: self.fuel,
             memory: self.memory,
             input: self.input,
             output: self.output,
         };
         let deployed = platform.client().deploy_with(bytes.into(), &how, &variables).await?;
+        let deployed = if how.dry_run { deployed } else { switched(platform.client(), deployed).await? };
         if global.json {
             return print_json(&deployed);
         }
+        if how.dry_run {
+            let size = deployed
+                .would_keep
+                .map(|size| format!(", and keep {} entries with {} bytes", size.count, size.bytes));
+            return print(&format!(
+                "{} would be deployed{}; nothing was changed",
+                deployed.name,
+                size.unwrap_or_default()
+            ));
+        }
         print(&current(&deployed).map(|version| line(&deployed.name, version)).unwrap_or_default())
+    }
+}
+
+/// Waits until the replicas of a state have switched to its next version. Fails if they refuse it, or have stopped.
+async fn switched(client: &mut Client, mut function: DeployedFunction) -> Result<DeployedFunction, Failure> {
+    let Some(version) = function.next else { return Ok(function) };
+    let _progress = progress("waiting for the replicas to switch");
+    while function.next == Some(version) {
+        if let Some(why) = function.stopped {
+            return Err(Failure::Stopped { version, why });
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+        function = client.function(&function.name).await?;
+    }
+    let current = function.current;
+    match function.refused.take_if(|refused| refused.version == version) {
+        Some(refused) => Err(Failure::Refused { version, current, reason: refused.reason }),
+        None if current != version => {
+            Err(Failure::Overtaken { version, current: function.next.unwrap_or(current) })
+        }
+        None => Ok(function),
     }
 }
 
@@ -152,6 +194,12 @@ pub(crate) enum Functions {
     RollBack(RollBack),
     /// Removes a function, or one version of it.
     Remove(Remove),
+    /// Saves the state of a function in a file, with the proof that its replicas held it.
+    Save(Save),
+    /// Replaces the state of a function by a saved one, or by the entries that `quorate state --json` has printed.
+    Restore(Restore),
+    /// Begins a new group of replicas after too many have lost their journals.
+    Recover(Recover),
 }
 
 #[derive(Args, Debug)]
@@ -166,9 +214,12 @@ pub(crate) struct Named {
 pub(crate) struct RollBack {
     #[command(flatten)]
     named: Named,
-    /// The version's number; without it, the one before the current one.
+    /// The version's number; without it, the last one before the current one that has been current, too.
     #[arg(value_name = "VERSION")]
     number: Option<u32>,
+    /// Lets a module without `migrate` use entries that a later version has migrated.
+    #[arg(long)]
+    skip_migration: bool,
 }
 
 #[derive(Args, Debug)]
@@ -211,23 +262,34 @@ impl Functions {
                 let function = Platform::find(&named.at).await?.client().function(&named.name).await?;
                 show(&function, global)
             }
-            Self::RollBack(RollBack { named, number: version }) => {
+            Self::RollBack(RollBack { named, number: version, skip_migration }) => {
                 let mut platform = Platform::find(&named.at).await?;
                 let client = platform.client();
                 let version = match version {
                     Some(version) => version,
                     None => {
                         let function = client.function(&named.name).await?;
-                        let earlier = function.versions.iter().map(|version| version.version);
-                        let earlier = earlier.filter(|version| *version < function.current).max();
+                        let earlier = function
+                            .versions
+                            .iter()
+                            .filter(|version| !version.untried)
+                            .map(|version| version.version);
+                        // During a switch, the way back leads to the version that it began with.
+                        let newest =
+                            function.next.map_or(function.current, |next| next.max(function.current));
+                        let earlier = earlier.filter(|version| *version < newest).max();
                         earlier.ok_or(Failure::NoEarlierVersion {
                             name: function.name,
                             current: function.current,
                         })?
                     }
                 };
-                show(&client.choose(&named.name, version).await?, global)
+                let chosen = client.choose(&named.name, &Chosen { version, skip_migration }).await?;
+                show(&switched(client, chosen).await?, global)
             }
+            Self::Save(save) => save.run(global).await,
+            Self::Restore(restore) => restore.run(global).await,
+            Self::Recover(recover) => recover.run(global).await,
             Self::Remove(Remove { named, number: version, delete_state }) => {
                 let mut platform = Platform::find(&named.at).await?;
                 if delete_state {
@@ -250,7 +312,13 @@ fn show(function: &DeployedFunction, global: &GlobalOptions) -> Result<(), Failu
         let deployed = UNIX_EPOCH + Duration::from_millis(version.deployed_ms);
         [
             version.version.to_string(),
-            if version.version == function.current { "current" } else { "" }.to_owned(),
+            match version.version {
+                number if number == function.current => "current",
+                number if Some(number) == function.next => "next",
+                _ if version.untried => "never ran",
+                _ => "",
+            }
+            .to_owned(),
             match &*version.functions {
                 [] => format!("{}{}", function.name, version.signature),
                 _ => signature(&function.name, version),
@@ -270,7 +338,8 @@ fn show(function: &DeployedFunction, global: &GlobalOptions) -> Result<(), Failu
     let variables = function.versions.iter().filter_map(|version| {
         Some(format!("version {} has the variables {}\n", version.version, variables(version)?))
     });
-    print(&(table(head, &rows) + &variables.collect::<String>()))
+    let stopped = function.stopped.iter().map(|why| format!("{why}\n"));
+    print(&(table(head, &rows) + &variables.chain(stopped).collect::<String>()))
 }
 
 /// `64Mi` for 64 times 2^20 bytes.

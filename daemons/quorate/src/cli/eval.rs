@@ -16,7 +16,7 @@ use quorate_dag::{
 use quorate_formats::function::Function;
 use quorate_gateway::{
     api::{Parameter, Submission},
-    client::Client,
+    client::{Client, ClientError},
 };
 use quorate_process::shutdown::asked_to_end;
 use std::{
@@ -116,6 +116,14 @@ impl Eval {
                 let _progress = platform::progress("computing");
                 client.calculate(&submission, self.explain, self.timeout).await
             };
+            // A call that its function has refused can be proven, too.
+            if let (Some(path), Err(ClientError::Problem(problem))) = (&self.receipt, &answer)
+                && let Some(id) = problem.id.filter(|_| problem.effects.is_some())
+                && let Ok(receipt) = client.receipt(id).await
+            {
+                std::fs::write(path, &receipt)
+                    .map_err(|source| Failure::Write { path: path.clone(), source })?;
+            }
             let answer = answer.map_err(|error| Failure::of_client(error, &submission.expression))?;
             if let Some(path) = &self.receipt {
                 let receipt = client.receipt(answer.id).await?;

@@ -114,6 +114,7 @@ mod tests {
             result: Some("21".into()),
             result_hex: None,
             error: None,
+            unknown: None,
             nodes: Some(3),
             elapsed_ms: Some(9.0),
             timeline: vec![ran(2, "mul-0", 6.0, 8.0), ran(0, "add-0", 1.0, 2.0), ran(1, "add-1", 1.5, 4.5)],

@@ -90,6 +90,27 @@ pub(crate) enum Failure {
     NoEntry { key: String },
     #[error("none of the receipt's functions is this module, whose sha256 is {sha256}")]
     OtherModule { sha256: String },
+    #[error("{}", match refusal {
+        Some(refusal) => format!("the receipt proves no result, but a refusal ({refusal}); --refusal verifies that"),
+        None => "the receipt proves a result, not a refusal".to_owned(),
+    })]
+    OtherEnding { refusal: Option<String> },
+    #[error("version {version} can't continue the state, and version {current} stays current: {reason}")]
+    Refused { version: u32, current: u32, reason: String },
+    #[error(
+        "version {version} was not installed, because another command has made version {current} current"
+    )]
+    Overtaken { version: u32, current: u32 },
+    #[error("version {version} is not installed yet, and will be when the replicas answer again: {why}")]
+    Stopped { version: u32, why: String },
+    #[error(
+        "`{name}` has not stopped, and a new group would lose its latest calls; --force begins one anyway"
+    )]
+    NotStopped { name: String },
+    #[error("{0}; name a file that `quorate functions save` or `quorate backup` has written")]
+    NothingToRecover(String),
+    #[error("the backup in {} was written, but {lacks}", folder.display())]
+    Incomplete { folder: PathBuf, lacks: String },
     #[error("`quorate top` needs a terminal; use `quorate top --json` or `quorate status` in a pipe")]
     NoTerminal,
     #[error(transparent)]
@@ -187,12 +208,23 @@ impl Failure {
             Self::Expression { .. }
             | Self::Receipt(_)
             | Self::OtherModule { .. }
+            | Self::OtherEnding { .. }
             | Self::Audit(_)
             | Self::Fault(_) => Exit::Expression,
-            Self::Client(ClientError::TimedOut { .. }) | Self::Interrupted => Exit::TimedOut,
-            Self::Client(ClientError::Url { .. } | ClientError::Moved { .. } | ClientError::Ca(_)) => {
-                Exit::Usage
+            Self::Stopped { .. } | Self::Incomplete { .. } => Exit::Unavailable,
+            Self::Refused { .. }
+            | Self::Overtaken { .. }
+            | Self::NotStopped { .. }
+            | Self::NothingToRecover(_) => Exit::Usage,
+            Self::Client(ClientError::TimedOut { .. } | ClientError::Unknown { .. }) | Self::Interrupted => {
+                Exit::TimedOut
             }
+            Self::Client(
+                ClientError::Url { .. }
+                | ClientError::Moved { .. }
+                | ClientError::Ca(_)
+                | ClientError::File(_),
+            ) => Exit::Usage,
             Self::Client(ClientError::Problem(problem)) => match problem.status {
                 504 => Exit::TimedOut,
                 400..500 => Exit::Usage,
@@ -245,8 +277,12 @@ impl Failure {
         match self {
             Self::Expression { kind, .. } => kind,
             Self::Client(ClientError::Problem(problem)) => &problem.kind,
-            Self::Receipt(_) | Self::Audit(_) | Self::OtherModule { .. } => "unproven-receipt",
+            Self::Receipt(_) | Self::Audit(_) | Self::OtherModule { .. } | Self::OtherEnding { .. } => {
+                "unproven-receipt"
+            }
             Self::Fault(_) => "unproven-fault",
+            Self::Refused { .. } => "not-deployable",
+            Self::Client(ClientError::Unknown { .. }) => "outcome-unknown",
             _ => match self.exit() {
                 Exit::TimedOut => "timed-out",
                 Exit::Unavailable => "platform-unavailable",

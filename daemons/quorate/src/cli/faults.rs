@@ -102,6 +102,7 @@ fn evidence(fault: &FaultStatus) -> String {
 
 fn done(fault: &FaultStatus) -> String {
     let what = match fault.done.as_str() {
+        "replaced" if fault.alone => "replica replaced",
         "replaced" => "set replaced",
         other => other,
     };
@@ -132,6 +133,7 @@ mod tests {
             needed: None,
             proven_by: None,
             done: done.into(),
+            alone: false,
             replaced_ms,
         };
         let killed = fault(1, "add-0-worker", "killed", "restarted", Some(212));
@@ -160,6 +162,10 @@ mod tests {
             ("wrong-state: proven by add-0-replica-1", "set replaced in 900 ms"),
         ];
         assert_eq!(told, expected.map(|(evidence, done)| (evidence.to_owned(), done.to_owned())));
+        assert_eq!(
+            done(&FaultStatus { alone: true, ..fault(3, "a-s1-0-replica-1", "lying", "replaced", Some(9)) }),
+            "replica replaced in 9 ms"
+        );
         assert!(text(&[]).contains("no faults"));
     }
 }

@@ -131,7 +131,8 @@ impl Run {
         global: &GlobalOptions,
     ) -> Result<(), Failure> {
         let entries = self.state.as_deref().map(state::read).transpose()?.unwrap_or_default();
-        let around = Surroundings { entries: Some(Box::new(entries.clone())), caller: self.caller.clone() };
+        let (caller, request) = (self.caller.clone(), uuid::Uuid::now_v7().to_string());
+        let around = Surroundings { entries: Some(Box::new(entries.clone())), caller, request };
         let start = Instant::now();
         let Call { outcome, fuel, log, changes, .. } =
             module.call_within(&here_and_now(), function, input, limits, around);

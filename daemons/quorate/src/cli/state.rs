@@ -8,7 +8,7 @@ use super::{
     table::table,
 };
 use clap::Args;
-use quorate_formats::hex;
+use quorate_formats::state::read_lines;
 use quorate_gateway::api::StateEntry;
 use std::{
     collections::BTreeMap,
@@ -26,7 +26,7 @@ Examples:
   quorate run account.wasm balance --state account.jsonl
 
 Entries change while they are read, so a long list does not show a single moment. For that, use
-`quorate backup`.";
+`quorate functions save`.";
 
 /// Longer values are cut in tables.
 const SHOWN: usize = 60;
@@ -54,12 +54,19 @@ impl State {
             let part = platform.client().state(&self.name, prefix, from.as_deref()).await?;
             if let Some(key) = &self.key {
                 // The key itself is the first one that begins with it.
-                let found = part.entries.first().and_then(bytes).filter(|(found, _)| found == key.as_bytes());
+                let found = part
+                    .entries
+                    .into_iter()
+                    .next()
+                    .and_then(StateEntry::bytes)
+                    .filter(|(found, _)| found == key.as_bytes());
                 let (_, value) = found.ok_or_else(|| Failure::NoEntry { key: key.clone() })?;
                 return io::stdout().lock().write_all(&value).map_err(Failure::Output);
             }
             if global.json {
-                print(&part.entries.iter().map(line).collect::<String>())?;
+                // The lines can be imported, so they must stay as they are.
+                let lines: String = part.entries.iter().map(line).collect();
+                io::stdout().lock().write_all(lines.as_bytes()).map_err(Failure::Output)?;
             } else {
                 rows.extend(part.entries.iter().map(row));
             }
@@ -90,36 +97,21 @@ fn row(entry: &StateEntry) -> [String; 2] {
     [shown(&entry.key, &entry.key_hex), shown(&entry.value, &entry.value_hex)]
 }
 
-/// The key and the value of an entry; `None` if one of them is missing or malformed.
-fn bytes(entry: &StateEntry) -> Option<(Vec<u8>, Vec<u8>)> {
-    let bytes = |text: &Option<String>, digits: &Option<String>| match (text, digits) {
-        (Some(text), None) => Some(text.clone().into_bytes()),
-        (None, Some(digits)) => hex::decode(digits),
-        _ => None,
-    };
-    Some((bytes(&entry.key, &entry.key_hex)?, bytes(&entry.value, &entry.value_hex)?))
-}
-
 /// The entries in a file that `quorate state --json` or [`write()`] has written. A missing file has none.
 pub(super) fn read(path: &Path) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Failure> {
-    let text = match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        text => text.map_err(|source| Failure::Read { path: path.to_owned(), source })?,
-    };
-    let lines = quorate_formats::text::utf8(&text).into_owned();
-    let lines = lines.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1usize..);
-    lines
-        .filter(|(line, _)| !line.is_empty())
-        .map(|(line, number)| {
-            serde_json::from_slice(line).ok().as_ref().and_then(bytes).ok_or_else(|| Failure::Read {
-                path: path.to_owned(),
-                source: io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("line {number} is no entry such as {{\"key\": \"ada\", \"value\": \"70\"}}"),
-                ),
-            })
+    let mut entries = BTreeMap::new();
+    let read = fs::File::open(path).and_then(|file| {
+        read_lines(io::BufReader::new(file), |key, value| {
+            entries.insert(key, value);
+            Ok(())
         })
-        .collect()
+    });
+    match read {
+        Err(source) if source.kind() != io::ErrorKind::NotFound => {
+            Err(Failure::Read { path: path.to_owned(), source })
+        }
+        _ => Ok(entries),
+    }
 }
 
 /// Replaces the file with these entries.

@@ -27,11 +27,15 @@ impl Status {
         }
         let queues = client.queues().await?;
         print(&format!(
-            "platform at {}\n\n{}\n{}{}",
+            "platform at {}\n\n{}\n{}{}{}",
             client.url(),
             of_processes(&processes),
             of_queues(&queues),
-            of_times(&processes)
+            of_times(&processes),
+            processes
+                .iter()
+                .filter_map(|process| Some(format!("\n{}.\n", process.stopped.as_ref()?)))
+                .collect::<String>()
         ))
     }
 }
@@ -60,12 +64,17 @@ fn of_processes(processes: &[ProcessStatus]) -> String {
                 process.incarnation.map(|incarnation| incarnation.to_string()).unwrap_or_default(),
                 view,
                 process.state_bytes.map(size_of).unwrap_or_default(),
+                process
+                    .answer_bytes
+                    .zip(process.answer_bytes_max)
+                    .map(|(kept, most)| format!("{} of {}", size_of(kept), size_of(most)))
+                    .unwrap_or_default(),
             ]
         })
         .collect();
-    let header = ["SET", "PROCESS", "STATE", "PID", "ADDRESS", "INCARNATION", "VIEW", "KEEPS"];
+    let header = ["SET", "PROCESS", "STATE", "PID", "ADDRESS", "INCARNATION", "VIEW", "KEEPS", "ANSWERS"];
     // Most platforms have no function that keeps state.
-    let shown = if keep_state { header.len() } else { header.len() - 1 };
+    let shown = if keep_state { header.len() } else { header.len() - 2 };
     columns(&header[..shown], rows.iter().map(|row| &row[..shown]))
 }
 
@@ -125,8 +134,7 @@ mod tests {
             incarnation: Some(1),
             view,
             primary,
-            state_bytes: None,
-            time_ahead_s: None,
+            ..ProcessStatus::default()
         };
         let shown = of_processes(&[
             process("worker", None, None, None),

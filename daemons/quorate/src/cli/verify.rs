@@ -42,6 +42,9 @@ pub(crate) struct Verify {
     /// Checks also that this WebAssembly module is one of the functions that were called.
     #[arg(long, value_name = "FILE", conflicts_with = "fault")]
     module: Option<PathBuf>,
+    /// Verifies the receipt of a call that its function has refused. Without this, only that of a result is valid.
+    #[arg(long, conflicts_with = "fault")]
+    refusal: bool,
 }
 
 impl Verify {
@@ -52,6 +55,9 @@ impl Verify {
         }
         let Some(path) = &self.receipt else { unreachable!("one of the two is required") };
         let verified = ExpressionReceipt::from_json(&read(path)?)?.verify(keys.as_ref())?;
+        if verified.refusal.is_some() != self.refusal {
+            return Err(Failure::OtherEnding { refusal: verified.refusal });
+        }
         if let Some(path) = &self.module {
             let sha256 = deployed::sha256(&read(path)?);
             if !verified.modules.values().any(|module| *module == sha256) {
@@ -123,8 +129,13 @@ fn text(verified: &VerifiedReceipt) -> String {
         .positions
         .iter()
         .map(|(name, position)| format!("{name} is operation {position} in the history of its state\n"));
-    let functions: String = modules.chain(environments).chain(positions).collect();
-    format!("{shown} = {}{with}\n{how}\n{functions}", verified.result)
+    let caller =
+        (!verified.caller.is_empty()).then(|| format!("the caller was the token `{}`\n", verified.caller));
+    let functions: String = modules.chain(environments).chain(positions).chain(caller).collect();
+    match &verified.refusal {
+        None => format!("{shown} = {}{with}\n{how}\n{functions}", verified.result),
+        Some(refusal) => format!("{shown}{with} was refused by {refusal}\n{how}\n{functions}"),
+    }
 }
 
 #[cfg(test)]
@@ -138,6 +149,8 @@ mod tests {
             expression: "a*(b+1)".into(),
             parameters: parameters.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
             result: "8/3".into(),
+            refusal: None,
+            caller: String::new(),
             operations: 2,
             sets: vec!["add-0".into(), "mul-0".into()],
             modules: BTreeMap::new(),

@@ -5,14 +5,18 @@
 //! platform are valid for one run only. If the folder is a copy, all worker sets are replaced: two groups
 //! with the same keys and the same journals would consider each other's replicas Byzantine. Most functions have no
 //! state, so nothing is lost. Those that keep state continue with the journals in the copy, because nothing else has it.
-//! A backup has no journals. There, new sets begin with the states that it contains.
+//! A backup has no journals. There, new sets begin with the states that it contains, or wait for one.
 
 use super::daemon::Failure;
 use quorate_config::Config;
-use quorate_engines::{Engine, store::election::LEADERS};
-use quorate_records::set::{CONDEMNED, DAEMONS, SETS, SetRecord, SetState, keeps_state};
+use quorate_engines::{Engine, registry::EMBEDDED, sqlite, store::election::LEADERS};
+use quorate_records::set::{CONDEMNED, DAEMONS, Journal, SETS, SetRecord, SetState, keeps_state};
 use quorate_transport::tls::Authority;
-use std::{io, path::Path, time::UNIX_EPOCH};
+use std::{
+    io,
+    path::Path,
+    time::{Duration, UNIX_EPOCH},
+};
 
 /// The file that identifies the folder in which the platform last ran.
 pub(crate) const PLACE: &str = "place";
@@ -54,6 +58,10 @@ pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) 
         let Ok(mut set) = serde_json::from_slice::<SetRecord>(&entry.value) else { continue };
         for member in std::iter::once(&mut set.worker).chain(&mut set.replicas) {
             (member.address, member.transport, member.pid) = (None, None, None);
+            // An operator may have brought the journal back.
+            if member.journal != Journal::None {
+                member.journal = Journal::Begun;
+            }
         }
         if set.state == SetState::Ready {
             set.state = SetState::Paused;
@@ -62,6 +70,17 @@ pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) 
     }
     if is_copy {
         tracing::warn!(data = %state.display(), "the data folder is a copy; replacing its worker sets");
+        if config.engines.records == EMBEDDED {
+            // Otherwise, an expression that had made only some of its calls would never make the others.
+            let after =
+                |ms: u64, time: Duration| ms.saturating_add(time.as_millis().try_into().unwrap_or(u64::MAX));
+            let deadline_ms = after(engine.records().now_ms(), config.timeouts.request);
+            sqlite::renew_unfinished(
+                &state.join(sqlite::FILE),
+                deadline_ms,
+                after(deadline_ms, config.timeouts.keep),
+            )?;
+        }
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use super::*;
 use quorate_engines::{Durability, sqlite};
 use quorate_formats::environment::{EnvironmentKey, VariableChanges};
+use quorate_request::{FunctionLimits, Settings, Shape};
 
 async fn module(store: &dyn Store, version: &Version) -> Result<Option<Vec<u8>>, StoreError> {
     content(store, &version.sha256, version.bytes).await
@@ -10,15 +11,15 @@ async fn module(store: &dyn Store, version: &Version) -> Result<Option<Vec<u8>>,
 
 fn function(export: &str) -> ExportedFunction {
     let (export, signature) = (export.into(), "(i64) -> i64".into());
-    ExportedFunction { export, signature, operands: 1, ..ExportedFunction::default() }
+    ExportedFunction { shape: Shape { export, operands: 1, ..Shape::default() }, signature }
 }
 
 fn new(module: &Bytes) -> NewVersion<'_> {
     NewVersion {
         function: function("f"),
         functions: Vec::new(),
-        content_type: None,
-        is_public: false,
+        settings: Settings::default(),
+        switch: Switch::default(),
         limits: FunctionLimits::default(),
         environment: NewEnvironment::default(),
         module,
@@ -44,8 +45,8 @@ async fn versions_are_kept_until_they_are_removed() {
     assert_eq!(deploy(store, "f", &new(&modules[0])).await.expect("deployed").version, 1);
     let callee = find(store, "f").await.expect("a store").expect("there").callee("f").expect("a version");
     assert_eq!((callee.version, callee.sha256), (1, sha256(&modules[0])));
-    assert_eq!(choose(store, "f", 9).await.expect("a store"), None);
-    let chosen = choose(store, "f", 3).await.expect("a store").expect("there");
+    assert_eq!(choose(store, "f", 9, Switch::default()).await.expect("a store"), None);
+    let chosen = choose(store, "f", 3, Switch::default()).await.expect("a store").expect("there");
     assert_eq!(chosen.current, 3);
     let second = chosen.version(2).expect("there").clone();
     assert_eq!(module(store, &second).await.expect("a store").as_deref(), Some(&*modules[1]));
@@ -188,12 +189,18 @@ async fn another_version_of_a_module_with_state_is_current_when_its_replicas_hav
     };
     assert_eq!((deploy(&modules[0]).await, current().await), (1, (1, None, None)));
     assert_eq!((deploy(&modules[1]).await, current().await), (2, (1, Some(2), None)));
-    settle(store, "bank", 2, None).await.expect("a store");
+    let state = Function::of_state("bank", 1).expect("a name");
+    let settle = async |runs, asked| settle(store, state, runs, asked).await.expect("a store");
+    let choose = async |version| choose(store, "bank", version, Switch::default()).await.expect("a store");
+    settle(2, Some((2, None))).await;
     assert_eq!(current().await, (2, None, None));
     assert_eq!((deploy(&modules[2]).await, current().await), (3, (2, Some(3), None)));
-    settle(store, "bank", 3, Some("no")).await.expect("a store");
-    settle(store, "bank", 3, None).await.expect("a store");
-    assert_eq!(current().await, (2, None, Some(3)), "the first report counts");
-    choose(store, "bank", 1).await.expect("a store");
+    settle(2, Some((3, Some("no")))).await;
+    assert_eq!(current().await, (2, None, Some(3)));
+    assert_eq!(choose(1).await.expect("it is there").untried, [3].into());
     assert_eq!(current().await, (2, Some(1), None));
+    choose(2).await;
+    assert_eq!(current().await, (2, Some(2), None), "the replicas may be switching");
+    settle(1, Some((1, None))).await;
+    assert_eq!(current().await, (1, Some(2), None), "the record follows them");
 }

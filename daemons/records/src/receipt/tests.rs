@@ -48,12 +48,14 @@ impl Set {
     }
 }
 
-static SETS: LazyLock<[Set; 3]> =
-    LazyLock::new(|| [Set::new("add-0", 1), Set::new("mul-0", 2), Set::new("div-0", 3)]);
+static SETS: LazyLock<[Set; 4]> = LazyLock::new(|| {
+    [Set::new("add-0", 1), Set::new("mul-0", 2), Set::new("div-0", 3), Set::new("sub-0", 4)]
+});
 
 fn set_of(function: Function) -> &'static Set {
     match function {
-        Function::Add | Function::Sub => &SETS[0],
+        Function::Add => &SETS[0],
+        Function::Sub => &SETS[3],
         Function::Mul => &SETS[1],
         Function::Div => &SETS[2],
     }
@@ -97,10 +99,17 @@ fn receipt(expression: &str, parameters: &[(&str, &str)], digits: Option<u32>) -
     }
     let result = run.outcome().expect("it is done").expect("a result");
     let result = digits.map_or_else(|| result.to_string(), |digits| result.to_decimal(digits as usize));
-    ExpressionReceipt::assemble(Uuid::nil(), &request, &plan, DIGITS_MAX, &result, |node| {
-        let (value, set, chain, receipt) = proofs.get(&node.get())?;
-        Some(OperationProof { value, set: set.name, chain, receipt })
-    })
+    ExpressionReceipt::assemble(
+        (Uuid::nil(), 0),
+        &request,
+        &plan,
+        DIGITS_MAX,
+        super::Ending::Result(&result),
+        |node| {
+            let (value, set, chain, receipt) = proofs.get(&node.get())?;
+            Some(OperationProof { value: Some(value), set: set.name, chain, receipt, signed: &[] })
+        },
+    )
     .expect("every operation is signed")
 }
 
@@ -138,7 +147,17 @@ fn a_receipt_needs_the_evidence_of_every_operation() {
         caller: String::new(),
     };
     let plan = Expression::parse("1+2").expect("an expression").plan();
-    assert_eq!(ExpressionReceipt::assemble(Uuid::nil(), &request, &plan, DIGITS_MAX, "3", |_| None), None);
+    assert_eq!(
+        ExpressionReceipt::assemble(
+            (Uuid::nil(), 0),
+            &request,
+            &plan,
+            DIGITS_MAX,
+            super::Ending::Result("3"),
+            |_| None
+        ),
+        None
+    );
 }
 
 #[test]

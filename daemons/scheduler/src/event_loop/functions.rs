@@ -52,11 +52,11 @@ impl EventLoop {
     }
 
     /// Fails the requests that still need a removed function.
-    pub(super) fn on_removed(&mut self, now: Instant, function: Function) {
+    pub(super) fn on_removed(&mut self, function: Function) {
         let Some((name, version)) = function.version() else { return };
         let needing = self.runs.iter().filter(|(_, run)| run.work.needs(function));
         for id in needing.map(|(id, _)| *id).collect::<Vec<Uuid>>() {
-            self.abort(now, id, removed_failure(&name, version));
+            self.abort(id, removed_failure(&name, version));
         }
         self.forget_unused(function);
     }

@@ -42,12 +42,12 @@ pub struct Operation {
     /// and the digest that identifies their values follow.
     #[prost(string, tag = "12")]
     pub module: ::prost::alloc::string::String,
-    /// The function that the module exports, for a module that keeps state.
-    #[prost(string, tag = "13")]
-    pub export: ::prost::alloc::string::String,
-    /// The name of the token that the request came with, for a module that keeps state.
-    #[prost(string, tag = "14")]
-    pub caller: ::prost::alloc::string::String,
+    /// For a module that keeps state, the encoded `Order::Call`. In this case, all operands are empty.
+    #[prost(bytes = "bytes", tag = "15")]
+    pub state_call: ::prost::bytes::Bytes,
+    /// Whether this is the only call on state in its request, so that it need not be ordered if it only reads.
+    #[prost(bool, tag = "16")]
+    pub alone: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InvokeResponse {
@@ -71,6 +71,12 @@ pub struct Outcome {
     /// replicas keep their answer.
     #[prost(bool, tag = "7")]
     pub repeatable: bool,
+    /// What the replicas of a module with state remember of the call.
+    #[prost(enumeration = "Fate", tag = "8")]
+    pub fate: i32,
+    /// With a receipt of such a call, the encoded `Attempt` and `Head` that the replicas signed.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub signed: ::prost::bytes::Bytes,
     #[prost(oneof = "outcome::Result", tags = "2, 3")]
     pub result: ::core::option::Option<outcome::Result>,
 }
@@ -187,9 +193,45 @@ pub struct ReplicaStatusResponse {
     /// For how many more seconds the agreed time stands still, because the clocks were ahead.
     #[prost(uint64, tag = "11")]
     pub time_ahead_s: u64,
+    /// The bytes of the answers that a module with state keeps, and their limit.
+    #[prost(uint64, optional, tag = "12")]
+    pub answer_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "13")]
+    pub answer_bytes_max: ::core::option::Option<u64>,
+}
+/// An encoded `quorate_formats::state::Order`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateOrder {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub bytes: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateReply {
+    /// An encoded `quorate_formats::state::Reply`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub bytes: ::prost::bytes::Bytes,
+    /// The reason of a refusal, for people.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// A part of a file with a state and its proof, or with lines of entries.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestorePart {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub bytes: ::prost::bytes::Bytes,
+    /// Whether the state may be newer than the module.
+    #[prost(bool, tag = "2")]
+    pub forced: bool,
+    /// Whether the file ends here. A stream without such a part was cut off.
+    #[prost(bool, tag = "3")]
+    pub last: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckpointRequest {}
+pub struct CheckpointRequest {
+    /// Whether further calls wait until the client closes the stream. If that takes too long, the worker closes it.
+    #[prost(bool, tag = "1")]
+    pub hold: bool,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckpointResponse {
     /// The batch after which it is taken.
@@ -431,6 +473,46 @@ pub struct SealResponse {
     /// The names of the variables.
     #[prost(string, repeated, tag = "3")]
     pub variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Fate {
+    /// Nothing: the call was not ordered, or its function keeps no state.
+    Open = 0,
+    /// It has changed nothing.
+    Read = 1,
+    /// It has changed the state.
+    Changed = 2,
+    /// It failed or was cancelled. It has no effect, and no later call of its request can be executed.
+    Stopped = 3,
+    /// The replicas have forgotten whether it was executed.
+    Forgotten = 4,
+}
+impl Fate {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Open => "OPEN",
+            Self::Read => "READ",
+            Self::Changed => "CHANGED",
+            Self::Stopped => "STOPPED",
+            Self::Forgotten => "FORGOTTEN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OPEN" => Some(Self::Open),
+            "READ" => Some(Self::Read),
+            "CHANGED" => Some(Self::Changed),
+            "STOPPED" => Some(Self::Stopped),
+            "FORGOTTEN" => Some(Self::Forgotten),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod function_client {
@@ -1042,7 +1124,7 @@ pub mod replica_server {
     }
 }
 /// Generated client implementations.
-pub mod checkpoints_client {
+pub mod states_client {
     #![allow(
         unused_variables,
         dead_code,
@@ -1054,10 +1136,10 @@ pub mod checkpoints_client {
     use tonic::codegen::http::Uri;
     /// The worker of a module that keeps state.
     #[derive(Debug, Clone)]
-    pub struct CheckpointsClient<T> {
+    pub struct StatesClient<T> {
         inner: tonic::client::Grpc<T>,
     }
-    impl CheckpointsClient<tonic::transport::Channel> {
+    impl StatesClient<tonic::transport::Channel> {
         /// Attempt to create a new client by connecting to a given endpoint.
         pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
         where
@@ -1068,7 +1150,7 @@ pub mod checkpoints_client {
             Ok(Self::new(conn))
         }
     }
-    impl<T> CheckpointsClient<T>
+    impl<T> StatesClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
@@ -1086,7 +1168,7 @@ pub mod checkpoints_client {
         pub fn with_interceptor<F>(
             inner: T,
             interceptor: F,
-        ) -> CheckpointsClient<InterceptedService<T, F>>
+        ) -> StatesClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
@@ -1100,7 +1182,7 @@ pub mod checkpoints_client {
                 http::Request<tonic::body::Body>,
             >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
-            CheckpointsClient::new(InterceptedService::new(inner, interceptor))
+            StatesClient::new(InterceptedService::new(inner, interceptor))
         }
         /// Compress requests with the given encoding.
         ///
@@ -1133,12 +1215,50 @@ pub mod checkpoints_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Makes the replicas take a checkpoint that contains all operations before.
-        pub async fn take(
+        /// Returns the outcome of a call, or cancels the call for good.
+        pub async fn settle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::Operation>,
+        ) -> std::result::Result<tonic::Response<super::Outcome>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.States/Settle");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Settle"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Passes on an order that changes nothing.
+        pub async fn ask(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StateOrder>,
+        ) -> std::result::Result<tonic::Response<super::StateReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.States/Ask");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Ask"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes the replicas take a checkpoint that contains all calls before, and sends its batch.
+        pub async fn checkpoint(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckpointRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::CheckpointResponse>,
+            tonic::Response<tonic::codec::Streaming<super::CheckpointResponse>>,
             tonic::Status,
         > {
             self.inner
@@ -1151,17 +1271,38 @@ pub mod checkpoints_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/quorate.v1.Checkpoints/Take",
+                "/quorate.v1.States/Checkpoint",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("quorate.v1.Checkpoints", "Take"));
-            self.inner.unary(req, path, codec).await
+                .insert(GrpcMethod::new("quorate.v1.States", "Checkpoint"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Replaces the state by a saved one.
+        pub async fn restore(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::RestorePart>,
+        ) -> std::result::Result<tonic::Response<super::StateReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.v1.States/Restore",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Restore"));
+            self.inner.client_streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
-pub mod checkpoints_server {
+pub mod states_server {
     #![allow(
         unused_variables,
         dead_code,
@@ -1170,28 +1311,46 @@ pub mod checkpoints_server {
         clippy::let_unit_value,
     )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with CheckpointsServer.
+    /// Generated trait containing gRPC methods that should be implemented for use with StatesServer.
     #[async_trait]
-    pub trait Checkpoints: std::marker::Send + std::marker::Sync + 'static {
-        /// Makes the replicas take a checkpoint that contains all operations before.
-        async fn take(
+    pub trait States: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the outcome of a call, or cancels the call for good.
+        async fn settle(
+            &self,
+            request: tonic::Request<super::Operation>,
+        ) -> std::result::Result<tonic::Response<super::Outcome>, tonic::Status>;
+        /// Passes on an order that changes nothing.
+        async fn ask(
+            &self,
+            request: tonic::Request<super::StateOrder>,
+        ) -> std::result::Result<tonic::Response<super::StateReply>, tonic::Status>;
+        /// Server streaming response type for the Checkpoint method.
+        type CheckpointStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::CheckpointResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Makes the replicas take a checkpoint that contains all calls before, and sends its batch.
+        async fn checkpoint(
             &self,
             request: tonic::Request<super::CheckpointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckpointResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<Self::CheckpointStream>, tonic::Status>;
+        /// Replaces the state by a saved one.
+        async fn restore(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::RestorePart>>,
+        ) -> std::result::Result<tonic::Response<super::StateReply>, tonic::Status>;
     }
     /// The worker of a module that keeps state.
     #[derive(Debug)]
-    pub struct CheckpointsServer<T> {
+    pub struct StatesServer<T> {
         inner: Arc<T>,
         accept_compression_encodings: EnabledCompressionEncodings,
         send_compression_encodings: EnabledCompressionEncodings,
         max_decoding_message_size: Option<usize>,
         max_encoding_message_size: Option<usize>,
     }
-    impl<T> CheckpointsServer<T> {
+    impl<T> StatesServer<T> {
         pub fn new(inner: T) -> Self {
             Self::from_arc(Arc::new(inner))
         }
@@ -1242,9 +1401,9 @@ pub mod checkpoints_server {
             self
         }
     }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for CheckpointsServer<T>
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for StatesServer<T>
     where
-        T: Checkpoints,
+        T: States,
         B: Body + std::marker::Send + 'static,
         B::Error: Into<StdError> + std::marker::Send + 'static,
     {
@@ -1259,25 +1418,23 @@ pub mod checkpoints_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/quorate.v1.Checkpoints/Take" => {
+                "/quorate.v1.States/Settle" => {
                     #[allow(non_camel_case_types)]
-                    struct TakeSvc<T: Checkpoints>(pub Arc<T>);
-                    impl<
-                        T: Checkpoints,
-                    > tonic::server::UnaryService<super::CheckpointRequest>
-                    for TakeSvc<T> {
-                        type Response = super::CheckpointResponse;
+                    struct SettleSvc<T: States>(pub Arc<T>);
+                    impl<T: States> tonic::server::UnaryService<super::Operation>
+                    for SettleSvc<T> {
+                        type Response = super::Outcome;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::CheckpointRequest>,
+                            request: tonic::Request<super::Operation>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Checkpoints>::take(&inner, request).await
+                                <T as States>::settle(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -1288,7 +1445,7 @@ pub mod checkpoints_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = TakeSvc(inner);
+                        let method = SettleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -1300,6 +1457,140 @@ pub mod checkpoints_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.States/Ask" => {
+                    #[allow(non_camel_case_types)]
+                    struct AskSvc<T: States>(pub Arc<T>);
+                    impl<T: States> tonic::server::UnaryService<super::StateOrder>
+                    for AskSvc<T> {
+                        type Response = super::StateReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StateOrder>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as States>::ask(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AskSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.States/Checkpoint" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckpointSvc<T: States>(pub Arc<T>);
+                    impl<
+                        T: States,
+                    > tonic::server::ServerStreamingService<super::CheckpointRequest>
+                    for CheckpointSvc<T> {
+                        type Response = super::CheckpointResponse;
+                        type ResponseStream = T::CheckpointStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckpointRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as States>::checkpoint(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckpointSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.States/Restore" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreSvc<T: States>(pub Arc<T>);
+                    impl<
+                        T: States,
+                    > tonic::server::ClientStreamingService<super::RestorePart>
+                    for RestoreSvc<T> {
+                        type Response = super::StateReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::RestorePart>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as States>::restore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1326,7 +1617,7 @@ pub mod checkpoints_server {
             }
         }
     }
-    impl<T> Clone for CheckpointsServer<T> {
+    impl<T> Clone for StatesServer<T> {
         fn clone(&self) -> Self {
             let inner = self.inner.clone();
             Self {
@@ -1339,8 +1630,8 @@ pub mod checkpoints_server {
         }
     }
     /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "quorate.v1.Checkpoints";
-    impl<T> tonic::server::NamedService for CheckpointsServer<T> {
+    pub const SERVICE_NAME: &str = "quorate.v1.States";
+    impl<T> tonic::server::NamedService for StatesServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -104,6 +104,9 @@ fn told_of(event: &PodEvent) -> (String, What) {
         PodEvent::Message { pod, incarnation, message: FromPod::Installed { .. } } => {
             (pod, incarnation, "installed")
         }
+        PodEvent::Message { pod, incarnation, message: FromPod::Damaged { .. } } => {
+            (pod, incarnation, "damaged")
+        }
         PodEvent::Ended { pod, incarnation, .. } => (pod, incarnation, "ended"),
     };
     (pod.clone(), What::Became { incarnation: *incarnation, word: word.into() })

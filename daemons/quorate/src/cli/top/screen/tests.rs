@@ -31,6 +31,9 @@ fn process(set: &str, daemon: &str, index: Option<u32>, state: &str) -> ProcessS
         primary: index.map(|index| index == 3),
         state_bytes: index.map(|_| 2048),
         time_ahead_s: None,
+        answer_bytes: None,
+        answer_bytes_max: None,
+        stopped: None,
     }
 }
 
@@ -127,6 +130,7 @@ fn a_busy_platform_is_shown_with_the_reasons_for_scaling() {
         set: "add-0".into(),
         pod: "add-0-replica-2".into(),
         how: "killed".into(),
+        alone: false,
         seen: "its probe".into(),
         kinds: Vec::new(),
         accusers: Vec::new(),

@@ -1,0 +1,347 @@
+//! The orders that the replicas of a module with state execute, and their replies.
+//!
+//! This is version [`RULES`] of their service; [`crate::function::state`] has version 0. The first bytes differ, so each
+//! version refuses the operations of the other one. `state/encodings.txt` pins the bytes, which journals and receipts
+//! contain.
+
+mod lines;
+#[cfg(test)]
+mod tests;
+
+pub use crate::function::state::{CALLER_BYTES_MAX, CallId, MIGRATE, StateEntries};
+pub use lines::{StateEntry, read_lines};
+
+use crate::{encoded, encoding::Encoded, function::Answer};
+use bytes::Bytes;
+use quorate_request::{FunctionLimits, InputKind, Shape};
+use ring::digest::{Context, SHA256};
+
+/// The newest version of the service. Every change of what an order writes or answers, also of fuel and imports, needs
+/// another one.
+pub const RULES: u32 = 1;
+
+/// The most bytes of all keys and values of a state.
+pub const STATE_BYTES_MAX: u64 = 1 << 30;
+
+/// The answer of a function that has refused a call with a message.
+#[must_use]
+pub fn refusal(message: &str) -> Answer {
+    /// The number of this kind of error in `quorate-wasm`.
+    const FAILED: u8 = 10;
+    Answer::Failed([&[FAILED], message.as_bytes()].concat().into())
+}
+
+encoded!(struct CallId: request node);
+encoded!(struct FunctionLimits: fuel memory input output);
+encoded!(struct StateEntries: count bytes entries);
+encoded!(enum InputKind: Numbers = 0 Bytes = 1 Request = 2);
+
+encoded! {
+    /// An operation on the state of a module.
+    pub enum Order {
+        /// Calls a function of the module that is current then.
+        Call(call: Call) = 6,
+        /// Makes another version current.
+        Install(install: Install) = 7,
+        /// Tells whether another version would be accepted, and changes nothing.
+        Try(install: Install) = 8,
+        /// Asks for the [`Status`].
+        Status = 9,
+        /// Lists the entries from a key on.
+        List(from: Bytes) = 10,
+        /// Removes some expired answers, and some of what a restore has left behind or has not finished.
+        Tidy = 11,
+        /// Adds a part of a saved state beside the current one.
+        Stage(part: Staged) = 12,
+        /// Replaces the state by the staged one.
+        Switch(switch: Switch) = 13,
+    }
+}
+
+encoded! {
+    /// A call of a function.
+    pub struct Call {
+        /// What identifies it, however often it is sent.
+        pub id: CallId,
+        /// When its request was accepted, in milliseconds since 1970. An expired key can give a later request the same id.
+        pub accepted_ms: u64,
+        /// Whether it may have been sent before.
+        pub attempt: Attempt,
+        /// What is called; `None` in the last attempt.
+        pub content: Option<Content>,
+    }
+}
+
+encoded! {
+    /// What a scheduler knows about former attempts at a call.
+    #[derive(Copy, serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    pub enum Attempt {
+        /// There were none.
+        First = 0,
+        /// There may have been one.
+        Again = 1,
+        /// The scheduler gives the call up. Unless it was executed, the replicas cancel it for good.
+        Last = 2,
+    }
+}
+
+encoded! {
+    /// A function with its operands.
+    pub struct Content {
+        /// The name of the token that made the request; empty without tokens.
+        pub caller: String,
+        /// The function that the module exports.
+        pub export: String,
+        /// The largest number of digits: a larger result is an overflow, and a larger operand is invalid.
+        pub digits_max: u32,
+        /// What the operands are.
+        pub input: InputKind,
+        /// The operands, canonically encoded.
+        pub operands: Vec<Bytes>,
+    }
+}
+
+impl Content {
+    /// A call of a function of this shape.
+    #[must_use]
+    pub fn of(caller: &str, shape: &Shape, digits_max: u32, operands: Vec<Bytes>) -> Self {
+        Self {
+            caller: caller.to_owned(),
+            export: shape.export.clone(),
+            digits_max,
+            input: shape.input(),
+            operands,
+        }
+    }
+
+    /// What the replicas keep of it.
+    #[must_use]
+    pub fn digest(&self) -> [u8; 32] {
+        let mut digest = Context::new(&SHA256);
+        digest.update(&self.to_bytes());
+        digest.finish().as_ref().try_into().expect("SHA-256 has 32 bytes")
+    }
+}
+
+encoded! {
+    /// What a call is executed with.
+    #[derive(Copy)]
+    pub struct Code {
+        /// The module's SHA-256.
+        pub module: [u8; 32],
+        /// The digest that identifies the values of its environment variables, if it has some.
+        pub environment: Option<[u8; 32]>,
+        /// What a call may use.
+        pub limits: FunctionLimits,
+    }
+}
+
+encoded! {
+    /// A version of a function, as its replicas know it.
+    #[derive(Copy)]
+    pub struct Release {
+        /// Its number.
+        pub version: u32,
+        /// What it executes.
+        pub code: Code,
+        /// For how many seconds answers are kept.
+        pub keep_s: u64,
+        /// The most bytes of kept answers.
+        pub answer_bytes_max: u64,
+    }
+}
+
+encoded! {
+    /// A version that continues the state.
+    pub struct Install {
+        /// The version.
+        pub release: Release,
+        /// Its module.
+        pub module: Bytes,
+        /// Its environment variables, encrypted with the key of the replicas.
+        pub variables: Bytes,
+        /// Whether it may go back across a migration without one of its own.
+        pub is_forced: bool,
+        /// Whether the group has a predecessor. If it has no state yet, it executes no call until one is restored.
+        pub is_successor: bool,
+    }
+}
+
+encoded! {
+    /// A part of a saved state.
+    #[derive(Default)]
+    pub struct Staged {
+        /// A random number that all parts of the state have.
+        pub upload: u64,
+        /// Keys with their values.
+        pub entries: Vec<(Bytes, Bytes)>,
+        /// Calls with what became of them, the oldest first.
+        pub answers: Vec<(CallId, Kept)>,
+    }
+}
+
+encoded! {
+    /// What the replicas remember of a call.
+    pub struct Kept {
+        /// See [`Call::accepted_ms`].
+        pub accepted_ms: u64,
+        /// What became of it.
+        pub fate: Fate,
+        /// See [`Head::position`].
+        pub position: u64,
+        /// See [`Head::content`]. Version 0 did not keep it.
+        pub content: Option<[u8; 32]>,
+        /// The beginning of the digest of its [`Code`].
+        pub code: [u8; 8],
+        /// The encoded [`Answer`], unless it had to make room.
+        pub answer: Option<Bytes>,
+    }
+}
+
+encoded! {
+    /// What became of a call.
+    #[derive(Copy)]
+    pub enum Fate {
+        /// It has a result, and has changed nothing.
+        Read = 0,
+        /// It has a result, and has changed the state.
+        Changed = 1,
+        /// It failed, and has changed nothing.
+        Refused = 2,
+        /// It was given up before it was executed.
+        Cancelled = 3,
+    }
+}
+
+encoded! {
+    /// The end of a restore.
+    pub struct Switch {
+        /// See [`Staged::upload`].
+        pub upload: u64,
+        /// Where the state comes from; `None` for bare entries.
+        pub origin: Option<Origin>,
+        /// See [`Install::is_forced`].
+        pub is_forced: bool,
+    }
+}
+
+encoded! {
+    /// What a saved state says about itself.
+    #[derive(Copy)]
+    pub struct Origin {
+        /// The version that ran on it.
+        pub release: Release,
+        /// The last version whose migration has changed it; 0 if there is none.
+        pub migrated: u32,
+        /// The position of its last call.
+        pub position: u64,
+        /// The agreed time of its last change, in milliseconds since 1970.
+        pub changed_ms: u64,
+        /// Up to which [`Call::accepted_ms`] it has forgotten calls.
+        pub forgotten_ms: u64,
+    }
+}
+
+encoded! {
+    /// The reply to an order.
+    pub enum Reply {
+        /// A call was executed, now or before.
+        Answered(answered: Answered) = 16,
+        /// A call that was not ordered has changed nothing. This is its encoded answer, which is not kept.
+        Read(answer: Bytes) = 17,
+        /// The order has to be ordered. The value tells whether that holds for all calls of its function.
+        NeedsOrder(always: bool) = 18,
+        /// The call was cancelled, or its answer had to make room.
+        Unanswered(fate: Fate) = 19,
+        /// The call may have been executed before the oldest one that is remembered.
+        Forgotten = 20,
+        /// Another request with the same id and other operands was executed.
+        KeyReused = 21,
+        /// The group has no module yet, or waits for a state.
+        Closed = 22,
+        /// The order was carried out.
+        Done(status: Status) = 23,
+        /// The order was not carried out, for this reason.
+        Refused(refused: (Status, Refusal)) = 24,
+        /// Some entries.
+        Entries(entries: StateEntries) = 25,
+        /// The order is malformed.
+        Invalid = 26,
+    }
+}
+
+encoded! {
+    /// The answer to a call, which is the same each time that it is repeated.
+    pub struct Answered {
+        /// What became of it.
+        pub fate: Fate,
+        /// What was executed; `None` if it was another group that did, or version 0.
+        pub head: Option<Head>,
+        /// The encoded [`Answer`].
+        pub answer: Bytes,
+    }
+}
+
+encoded! {
+    /// What a receipt proves about a call besides its answer.
+    #[derive(Copy)]
+    pub struct Head {
+        /// The place of its execution among all calls of the state.
+        pub position: u64,
+        /// The digest of its [`Content`].
+        pub content: [u8; 32],
+        /// What it was executed with.
+        pub code: Code,
+    }
+}
+
+encoded! {
+    /// What the replicas have signed about a call besides its answer.
+    #[derive(Copy)]
+    pub struct Signed {
+        /// The attempt that they answered.
+        pub attempt: Attempt,
+        /// See [`Answered::fate`].
+        pub fate: Fate,
+        /// See [`Answered::head`].
+        pub head: Head,
+    }
+}
+
+encoded! {
+    /// Facts about a state.
+    #[derive(Copy, Default)]
+    pub struct Status {
+        /// The version that runs.
+        pub release: Option<Release>,
+        /// Whether the group waits for a state to be restored.
+        pub is_waiting: bool,
+        /// The number of entries.
+        pub entries: u64,
+        /// The length of their keys and values.
+        pub bytes: u64,
+        /// The bytes of the kept answers.
+        pub answer_bytes: u64,
+        /// The agreed time of the last change, in milliseconds since 1970.
+        pub changed_ms: u64,
+        /// Whether [`Order::Tidy`] has something to remove.
+        pub is_untidy: bool,
+    }
+}
+
+encoded! {
+    /// Why a version or a saved state was refused.
+    pub enum Refusal {
+        /// `migrate` failed with this encoded error.
+        Migration(error: Bytes) = 0,
+        /// The module is from before the migration of this version, and has none of its own.
+        GoesBack(version: u32) = 1,
+        /// The module or its variables can't be used.
+        Unusable = 2,
+        /// The entries would exceed [`STATE_BYTES_MAX`].
+        TooLarge = 3,
+        /// Parts of the saved state were removed, or those of another one were not.
+        Interrupted = 4,
+    }
+}

@@ -1,0 +1,88 @@
+//! The entries of a state as lines of JSON.
+
+use crate::{hex, text::utf8};
+use serde::{Deserialize, Serialize};
+use std::io::{self, BufRead, Read};
+
+/// The longest line. In JSON, a byte of a value can take six.
+const LINE_BYTES_MAX: u64 = 7 << 20;
+
+/// The largest file in UTF-16, which is converted as a whole.
+const WIDE_BYTES_MAX: u64 = 1 << 30;
+
+/// An entry of a module's state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct StateEntry {
+    /// The key, if it is a text in UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// Otherwise, the key in hexadecimal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_hex: Option<String>,
+    /// The value, if it is a text in UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// Otherwise, the value in hexadecimal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_hex: Option<String>,
+}
+
+impl StateEntry {
+    /// An entry with this key and value.
+    #[must_use]
+    pub fn new(key: &[u8], value: &[u8]) -> Self {
+        let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
+            Ok(text) => (Some(text.to_owned()), None),
+            Err(_) => (None, Some(hex::encode(bytes))),
+        };
+        let ((key, key_hex), (value, value_hex)) = (text(key), text(value));
+        Self { key, key_hex, value, value_hex }
+    }
+
+    /// The key and the value; `None` if one of them is missing or malformed.
+    #[must_use]
+    pub fn bytes(self) -> Option<(Vec<u8>, Vec<u8>)> {
+        let bytes = |text: Option<String>, digits: Option<String>| match (text, digits) {
+            (Some(text), None) => Some(text.into_bytes()),
+            (None, Some(digits)) => hex::decode(&digits),
+            _ => None,
+        };
+        Some((bytes(self.key, self.key_hex)?, bytes(self.value, self.value_hex)?))
+    }
+}
+
+/// Passes on the key and the value in each line that is not empty.
+///
+/// # Errors
+/// When reading fails, a line is no entry, or `each` fails.
+pub fn read_lines(
+    mut input: impl BufRead,
+    mut each: impl FnMut(Vec<u8>, Vec<u8>) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut wide = Vec::new();
+    let is_wide = matches!(input.fill_buf()?, [0xff | 0xfe, ..]);
+    if is_wide && input.by_ref().take(WIDE_BYTES_MAX).read_to_end(&mut wide)? as u64 == WIDE_BYTES_MAX {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the file is too large for UTF-16; save it in UTF-8",
+        ));
+    }
+    let converted = utf8(&wide);
+    let (mut input, mut line) = (converted.chain(input), Vec::new());
+    for number in 1u64.. {
+        line.clear();
+        if input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
+            break;
+        }
+        let text = utf8(&line);
+        if text.trim_ascii().is_empty() {
+            continue;
+        }
+        let entry = serde_json::from_slice(&text).ok().and_then(StateEntry::bytes);
+        let wrong = || format!("line {number} is no entry such as {{\"key\": \"ada\", \"value\": \"70\"}}");
+        let (key, value) = entry.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, wrong()))?;
+        each(key, value).map_err(|error| io::Error::new(error.kind(), format!("line {number}: {error}")))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,111 @@
+//! The bytes of orders and replies, and lines of entries as editors save them.
+
+use super::*;
+use crate::hex;
+use proptest::prelude::*;
+
+fn samples() -> (Vec<Order>, Vec<Reply>) {
+    let limits = FunctionLimits { fuel: 1, memory: 2, input: 3, output: 4 };
+    let code = Code { module: [5; 32], environment: Some([6; 32]), limits };
+    let release = Release { version: 7, code, keep_s: 8, answer_bytes_max: 9 };
+    let (caller, export, operands) = ("ada".into(), "f".into(), vec!["x".into()]);
+    let content = Content { caller, export, digits_max: 10, input: InputKind::Bytes, operands };
+    let (id, head) =
+        (CallId { request: [11; 16], node: 12 }, Head { position: 13, content: content.digest(), code });
+    let install =
+        Install { release, module: "m".into(), variables: "v".into(), is_forced: true, is_successor: false };
+    let (fate, answer) = (Fate::Changed, Bytes::from("a"));
+    let kept = Kept {
+        accepted_ms: 14,
+        fate,
+        position: 15,
+        content: None,
+        code: [16; 8],
+        answer: Some(answer.clone()),
+    };
+    let entries = vec![("k".into(), "v".into())];
+    let origin = Origin { release, migrated: 17, position: 18, changed_ms: 19, forgotten_ms: 20 };
+    let status = Status {
+        release: None,
+        is_waiting: true,
+        entries: 21,
+        bytes: 22,
+        answer_bytes: 23,
+        changed_ms: 24,
+        is_untidy: false,
+    };
+    let orders = vec![
+        Order::Call(Call { id, accepted_ms: 25, attempt: Attempt::Again, content: Some(content) }),
+        Order::Install(install.clone()),
+        Order::Try(install),
+        Order::Status,
+        Order::List("k".into()),
+        Order::Tidy,
+        Order::Stage(Staged { upload: 26, entries: entries.clone(), answers: vec![(id, kept)] }),
+        Order::Switch(Switch { upload: 27, origin: Some(origin), is_forced: false }),
+    ];
+    let replies = vec![
+        Reply::Answered(Answered { fate, head: Some(head), answer: answer.clone() }),
+        Reply::Read(answer),
+        Reply::NeedsOrder(true),
+        Reply::Unanswered(Fate::Cancelled),
+        Reply::Forgotten,
+        Reply::KeyReused,
+        Reply::Closed,
+        Reply::Done(status),
+        Reply::Refused((status, Refusal::GoesBack(28))),
+        Reply::Entries(StateEntries { count: 29, bytes: 30, entries }),
+        Reply::Invalid,
+    ];
+    (orders, replies)
+}
+
+#[test]
+fn the_encoding_is_frozen() {
+    fn line<T: Encoded + PartialEq + std::fmt::Debug>(value: &T) -> String {
+        assert_eq!(T::from_bytes(value.to_bytes()).as_ref(), Some(value));
+        hex::encode(&value.to_bytes()) + "\n"
+    }
+    let (orders, replies) = samples();
+    let lines: String = orders.iter().map(line).chain(replies.iter().map(line)).collect();
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/state/encodings.txt");
+    if std::env::var_os("UPDATE").is_some() {
+        std::fs::write(path, &lines).expect("the repository can be written");
+    }
+    assert_eq!(lines, std::fs::read_to_string(path).expect("it is checked in"));
+}
+
+proptest! {
+    #[test]
+    fn changed_bytes_are_refused_or_have_only_this_encoding(at: usize, byte: u8, cut in 0..3usize) {
+        fn check<T: Encoded>(value: &T, at: usize, byte: u8, cut: usize) {
+            let mut bytes = value.to_bytes().to_vec();
+            let at = at % bytes.len();
+            bytes[at] = byte;
+            bytes.truncate(bytes.len().saturating_sub(cut));
+            assert!(T::from_slice(&bytes).is_none_or(|decoded| decoded.to_bytes() == bytes));
+        }
+        let (orders, replies) = samples();
+        orders.iter().for_each(|order| check(order, at, byte, cut));
+        replies.iter().for_each(|reply| check(reply, at, byte, cut));
+    }
+}
+
+#[test]
+fn lines_of_entries_can_be_saved_by_any_editor() {
+    let read = |file: &[u8]| {
+        let mut entries = Vec::new();
+        let each = |key, value| {
+            entries.push((key, value));
+            Ok(())
+        };
+        read_lines(file, each).map(|()| entries).map_err(|error| error.to_string())
+    };
+    let text = "{\"key\":\"ü\",\"value\":\"1\"}\r\n\n {\"key_hex\":\"ff\",\"value\":\"\"}";
+    let marked = format!("\u{feff}{text}\n\n");
+    let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for file in [text.as_bytes(), marked.as_bytes(), &wide] {
+        assert_eq!(read(file), Ok(vec![("ü".into(), "1".into()), (vec![0xff], Vec::new())]));
+    }
+    assert!(read(b"\n{\"key\":\"a\"}").is_err_and(|error| error.starts_with("line 2 is no entry")));
+}

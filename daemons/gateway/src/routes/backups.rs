@@ -1,0 +1,155 @@
+//! Saves and restores the state of one function. The gateway only passes the bytes on.
+
+use super::state::{AGAIN, refuse_if_stopped};
+use crate::api::{Binary, Problem, Restoration, Restored, StateSize};
+use crate::{
+    extract::{Path, Query},
+    gateway::Gateway,
+    problem::{NO_STATE, NOT_RESTORABLE, of_replicas},
+};
+use axum::{
+    Json,
+    body::Body,
+    extract::State,
+    http::header,
+    response::{IntoResponse, Response},
+};
+use futures::{StreamExt, stream};
+use quorate_formats::{
+    function::Function,
+    state::{Order, Reply},
+};
+use quorate_records::{
+    deployed,
+    set::SetRecord,
+    states::{decoded, holder, sets_of, within},
+};
+use quorate_transport::proto::RestorePart;
+use serde::Deserialize;
+use std::{sync::Arc, time::Duration};
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+/// How long a client may pause while it sends a state.
+const SILENCE: Duration = Duration::from_secs(60);
+
+/// Query parameters.
+#[derive(Clone, Copy, Debug, Default, Deserialize, utoipa::IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Saving {
+    /// Takes the newest proven state that a replica has, which needs no working group, and may lack the last calls.
+    proven: bool,
+    /// Leaves out this many replicas, after they have sent a file whose proof is wrong.
+    skip: usize,
+}
+
+/// Returns the state of a function at one moment, with the proof that its replicas held it.
+#[utoipa::path(
+    get, path = "/v1/functions/{function}/backup", security(("token" = ["admin"])), tag = "functions",
+    params(("function" = String, Path, description = "Its name"), Saving),
+    responses(
+        (status = 200, description = "The state with every call that was answered before", content_type = "application/octet-stream", body = inline(Binary)),
+        (status = 404, description = "No such function, or no replica has a proven state of it", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "The replicas can't be asked", body = Problem, content_type = "application/problem+json"),
+    ),
+)]
+pub(super) async fn save(
+    State(gateway): State<Arc<Gateway>>,
+    Path(name): Path<String>,
+    Query(Saving { proven, skip }): Query<Saving>,
+) -> Result<Response, Problem> {
+    let (deployed, function) = gateway.state_of(&name).await?;
+    if !proven {
+        gateway.ask(&deployed, function, &Order::Status).await?;
+    }
+    let saved = async {
+        let sets = sets_of(gateway.engine.store(), function).await?;
+        let set = if proven { holder(&sets) } else { sets.last() };
+        let set = set.ok_or_else(|| Status::not_found("no group has had it"))?;
+        let sequence = if proven { 0 } else { gateway.states.checkpoint(set, false).await?.sequence };
+        gateway.states.saved(set, sequence, skip).await
+    };
+    let parts = saved.await.map_err(|status| match proven {
+        true => NO_STATE.with(format!("no replica has a proven state of `{name}`: {}", status.message())),
+        false => of_replicas(&status),
+    })?;
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(parts)).into_response())
+}
+
+/// Replaces the state of a function. If this fails or breaks off, the former state stays.
+#[utoipa::path(
+    put, path = "/v1/functions/{function}/backup", security(("token" = ["admin"])), tag = "functions",
+    params(("function" = String, Path, description = "Its name"), Restoration),
+    request_body(content = inline(Binary), content_type = "application/octet-stream", description = "A saved state, or a line of JSON for each entry"),
+    responses(
+        (status = 200, description = "The new state", body = Restored),
+        (status = 404, description = "No such function, or it keeps no state", body = Problem, content_type = "application/problem+json"),
+        (status = 422, description = "The file is damaged, or the current version can't continue its state", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "The replicas can't be asked", body = Problem, content_type = "application/problem+json"),
+    ),
+)]
+pub(super) async fn restore(
+    State(gateway): State<Arc<Gateway>>,
+    Path(name): Path<String>,
+    Query(how): Query<Restoration>,
+    body: Body,
+) -> Result<Json<Restored>, Problem> {
+    let (deployed, function) = gateway.state_of(&name).await?;
+    let failed = |status| of_replicas(&status);
+    let newest = sets_of(gateway.engine.store(), function).await.map_err(failed)?.pop();
+    // A group that only waits for a state is new already.
+    let is_usable = |set: &SetRecord| set.too_many_lost().is_none() && (set.is_waiting || !how.new_group);
+    let abandoned = newest.filter(|set| !is_usable(set)).map(|set| set.name);
+    match &abandoned {
+        Some(set) if how.new_group => deployed::abandon(gateway.engine.store(), function, set).await?,
+        Some(_) => refuse_if_stopped(&deployed)?,
+        None => {}
+    }
+    let abandoned = abandoned.or(deployed.abandoned);
+    let set = within(gateway.config.timeouts.pod_start * 2, gateway.started(function, abandoned))
+        .await
+        .map_err(failed)?;
+    let part = move |bytes, last| RestorePart { bytes, forced: how.skip_migration, last };
+    // Without its last part, the worker knows that the file was cut off.
+    let parts = stream::unfold(Some(body.into_data_stream()), move |body| async move {
+        let mut body = body?;
+        Some(match timeout(SILENCE, body.next()).await.ok()? {
+            Some(bytes) => (part(bytes.ok()?, false), Some(body)),
+            None => (part(Default::default(), true), None),
+        })
+    });
+    let reply = gateway.states.worker_of(&set).map_err(failed)?.restore(parts).await.map_err(failed)?;
+    let (reply, reason) = decoded(reply.into_inner()).map_err(failed)?;
+    let Reply::Done(status) = reply else { return Err(NOT_RESTORABLE.with(reason)) };
+    tracing::warn!(function = %name, entries = status.entries, "restored a state");
+    // The next call must not be refused for what was true before.
+    let resumed = async {
+        while matches!(deployed::find(gateway.engine.store(), &name).await, Ok(Some(now)) if now.stopped.is_some())
+        {
+            sleep(AGAIN).await;
+        }
+    };
+    let _ = timeout(gateway.config.timeouts.pod_start, resumed).await;
+    gateway.callees.forget();
+    let size = StateSize { count: status.entries, bytes: status.bytes };
+    Ok(Json(Restored { size, changed_ms: Some(status.changed_ms).filter(|changed_ms| *changed_ms > 0) }))
+}
+
+impl Gateway {
+    /// Waits until the newest set of a state is not the abandoned one, and its replicas have their module.
+    async fn started(&self, function: Function, abandoned: Option<String>) -> Result<SetRecord, Status> {
+        loop {
+            if let Some(set) = sets_of(self.engine.store(), function).await?.pop()
+                && Some(&set.name) != abandoned.as_ref()
+                && let Ok((Reply::Done(status), _)) =
+                    self.states.ask(self.engine.store(), function, &Order::Status).await
+                && status.release.is_some()
+            {
+                return Ok(set);
+            }
+            self.wake(function).await;
+            sleep(AGAIN).await;
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Executes each call at most once.
+//!
+//! The rules, as events:
+//!
+//! * *upon an ordered call that is remembered*: repeat its answer. That holds for reads and refusals, too, so every attempt at
+//!   an expression sees the same.
+//! * *upon one that is not, but may have been forgotten*: say so, and execute nothing.
+//! * *upon the last attempt at any other one*: remember that it is cancelled.
+//! * *upon any other one*: execute it, and remember it. If it fails, it changes nothing.
+//! * *upon a call that is not ordered*: answer only if its function has never changed the state. Otherwise, it could say
+//!   "sold out" while another attempt at the same call books.
+
+use super::{
+    StateModule,
+    books::{Books, PAST, WRITERS, name_of},
+};
+use crate::call::{Executed, execute_as};
+use bytes::Bytes;
+use quorate_formats::{
+    encoding::Encoded,
+    function::{self, Answer},
+    state::{Answered, Attempt, Call, Code, Content, Fate, Head, Kept, Release, Reply, STATE_BYTES_MAX},
+};
+use quorate_pbft::{Context, State};
+use quorate_wasm::{CallError, Surroundings, World};
+use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
+
+/// How many expired answers are removed at most when another one is kept.
+const REMOVALS: usize = 2;
+
+impl StateModule {
+    pub(super) fn call(
+        &self,
+        context: &Context,
+        call: &Call,
+        books: &mut Books,
+        state: &mut State,
+    ) -> (Reply, Bytes) {
+        let Some(release) = books.release.filter(|_| !books.is_waiting) else {
+            return (Reply::Closed, Bytes::new());
+        };
+        if let Some(kept) = remembered(call, &release, books, state) {
+            return (repeated(call, kept, state), Bytes::new());
+        }
+        if call.attempt != Attempt::First && call.accepted_ms <= books.live.forgotten_ms {
+            return (Reply::Forgotten, Bytes::new());
+        }
+        let (accepted_ms, code) = (call.accepted_ms, name_of(&release.code));
+        let mut kept =
+            Kept { accepted_ms, fate: Fate::Cancelled, position: 0, content: None, code, answer: None };
+        let (mut reply, mut log) = (Reply::Unanswered(Fate::Cancelled), Bytes::new());
+        if let Some(content) = call.content.as_ref().filter(|_| call.attempt != Attempt::Last) {
+            let _place = self.room.enter_ordered(&release.code.limits);
+            let executed = self.run(context, call, content, books, state);
+            log = executed.log.clone();
+            let (fate, answer) = apply(executed, &content.export, books, state);
+            let position = books.position.unwrap_or(0) + 1;
+            books.position = Some(position);
+            let head = Head { position, content: content.digest(), code: release.code };
+            kept = Kept { fate, position, content: Some(head.content), answer: Some(answer.clone()), ..kept };
+            reply = Reply::Answered(Answered { fate, head: Some(head), answer });
+        }
+        books.expire(REMOVALS, state);
+        let room = books.room();
+        books.live.keep(call.id, kept, room, state);
+        (reply, log)
+    }
+
+    pub(super) fn read_call(
+        &self,
+        context: &Context,
+        call: &Call,
+        books: &Books,
+        state: &State,
+    ) -> (Reply, Bytes) {
+        let Some(release) = books.release.filter(|_| !books.is_waiting) else {
+            return (Reply::Closed, Bytes::new());
+        };
+        let is_new = call.attempt == Attempt::First && remembered(call, &release, books, state).is_none();
+        let Some(content) = call.content.as_ref().filter(|_| is_new) else {
+            return (Reply::NeedsOrder(false), Bytes::new());
+        };
+        if WRITERS.get(state, content.export.as_bytes()).is_none() {
+            let _place = self.room.enter(&release.code.limits);
+            let Executed { answer, log, changes, saw_time } = self.run(context, call, content, books, state);
+            // The agreed time is old if nothing was ordered for a while.
+            if changes.is_empty() && !saw_time {
+                return (Reply::Read(answer.to_bytes()), log);
+            }
+        }
+        (Reply::NeedsOrder(true), Bytes::new())
+    }
+
+    /// Executes a call without changing the state.
+    fn run(
+        &self,
+        context: &Context,
+        call: &Call,
+        content: &Content,
+        books: &Books,
+        state: &State,
+    ) -> Executed {
+        let Some(Release { code: Code { module, environment, limits }, .. }) = books.release else {
+            return Executed::invalid();
+        };
+        let Some(compiled) = self.module(module, environment, state) else { return Executed::invalid() };
+        let seed = Sha256::new().chain_update(&self.set).chain_update(context.time.to_be_bytes());
+        let world =
+            World { time: context.time, seed: seed.chain_update(call.id.to_bytes()).finalize().into() };
+        let around = Surroundings {
+            entries: Some(books.live.before(state)),
+            caller: content.caller.clone(),
+            request: Uuid::from_bytes(call.id.request).to_string(),
+        };
+        let Content { export, digits_max, input, .. } = content;
+        let operands = content.operands.iter().map(|operand| &**operand).collect();
+        let call = function::Call { module, environment, export, digits_max: *digits_max, limits, operands };
+        execute_as(Some(*input), &compiled, &call, &world, around)
+    }
+}
+
+/// What is remembered of a call, unless it is about an earlier request whose key had expired before this one came.
+fn remembered(call: &Call, release: &Release, books: &Books, state: &State) -> Option<Kept> {
+    let is_alive = |kept: &Kept| call.accepted_ms.saturating_sub(kept.accepted_ms) / 1000 < release.keep_s;
+    books.live.kept(call.id, state).filter(is_alive)
+}
+
+fn repeated(call: &Call, kept: Kept, state: &State) -> Reply {
+    // The record of the first request is gone, as after a restore, so the gateway could not compare them.
+    let is_other = |first| call.content.as_ref().is_none_or(|content| content.digest() != first);
+    if kept.accepted_ms != call.accepted_ms && kept.content.is_some_and(is_other) {
+        return Reply::KeyReused;
+    }
+    let Some(answer) = kept.answer else { return Reply::Unanswered(kept.fate) };
+    let code = PAST.get(state, &kept.code).and_then(|code| Code::from_slice(&code));
+    let head = kept.content.zip(code).map(|(content, code)| Head { position: kept.position, content, code });
+    Reply::Answered(Answered { fate: kept.fate, head, answer })
+}
+
+/// Makes the changes of a call that has a result. Returns its fate and its answer.
+fn apply(executed: Executed, export: &str, books: &mut Books, state: &mut State) -> (Fate, Bytes) {
+    let Executed { answer, changes, saw_time, .. } = executed;
+    if (saw_time || !changes.is_empty()) && WRITERS.get(state, export.as_bytes()).is_none() {
+        WRITERS.insert(state, export.as_bytes(), &[]);
+    }
+    if !matches!(answer, Answer::Value(_)) {
+        return (Fate::Refused, answer.to_bytes());
+    }
+    if changes.is_empty() {
+        return (Fate::Read, answer.to_bytes());
+    }
+    if !books.live.apply(&changes, state) {
+        let full = CallError::StateFull { limit: STATE_BYTES_MAX };
+        return (Fate::Refused, Answer::Failed(full.to_bytes().into()).to_bytes());
+    }
+    books.changed_ms = books.time_ms;
+    (Fate::Changed, answer.to_bytes())
+}

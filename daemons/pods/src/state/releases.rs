@@ -1,0 +1,127 @@
+//! Continues a state with another version.
+//!
+//! The new module's `migrate` runs in the same step, and may refuse. A module without one must not see entries that a later
+//! migration has written, unless that is forced.
+
+use super::{
+    StateModule,
+    books::{Books, CODE, MODULE, PAST, Side, VARIABLES, WRITERS, name_of},
+};
+use crate::call::limits_of;
+use quorate_formats::{
+    encoding::Encoded,
+    state::{Code, Install, MIGRATE, Refusal, Release, Reply},
+};
+use quorate_pbft::{Context, State};
+use quorate_wasm::{Changes, Input, Module, Signature, Surroundings, World};
+use sha2::{Digest as _, Sha256};
+
+pub(super) fn migrates(module: &Module) -> bool {
+    module.exports().get(MIGRATE) == Some(&Signature::Bytes)
+}
+
+/// What a module's `migrate` changes in entries that another version has written.
+pub(super) fn migration(
+    context: &Context,
+    (module, code): (&Module, &Code),
+    from: u32,
+    side: &Side,
+    state: &State,
+) -> Result<Changes, Refusal> {
+    let around = Surroundings { entries: Some(side.before(state)), ..Surroundings::default() };
+    let (world, from) = (World { time: context.time, seed: code.module }, from.to_string());
+    let called =
+        module.call_within(&world, MIGRATE, Input::Bytes(from.as_bytes()), &limits_of(&code.limits), around);
+    called.outcome.map_err(|error| Refusal::Migration(error.to_bytes().into()))?;
+    side.after(&called.changes, state).map(|_| called.changes).ok_or(Refusal::TooLarge)
+}
+
+impl StateModule {
+    pub(super) fn install(
+        &self,
+        context: &Context,
+        install: &Install,
+        books: &mut Books,
+        state: &mut State,
+    ) -> Reply {
+        let Release { version, code, .. } = install.release;
+        if books.release.map(|former| former.code) != Some(code) {
+            let (module, changes) = match self.prepare(context, install, books, state) {
+                Ok(prepared) => prepared,
+                Err(refusal) => return Reply::Refused((books.status(), refusal)),
+            };
+            books.live.apply(&changes, state);
+            if !changes.is_empty() {
+                (books.migrations, books.migrated) = (books.migrations + 1, version);
+            } else if install.is_forced {
+                books.migrated = 0;
+            }
+            while let Some(writer) = WRITERS.after(state, &[]).map(|writer| writer.key().to_vec()) {
+                WRITERS.remove(state, &writer);
+            }
+            CODE.insert(state, MODULE, &install.module);
+            CODE.insert(state, VARIABLES, &install.variables);
+            PAST.insert(state, &name_of(&code), &code.to_bytes());
+            PAST.insert(state, &code.module, &books.migrations.to_bytes());
+            self.keep_compiled(code.environment, module);
+            books.is_waiting |= books.release.is_none() && install.is_successor;
+            books.changed_ms = books.time_ms;
+        }
+        books.release = Some(install.release);
+        Reply::Done(books.status())
+    }
+
+    /// The reply has the size that the state would have. The variables are those of the current version.
+    pub(super) fn try_install(
+        &self,
+        context: &Context,
+        install: &Install,
+        books: &Books,
+        state: &State,
+    ) -> Reply {
+        let mut install = install.clone();
+        install.release.code.environment = books.release.and_then(|former| former.code.environment);
+        install.variables = CODE.get(state, VARIABLES).unwrap_or_default().into_owned().into();
+        match self.prepare(context, &install, books, state) {
+            Ok((_, changes)) => Reply::Done(
+                Books { live: books.live.after(&changes, state).unwrap_or(books.live), ..*books }.status(),
+            ),
+            Err(refusal) => Reply::Refused((books.status(), refusal)),
+        }
+    }
+
+    /// The new module, and what its migration changes.
+    fn prepare(
+        &self,
+        context: &Context,
+        install: &Install,
+        books: &Books,
+        state: &State,
+    ) -> Result<(Module, Changes), Refusal> {
+        let Release { version, code, .. } = install.release;
+        let is_whole = Sha256::digest(&install.module)[..] == code.module;
+        let module = is_whole.then(|| self.compile(&install.module, code.environment, &install.variables));
+        let module = module.flatten().ok_or(Refusal::Unusable)?;
+        let former = books.release.filter(|former| former.code.module != code.module && !books.is_waiting);
+        let Some(former) = former else { return Ok((module, Changes::new())) };
+        if migrates(&module) {
+            let changes = migration(context, (&module, &code), former.version, &books.live, state)?;
+            return Ok((module, changes));
+        }
+        let ran = |module: &[u8]| PAST.get(state, module).and_then(|migrations| u64::from_slice(&migrations));
+        // Version 0 did not note whether a migration has changed something.
+        let may_have_migrated = || {
+            ran(&former.code.module).is_none()
+                && self.module(former.code.module, None, state).is_some_and(|former| migrates(&former))
+        };
+        let crossed = match ran(&code.module) {
+            Some(migrations) => (migrations < books.migrations).then_some(books.migrated),
+            None if version < books.migrated => Some(books.migrated),
+            None => (version < former.version && may_have_migrated()).then_some(former.version),
+        };
+        match crossed.filter(|migrated| *migrated != 0 && !install.is_forced) {
+            Some(migrated) => Err(Refusal::GoesBack(migrated)),
+            None => Ok((module, Changes::new())),
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Replaces a state by a saved one.
+//!
+//! The worker stages the saved entries and answers beside the live ones, in ordinary operations, while calls go on. One more
+//! operation switches to them, so a restore that breaks off changes nothing.
+
+use super::{
+    StateModule,
+    books::Books,
+    releases::{migrates, migration},
+};
+use bytes::Bytes;
+use quorate_formats::{
+    backup,
+    state::{CallId, Kept, Origin, RULES, Refusal, Reply, STATE_BYTES_MAX, Staged, Status, Switch},
+};
+use quorate_pbft::{Context, State};
+use std::io;
+
+/// How many expired answers one order removes at most.
+const REMOVALS: usize = 10_000;
+
+/// The most memory for a saved state. Its pages are not full, and contain answers, too.
+const SAVED_BYTES_MAX: u64 = 3 * STATE_BYTES_MAX;
+
+/// A state from a file.
+pub struct Saved {
+    books: Books,
+    origin: Origin,
+    state: State,
+}
+
+impl Saved {
+    /// Reads a state, and checks the proof that a group held it.
+    ///
+    /// # Errors
+    /// When the file can't be read, is damaged, or has no state that this build knows.
+    pub fn read(file: impl io::Read) -> io::Result<Self> {
+        let (mut state, version) = backup::read_within(file, SAVED_BYTES_MAX)?;
+        match version {
+            0 => StateModule::migrate(&mut state),
+            1..=RULES => {}
+            _ => return Err(io::Error::other("a later release has saved this state")),
+        }
+        let books @ Books { release, migrated, position, changed_ms, live, is_waiting, .. } =
+            Books::of(&state);
+        let release =
+            release.filter(|_| !is_waiting).ok_or_else(|| io::Error::other("its group had no state"))?;
+        let origin = Origin {
+            release,
+            migrated,
+            position: position.unwrap_or(0),
+            changed_ms,
+            forgotten_ms: live.forgotten_ms,
+        };
+        Ok(Self { books, origin, state })
+    }
+
+    /// What it says about itself.
+    #[must_use]
+    pub fn origin(&self) -> Origin {
+        self.origin
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let list = |from: &[u8]| {
+            Some(self.books.live.list(&self.state, from).entries).filter(|some| !some.is_empty())
+        };
+        // The smallest key behind the last one has another zero at its end.
+        std::iter::successors(list(&[]), move |some| list(&[&some.last()?.0[..], &[0]].concat())).flatten()
+    }
+
+    pub(crate) fn answers(&self) -> impl Iterator<Item = (CallId, Kept)> {
+        self.books.live.all_kept(&self.state)
+    }
+}
+
+pub(super) fn tidy(books: &mut Books, state: &mut State) -> Reply {
+    books.upload = 0;
+    books.spare.clear_some(state);
+    let has_expired = books.expire(REMOVALS, state);
+    let status = books.status();
+    Reply::Done(Status { is_untidy: status.is_untidy || has_expired, ..status })
+}
+
+pub(super) fn stage(part: Staged, books: &mut Books, state: &mut State) -> Reply {
+    if books.upload != part.upload && !books.spare.is_empty() {
+        return Reply::Refused((books.status(), Refusal::Interrupted));
+    }
+    books.upload = part.upload;
+    let changes = part.entries.into_iter().map(|(key, value)| (key.into(), Some(value.into())));
+    if !books.spare.apply(&changes.collect(), state) {
+        return Reply::Refused((books.status(), Refusal::TooLarge));
+    }
+    let room = books.room();
+    part.answers.into_iter().for_each(|(id, kept)| books.spare.keep(id, kept, room, state));
+    Reply::Done(books.status())
+}
+
+impl StateModule {
+    pub(super) fn switch(
+        &self,
+        context: &Context,
+        switch: &Switch,
+        books: &mut Books,
+        state: &mut State,
+    ) -> Reply {
+        if books.restored != switch.upload
+            && let Err(refusal) = self.take_over(context, switch, books, state)
+        {
+            return Reply::Refused((books.status(), refusal));
+        }
+        Reply::Done(books.status())
+    }
+
+    fn take_over(
+        &self,
+        context: &Context,
+        switch: &Switch,
+        books: &mut Books,
+        state: &mut State,
+    ) -> Result<(), Refusal> {
+        let current = books.release.filter(|_| books.upload == switch.upload).ok_or(Refusal::Interrupted)?;
+        let code = current.code;
+        if let Some(origin) = switch.origin.filter(|origin| origin.release.code.module != code.module) {
+            let module = self.module(code.module, code.environment, state).ok_or(Refusal::Unusable)?;
+            if migrates(&module) {
+                let changes =
+                    migration(context, (&module, &code), origin.release.version, &books.spare, state)?;
+                books.spare.apply(&changes, state);
+            } else if current.version < origin.migrated && !switch.is_forced {
+                return Err(Refusal::GoesBack(origin.migrated));
+            }
+        }
+        // Bare entries may contain the effect of any call so far.
+        let forgotten_ms = switch.origin.map_or(books.live.newest_ms, |origin| origin.forgotten_ms);
+        books.spare.forgotten_ms = books.spare.forgotten_ms.max(forgotten_ms);
+        std::mem::swap(&mut books.live, &mut books.spare);
+        books.position = books.position.max(switch.origin.map(|origin| origin.position));
+        books.migrated =
+            books.migrated.max(switch.origin.map_or(0, |origin| origin.migrated.min(current.version)));
+        (books.upload, books.restored, books.is_waiting, books.changed_ms) =
+            (0, switch.upload, false, books.time_ms);
+        Ok(())
+    }
+}

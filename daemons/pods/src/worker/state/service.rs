@@ -1,0 +1,75 @@
+//! The gRPC service `States`: what the control plane asks of a state besides calls.
+
+use super::{Keepers, described};
+use futures::{StreamExt, stream::BoxStream};
+use quorate_formats::{
+    encoding::Encoded,
+    state::{Order, Reply},
+};
+use quorate_transport::proto::{
+    self, CheckpointRequest, CheckpointResponse, RestorePart, StateOrder, StateReply, states_server::States,
+};
+use std::{sync::Arc, time::Duration};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+/// How long a backup may hold the calls.
+const HOLD: Duration = Duration::from_secs(40);
+
+pub(in crate::worker) struct StatesService(pub(in crate::worker) Arc<Keepers>);
+
+fn told(reply: &Reply) -> Response<StateReply> {
+    let reason = if let Reply::Refused((_, refusal)) = reply { described(refusal) } else { String::new() };
+    Response::new(StateReply { bytes: reply.to_bytes(), reason })
+}
+
+#[tonic::async_trait]
+impl States for StatesService {
+    type CheckpointStream = BoxStream<'static, Result<CheckpointResponse, Status>>;
+
+    async fn settle(&self, request: Request<proto::Operation>) -> Result<Response<proto::Outcome>, Status> {
+        let outcome = self.0.answer(request.get_ref()).await;
+        outcome.map(Response::new).map_err(|(_, detail)| Status::unavailable(detail))
+    }
+
+    async fn ask(&self, request: Request<StateOrder>) -> Result<Response<StateReply>, Status> {
+        let order = Order::from_bytes(request.into_inner().bytes);
+        let order = order.filter(|order| matches!(order, Order::Try(_) | Order::Status | Order::List(_)));
+        let order = order.ok_or_else(|| Status::invalid_argument("this order would change the state"))?;
+        // A migration may see the time, which is only fresh in an ordered operation.
+        let reply = self.0.order(&order, !matches!(order, Order::Try(_))).await;
+        reply.map(|reply| told(&reply)).map_err(|(_, detail)| Status::unavailable(detail))
+    }
+
+    async fn checkpoint(
+        &self,
+        request: Request<CheckpointRequest>,
+    ) -> Result<Response<Self::CheckpointStream>, Status> {
+        let (keepers, (to, responses)) = (Arc::clone(&self.0), mpsc::channel(1));
+        tokio::spawn(async move {
+            let hold = async {
+                let _calls = if request.get_ref().hold { Some(keepers.calls.write().await) } else { None };
+                let taken = keepers
+                    .replicas
+                    .checkpoint()
+                    .await
+                    .map_err(|error| Status::unavailable(error.to_string()));
+                let _ = to.send(taken.map(|sequence| CheckpointResponse { sequence: sequence.0 })).await;
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                _ = tokio::time::timeout(HOLD, hold) => {}
+                () = to.closed() => {}
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(responses).boxed()))
+    }
+
+    async fn restore(
+        &self,
+        request: Request<Streaming<RestorePart>>,
+    ) -> Result<Response<StateReply>, Status> {
+        self.0.restore(request.into_inner()).await.map(|reply| told(&reply))
+    }
+}

@@ -1,0 +1,222 @@
+//! The record of a deployed function with its versions.
+
+use bytes::Bytes;
+use quorate_dag::normal_name;
+use quorate_formats::{
+    environment::SealedEnvironment,
+    function::{Function, is_of_state, version_in},
+};
+use quorate_request::{Callee, FunctionLimits, Settings, Shape};
+use quorate_transport::pod::Switch;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// A deployed function.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FunctionRecord {
+    /// The name in expressions.
+    pub name: String,
+    /// The version that new requests call. With state, this follows what the replicas report.
+    pub current: u32,
+    /// The highest version so far. Numbers are not reused.
+    pub latest: u32,
+    /// The versions that were not removed, oldest first.
+    pub versions: Vec<Version>,
+    /// The version that becomes current as soon as the replicas have agreed on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<u32>,
+    /// How they are asked for it.
+    #[serde(default)]
+    pub switch: Switch,
+    /// The last version that could not continue the state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused: Option<RefusedVersion>,
+    /// The versions that have never been current.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub untried: BTreeSet<u32>,
+    /// Why its replicas can't answer until an operator acts, and what to do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<String>,
+    /// The last worker set that an operator has given up, so that a new group takes over the state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abandoned: Option<String>,
+}
+
+/// A version that could not continue the state of the one before.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedVersion {
+    /// Its number.
+    pub version: u32,
+    /// Why.
+    pub reason: String,
+}
+
+/// One version of a function.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// Its number, from 1.
+    pub version: u32,
+    /// The function; empty for a module that keeps state.
+    #[serde(flatten)]
+    pub function: ExportedFunction,
+    /// For a module that keeps state, the version since which it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<u32>,
+    /// All functions of a module that keeps state.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub functions: Vec<ExportedFunction>,
+    /// Its settings.
+    #[serde(flatten)]
+    pub settings: Settings,
+    /// What each call may use.
+    #[serde(default)]
+    pub limits: FunctionLimits,
+    /// The environment variables that its calls see.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub environment: Option<StoredEnvironment>,
+    /// The module's digest, hexadecimal.
+    pub sha256: String,
+    /// The module's size.
+    pub bytes: usize,
+    /// When it was deployed, in milliseconds since the Unix epoch.
+    pub deployed_ms: u64,
+}
+
+/// A function that a module exports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExportedFunction {
+    /// How it is called.
+    #[serde(flatten)]
+    pub shape: Shape,
+    /// The types of its operands and its result, such as `(i64, i64) -> i64`.
+    pub signature: String,
+}
+
+/// The environment variables of a version. Their values are encrypted, and stored like a module.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredEnvironment {
+    /// The digest that identifies the values, hexadecimal.
+    pub digest: String,
+    /// The names of the variables.
+    pub variables: Vec<String>,
+    /// The digest of the encrypted variables, hexadecimal.
+    pub sha256: String,
+    /// The size of the encrypted variables.
+    pub bytes: usize,
+}
+
+/// The content of a new version.
+#[derive(Clone, Debug)]
+pub struct NewVersion<'a> {
+    /// The function; for a module that keeps state, nothing.
+    pub function: ExportedFunction,
+    /// See [`Version::functions`].
+    pub functions: Vec<ExportedFunction>,
+    /// See [`Version::settings`].
+    pub settings: Settings,
+    /// See [`Version::limits`].
+    pub limits: FunctionLimits,
+    /// See [`Version::environment`].
+    pub environment: NewEnvironment,
+    /// The module.
+    pub module: &'a Bytes,
+    /// See [`FunctionRecord::switch`].
+    pub switch: Switch,
+}
+
+/// The environment variables of a new version, which follow from those of the current one.
+#[derive(Clone, Debug, Default)]
+pub struct NewEnvironment {
+    /// The digest of the current version's variables.
+    pub former: Option<String>,
+    /// The new variables.
+    pub sealed: Option<SealedEnvironment>,
+}
+
+impl Version {
+    /// What the store keeps under its digest: the module and the encrypted variables, each with its size.
+    pub fn contents(&self) -> impl Iterator<Item = (&str, usize)> {
+        let environment =
+            self.environment.iter().map(|environment| (&*environment.sha256, environment.bytes));
+        std::iter::once((&*self.sha256, self.bytes)).chain(environment)
+    }
+}
+
+impl FunctionRecord {
+    /// Whether the function was not removed.
+    pub(super) fn is_there(&self) -> bool {
+        !self.versions.is_empty()
+    }
+
+    /// One of its versions.
+    #[must_use]
+    pub fn version(&self, number: u32) -> Option<&Version> {
+        self.versions.iter().find(|version| version.version == number)
+    }
+
+    /// The data that a request stores about the function: the version that it calls. The name can be that of a function in
+    /// a module that keeps state, such as `account.transfer`.
+    #[must_use]
+    pub fn callee(&self, name: &str) -> Option<Callee> {
+        let current = self.version(self.current)?;
+        let function = match (current.state, name.split_once('.')) {
+            (None, None) => &current.function,
+            (None, Some(_)) => return None,
+            (Some(_), _) => {
+                current.functions.iter().find(|of| normal_name(&of.shape.export) == super::export_of(name))?
+            }
+        };
+        Some(Callee {
+            version: current.version,
+            shape: function.shape.clone(),
+            state: current.state,
+            content_type: current.settings.content_type.clone(),
+            sha256: current.sha256.clone(),
+            environment: current.environment.as_ref().map(|environment| environment.digest.clone()),
+            limits: current.limits,
+        })
+    }
+
+    /// The worker sets of the current version.
+    #[must_use]
+    pub fn function(&self) -> Option<Function> {
+        match self.state() {
+            None => Function::of_version(&self.name, self.current),
+            Some(since) => Function::of_state(&self.name, since),
+        }
+    }
+
+    /// The version since which the current version keeps state, if it does.
+    #[must_use]
+    pub fn state(&self) -> Option<u32> {
+        self.version(self.current)?.state
+    }
+
+    /// Whether one of its versions runs on the worker sets of the function with this name (`Function::name`).
+    #[must_use]
+    pub fn has_sets_of(&self, function: &str) -> bool {
+        let Some((_, number)) = version_in(function) else { return false };
+        if is_of_state(function) {
+            return self.versions.iter().any(|version| version.state == Some(number));
+        }
+        self.version(number).is_some_and(|version| version.state.is_none())
+    }
+
+    /// Makes a version current. The replicas of a module with state have to agree on it first, also if it is current here
+    /// and they may be switching to another one.
+    pub(super) fn make_current(&mut self, version: &Version, switch: Switch) {
+        let continues = version.state.is_some() && version.state == self.state();
+        if continues && (version.version != self.current || self.next.is_some()) {
+            (self.next, self.switch, self.refused) = (Some(version.version), switch, None);
+        } else {
+            (self.current, self.next) = (version.version, None);
+            self.untried.remove(&version.version);
+        }
+    }
+
+    /// The environment variables of the current version.
+    #[must_use]
+    pub fn environment(&self) -> Option<&StoredEnvironment> {
+        self.version(self.current)?.environment.as_ref()
+    }
+}

@@ -1,0 +1,91 @@
+//! The calls of a request that may change state: when each may start, and what is known of it.
+
+use super::Work;
+use quorate_dag::{NodeError, NodeId};
+use quorate_formats::{
+    encoding::Encoded,
+    state::{Attempt, Call, CallId, Content, Order},
+};
+use quorate_transport::proto::{self, Fate};
+use std::collections::BTreeMap;
+use uuid::Uuid;
+
+/// What identifies a request to the replicas of a state.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Origin {
+    pub(crate) id: Uuid,
+    pub(crate) accepted_ms: u64,
+    /// Whether another scheduler may have worked on it.
+    pub(crate) is_again: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct StateCalls {
+    origin: Origin,
+    /// The calls in their order, each with what its replicas have said.
+    pub(super) fates: BTreeMap<NodeId, Fate>,
+    /// The call that has its operands, and waits for the other nodes that can run.
+    held: Option<NodeId>,
+    /// The call that its function has refused, with the message.
+    pub(super) refusal: Option<(NodeId, String)>,
+}
+
+impl StateCalls {
+    pub(super) fn new(origin: Origin, nodes: impl Iterator<Item = NodeId>) -> Self {
+        Self { origin, fates: nodes.map(|node| (node, Fate::Open)).collect(), held: None, refusal: None }
+    }
+}
+
+impl Work {
+    pub(crate) fn origin(&self) -> Origin {
+        self.calls.origin
+    }
+
+    /// Its calls on state in their order, each with what is known of it.
+    pub(crate) fn calls(&self) -> impl Iterator<Item = (NodeId, Fate)> {
+        self.calls.fates.iter().map(|(node, fate)| (*node, *fate))
+    }
+
+    /// The call on state that its function has refused, with the message.
+    pub(crate) fn refusal(&self) -> Option<(NodeId, &str)> {
+        self.calls.refusal.as_ref().map(|(node, message)| (*node, &**message))
+    }
+
+    /// The next node that may run. A call on state waits until no other node can, and is left out if one before it in the
+    /// text has failed. The plan lets only one of these calls be ready at a time.
+    pub(super) fn next_in_turn(&mut self) -> Option<NodeId> {
+        while let Some(node) = self.evaluation.start_next() {
+            if !self.calls.fates.contains_key(&node) {
+                return Some(node);
+            }
+            self.calls.held = Some(node);
+        }
+        let is_alone = self.unfinished() == 1;
+        let call = self.calls.held.take_if(|_| is_alone)?;
+        let (plan, failures) = (self.evaluation.plan(), self.evaluation.run().failures());
+        if failures.iter().any(|(failed, _)| plan.position(*failed) < plan.position(call)) {
+            // The earlier failure is the one that counts.
+            self.fail(call, NodeError::Failed(u32::MAX));
+            return None;
+        }
+        Some(call)
+    }
+
+    /// What a worker needs for a call on state. Only the last attempt needs no operands.
+    pub(crate) fn state_call(&self, node: NodeId, attempt: Attempt) -> proto::Operation {
+        let Origin { id, accepted_ms, is_again } = self.calls.origin;
+        let attempt = if is_again && attempt == Attempt::First { Attempt::Again } else { attempt };
+        let content = self.callee(node).filter(|_| attempt != Attempt::Last).map(|(_, callee)| {
+            let operands = self.arguments(node).into_iter().map(|value| value.to_bytes().into());
+            Content::of(&self.request.caller, &callee.shape, self.digits_max(), operands.collect())
+        });
+        let call =
+            Call { id: CallId { request: id.into_bytes(), node: node.get() }, accepted_ms, attempt, content };
+        proto::Operation {
+            state_call: Order::Call(call).to_bytes(),
+            alone: self.calls.fates.len() == 1,
+            receipt: self.wants_receipt(),
+            ..proto::Operation::default()
+        }
+    }
+}
