@@ -2,6 +2,7 @@
 //! leader is killed during each test; and faults of members and connections.
 #![cfg(feature = "etcd")]
 
+mod compaction;
 mod faults;
 mod leader_killing_store;
 mod watches;

@@ -3,6 +3,7 @@
 #[cfg(feature = "etcd")]
 use super::registration::{Failure, Parts, Settings};
 use super::registration::{Part, Registration, Setting, TextRule, is_url};
+use std::time::Duration;
 
 pub(super) const ETCD: Registration = Registration {
     name: "etcd",
@@ -15,6 +16,12 @@ pub(super) const ETCD: Registration = Registration {
             "client addresses of the etcd members, separated by commas",
         ),
         Setting::text("etcd.prefix", "quorate/", TextRule::WORD, "prefix of etcd keys"),
+        Setting::text(
+            "etcd.history",
+            "5m",
+            HISTORY,
+            "how long etcd keeps former values of all its keys, also of other programs, before the platform compacts them; `all` leaves compaction to etcd",
+        ),
         Setting::file(
             "etcd.ca",
             None,
@@ -34,6 +41,18 @@ const URLS: TextRule = TextRule {
     takes: |text| urls(text).all(is_url),
 };
 
+const HISTORY: TextRule = TextRule {
+    expected: "a duration such as \"30s\", \"5m\" or \"1h\", or \"all\"",
+    takes: |text| text == "all" || duration(text).is_some(),
+};
+
+fn duration(text: &str) -> Option<Duration> {
+    [('s', 1), ('m', 60), ('h', 3600)].into_iter().find_map(|(unit, seconds)| {
+        let number: u16 = text.strip_suffix(unit)?.parse().ok()?;
+        (number > 0).then(|| Duration::from_secs(u64::from(number) * seconds))
+    })
+}
+
 fn urls(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim)
 }
@@ -50,6 +69,7 @@ async fn open(settings: &Settings) -> Result<Parts, Failure> {
     let password = password.map_err(|_| "the password in etcd.password_file is not text")?;
     let options = EtcdOptions {
         prefix: settings.texts["etcd.prefix"].clone(),
+        history: duration(&settings.texts["etcd.history"]),
         tls: has_tls.then_some(EtcdTls { authorities, client }),
         user: settings.text("etcd.user").zip(password.map(|password| password.trim_end().to_owned())),
         ..EtcdOptions::new(endpoints)

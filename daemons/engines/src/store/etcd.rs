@@ -6,10 +6,11 @@
 //! [`StoreError::Unavailable`], and the write may have taken effect or not.
 //!
 //! # Limits
-//! By default, etcd allows requests of up to 1.5 MiB. Its configuration decides how long it keeps its
-//! history. Leases last whole seconds, and with etcd's default settings at least about two.
+//! By default, etcd allows requests of up to 1.5 MiB. It keeps its history until it is compacted
+//! ([`EtcdOptions::history`]). Leases last whole seconds, and with etcd's default settings at least about two.
 
 mod change_buffer;
+mod compaction;
 mod members;
 mod options;
 mod swap;
@@ -25,6 +26,7 @@ use members::{Failure, Kind, Members, Repetition};
 use rand::RngExt;
 use std::{sync::Arc, time::Duration};
 use swap::Swap;
+use tokio::task::JoinSet;
 use tonic::Code;
 use watch::Watcher;
 
@@ -39,6 +41,8 @@ pub struct EtcdStore {
     members: Arc<Members>,
     prefix: String,
     watch_capacity: usize,
+    /// The task that compacts the history, which ends with the store.
+    compacting: JoinSet<()>,
 }
 
 impl EtcdStore {
@@ -52,8 +56,12 @@ impl EtcdStore {
             return Err(StoreError::Unavailable { source: fault.into() });
         }
         let members = Arc::new(Members::new(&options));
-        let store = Self { members, prefix: options.prefix, watch_capacity: options.watch_capacity };
+        let EtcdOptions { prefix, watch_capacity, history, .. } = options;
+        let mut store = Self { members, prefix, watch_capacity, compacting: JoinSet::new() };
         store.get("").await?;
+        if let Some(history) = history {
+            store.compacting.spawn(compaction::run(Arc::clone(&store.members), store.key(""), history));
+        }
         Ok(store)
     }
 

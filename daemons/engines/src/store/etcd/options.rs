@@ -25,6 +25,8 @@ pub struct EtcdOptions {
     pub request_timeout: Duration,
     /// How many changes a watch may fall behind before it ends.
     pub watch_capacity: usize,
+    /// The age from which on former values are compacted, in all of etcd; `None` if others do this.
+    pub history: Option<Duration>,
 }
 
 /// Certificates and keys, each as PEM.
@@ -38,7 +40,7 @@ pub struct EtcdTls {
 
 impl EtcdOptions {
     /// The defaults for these endpoints: the prefix `quorate/`, no TLS, no user, 2 s for connecting, 5 s for
-    /// a request, and 1024 changes that a watch may fall behind.
+    /// a request, 1024 changes that a watch may fall behind, and no compaction.
     #[must_use]
     pub fn new(endpoints: Vec<String>) -> Self {
         Self {
@@ -49,6 +51,7 @@ impl EtcdOptions {
             connect_timeout: Duration::from_secs(2),
             request_timeout: Duration::from_secs(5),
             watch_capacity: 1024,
+            history: None,
         }
     }
 
@@ -104,6 +107,7 @@ impl fmt::Debug for EtcdOptions {
             .field("connect_timeout", &self.connect_timeout)
             .field("request_timeout", &self.request_timeout)
             .field("watch_capacity", &self.watch_capacity)
+            .field("history", &self.history)
             .finish()
     }
 }

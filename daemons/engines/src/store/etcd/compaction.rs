@@ -1,0 +1,40 @@
+//! Compacts etcd's history. By default, etcd keeps every value that a key ever had, and refuses writes when they have
+//! reached its quota.
+//!
+//! Every daemon does this on its own. Each compacts only what was already there one period ago, so they need no
+//! agreement.
+
+use super::members::{Failure, Kind, Members, Repetition};
+use etcd_client::ResponseHeader;
+use std::{sync::Arc, time::Duration};
+use tonic::Code;
+
+/// Compacts what is older than `period`, once in each period. `key` is any key that the client may read. Never returns.
+pub(super) async fn run(members: Arc<Members>, key: String, period: Duration) {
+    let mut former = None;
+    loop {
+        if let Some(revision) = former
+            && let Err(error) = compact(&members, revision).await
+        {
+            tracing::warn!(%error, "can't compact the history of etcd; if etcd does that itself, set `etcd.history` to \"all\"");
+        }
+        let read = members.ask(members.limit(), Repetition::Same, |mut client| {
+            let key = key.clone();
+            async move { client.get(key, None).await }
+        });
+        // If etcd does not answer, the daemon's other requests report it.
+        former = read.await.ok().and_then(|read| read.header().map(ResponseHeader::revision));
+        tokio::time::sleep(period).await;
+    }
+}
+
+async fn compact(members: &Members, revision: i64) -> Result<(), Failure> {
+    let compacted = members.ask(members.limit(), Repetition::Same, |mut client| async move {
+        client.compact(revision, None).await.map(drop)
+    });
+    match compacted.await {
+        // Another daemon, or etcd itself, has already compacted this revision.
+        Err(failure) if failure.kind == Kind::Refused(Code::OutOfRange) => Ok(()),
+        compacted => compacted,
+    }
+}
