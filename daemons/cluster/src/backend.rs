@@ -62,11 +62,12 @@ pub trait Backend: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Removes the other resources of a set after all of its pods have ended for good. Its keys are kept.
+    /// Removes the other resources of a set after all of its pods have ended for good. Its keys are kept, and so are
+    /// the disks of other groups than that of this [`life`](quorate_records::set::life), whose sets had the same name.
     ///
     /// # Errors
     /// When the backend can't be reached.
-    async fn forget(&self, _set: &str) -> Result<(), BackendError> {
+    async fn forget(&self, _set: &str, _life: &str) -> Result<(), BackendError> {
         Ok(())
     }
 

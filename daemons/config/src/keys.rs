@@ -74,8 +74,10 @@ keys! {
         "kubernetes.spread" => Choice(kubernetes.spread), "`hard`: replicas of a set never share a node. `soft`: they share one if there are too few";
         "kubernetes.cpu" => Text(kubernetes.cpu, QUANTITY), "CPU request of each pod";
         "kubernetes.memory" => Text(kubernetes.memory, QUANTITY), "memory request of each pod; its limit is 1 GiB or this value, whichever is more, and the memory of a call";
-        "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "largest size of a replica's journal, and size of its volume if it [keeps state](state.md)";
+        "kubernetes.state_memory" => Text(kubernetes.state_memory, QUANTITY), "memory request of each replica that [keeps state](state.md), if it is more than `kubernetes.memory`; twice this value, and at least 4 GiB, is added to the limit of its set's pods";
+        "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "largest size of a replica's journal, and size of its volume if it [keeps state](state.md); smaller volumes are expanded";
         "kubernetes.storage_class" => Optional(kubernetes.storage_class, TextRule::WORD), "storage class of the volumes for state; by default that of the Kubernetes cluster";
+        "kubernetes.replace_after" => Time(kubernetes.replace_after, from_ms(1000, DAY)), "how long a replica may wait for a node with its volume until another replica replaces it";
     }
 
     /// The keys of `[limits]` for calls of all deployed functions. The section of a deployed function has them, too.

@@ -1,6 +1,7 @@
 //! The settings for pods: where they run, and how Kubernetes runs them.
 
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// Where pods run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,10 +29,14 @@ pub struct Kubernetes {
     pub cpu: String,
     /// The memory request of each pod.
     pub memory: String,
+    /// The memory request of a replica that keeps state, if it is larger.
+    pub state_memory: String,
     /// The size limit of a replica's journal on its node's disk, and the size of a disk for state.
     pub disk: String,
     /// The storage class of the disks for state; `None`: the default of the Kubernetes cluster.
     pub storage_class: Option<String>,
+    /// For how long no pod may start with a replica's disk until the replica is replaced.
+    pub replace_after: Duration,
 }
 
 impl Default for Kubernetes {
@@ -43,8 +48,12 @@ impl Default for Kubernetes {
             spread: Spread::Hard,
             cpu: "100m".into(),
             memory: "128Mi".into(),
-            disk: "1Gi".into(),
+            state_memory: "2Gi".into(),
+            // The largest state with its answers needs nearly 4 GiB, and twice as much while it is restored.
+            disk: "10Gi".into(),
             storage_class: None,
+            // A node that fails is usually replaced by then, and its volumes are detached.
+            replace_after: Duration::from_secs(15 * 60),
         }
     }
 }

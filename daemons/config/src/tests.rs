@@ -107,6 +107,7 @@ fn every_key_can_be_set_in_the_file() {
         [etcd]
         endpoints = "http://a:2379, https://b:2379/"
         prefix = "q/"
+        history = "all"
         ca = "ca.pem"
         cert = "cert.pem"
         key = "key.pem"
@@ -119,8 +120,10 @@ fn every_key_can_be_set_in_the_file() {
         spread = "soft"
         cpu = "0.5"
         memory = "64Mi"
+        state_memory = "256Mi"
         disk = "500M"
         storage_class = "gp3"
+        replace_after = "1h"
         "#,
     )
     .expect("loads");
@@ -544,6 +547,8 @@ fn wrong_words_and_addresses_of_engines_are_refused() {
         ("[dynamo]\ntable = \"a\"", "`dynamo.table` has to be 3 to 255 letters"),
         ("[etcd]\nendpoints = \"\"", "`etcd.endpoints` has to be URLs such as"),
         ("[etcd]\nendpoints = \"http://a:2379,http://b/x\"", "`etcd.endpoints` has to be URLs such as"),
+        ("[etcd]\nhistory = \"0m\"", "`etcd.history` has to be a duration such as"),
+        ("[etcd]\nhistory = \"5\"", "`etcd.history` has to be a duration such as"),
         ("[etcd]\ncert = \"c.pem\"", "`etcd.cert` needs `etcd.key`"),
         ("[tls]\ncert = \"c\"\nca = \"a\"", "`tls.cert` needs `tls.key`"),
         ("[tls]\nkey = \"k\"", "`tls.key` needs `tls.cert`"),

@@ -6,6 +6,7 @@
 #[allow(unreachable_pub, reason = "the end-to-end tests use it, too")]
 mod api_server;
 mod cluster;
+mod disks;
 mod platform;
 
 use cluster::{Cluster, in_namespace};
@@ -13,7 +14,7 @@ use k8s_openapi::api::core::v1::{Endpoints, Pod, Secret, Service};
 use kube::{
     Api,
     api::{DeleteParams, DynamicObject, ListParams},
-    runtime::wait::await_condition,
+    runtime::{conditions, wait::await_condition},
 };
 use platform::Platform;
 use quorate_cluster::backend::{
@@ -86,7 +87,12 @@ impl Pods {
 
     /// Starts a worker, and waits until it is ready.
     async fn start(&mut self, incarnation: u64) {
-        self.backend.start(PodDaemon::Worker, &worker(incarnation)).await.unwrap();
+        self.start_with(&worker(incarnation)).await;
+    }
+
+    async fn start_with(&mut self, spec: &PodSpec) {
+        let incarnation = spec.incarnation;
+        self.backend.start(PodDaemon::Worker, spec).await.unwrap();
         loop {
             match self.next().await {
                 PodEvent::Message { message: FromPod::Ready, incarnation: of, .. } if of == incarnation => {
@@ -251,6 +257,22 @@ async fn a_later_incarnation_replaces_an_earlier_one() {
 }
 
 #[tokio::test]
+async fn a_pod_starts_with_more_proofs_than_annotations_hold_and_leaves_nothing_behind() {
+    in_namespace("proofs", async |cluster| {
+        let mut pods = Pods::new(cluster, settings(cluster));
+        // A worker without replicas reads the proofs, but does not check them.
+        pods.start_with(&PodSpec { successions: vec!["00".repeat(2000); 100], ..worker(1) }).await;
+        let secrets: Api<Secret> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
+        let object = cluster.object("add-0-worker").await;
+        let uid = secrets.get(&object).await.unwrap().metadata.uid.unwrap();
+        pods.backend.stop("add-0-worker", Stop::Now).await.unwrap();
+        let gone = await_condition(secrets, &object, conditions::is_deleted(&uid));
+        tokio::time::timeout(PATIENCE, gone).await.expect("it goes with its pod").unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn the_reason_is_reported_when_a_pod_does_not_start() {
     in_namespace("refused", async |cluster| {
         let image = Some("127.0.0.1:1/quorate:none".into());
@@ -409,7 +431,7 @@ async fn pod_of(pods: &mut Pods) -> SocketAddr {
     let running = running.iter().find(|pod| pod.incarnation == 2).expect("it runs");
     let message = running.messages.iter().find_map(|message| match message {
         FromPod::Listening { address, .. } => Some(address.replace(":7401", ":7403")),
-        FromPod::Ready | FromPod::Succeeded { .. } | FromPod::Installed { .. } => None,
+        _ => None,
     });
     message.expect("it listens").parse().unwrap()
 }

@@ -35,7 +35,7 @@ use pod_connection::ConnectionEvent;
 use quorate_config::Kubernetes;
 use quorate_formats::hex;
 use quorate_pbft::{Configuration, membership::Reconfigure};
-use quorate_records::set::keeps_state;
+use quorate_records::set::{keeps_state, pod_name};
 use quorate_transport::{
     identity::{self, Identities, IdentityError, SetKeys},
     network::Network,
@@ -84,7 +84,7 @@ pub struct KubernetesBackend {
     /// The state of the watch.
     watched: watch::Receiver<WatchState>,
     events: mpsc::UnboundedSender<PodEvent>,
-    /// The task of the watch, which ends with the backend.
+    /// The tasks that watch pods and expand disks, which end with the backend.
     _following: JoinSet<()>,
 }
 
@@ -169,6 +169,7 @@ impl KubernetesBackend {
         let secrets = Secrets::new(client.clone(), namespace.clone(), settings.clone());
         let budgets = Budgets::new(client.clone(), namespace.clone(), settings.clone());
         let claims = Claims::new(client, namespace.clone(), settings.clone());
+        following.spawn(claims.clone().expand());
         let backend = Self {
             pods,
             services,
@@ -208,6 +209,20 @@ impl KubernetesBackend {
             }
         }
         Ok(())
+    }
+
+    /// Whether a replica's disk counts as lost, because no pod has started with it for too long: its zone may have no
+    /// node. This takes a quorum of other replicas that are ready, so it is true for at most f replicas. Without a quorum,
+    /// the group can't replace a member, and needs this disk to continue.
+    fn is_out_of_reach(&self, spec: &PodSpec) -> bool {
+        let incarnations = self.incarnations.lock();
+        let claim = manifest::claim_name(&self.settings, spec);
+        let waited = incarnations.waited(&spec.pod, &claim, Instant::now());
+        let replicas = spec.replication.replicas();
+        let others = (0..replicas).filter(|index| Some(*index) != spec.index);
+        let ready = others.filter(|index| incarnations.is_ready(&pod_name(&spec.set, Some(*index)))).count();
+        waited.is_some_and(|waited| waited >= self.settings.replace_after)
+            && ready >= (replicas - spec.replication.faulty()) as usize
     }
 
     /// Reports a pod that can't be started as ended.
@@ -265,12 +280,18 @@ impl Backend for KubernetesBackend {
         let name = object.metadata.name.clone().expect("the manifest names it");
         let parameters =
             PostParams { field_manager: Some(labels::FIELD_MANAGER.into()), ..PostParams::default() };
-        match self.call("create").answer(self.pods.create(&parameters, &object)).await {
-            Ok(_) => {
-                let module = spec.module.as_ref().and_then(|module| module.path.clone());
-                self.incarnations.lock().made(&name, (&spec.pod, spec.incarnation), module, Instant::now());
-                Ok(())
+        let create = async {
+            let created = self.call("create").answer(self.pods.create(&parameters, &object)).await?;
+            let module = spec.module.as_ref().and_then(|module| module.path.clone());
+            self.incarnations.lock().made(&name, (&spec.pod, spec.incarnation), module, Instant::now());
+            // The pod waits for this Secret. If it can't be created, the pod ends because it does not start in time.
+            match manifest::long_spec(&self.settings, spec, &created) {
+                Some(secret) => self.secrets.create(&secret).await,
+                None => Ok(()),
             }
+        };
+        match create.await {
+            Ok(()) => Ok(()),
             Err(error) if error.is_final() => self.can_t_start(spec, error.to_string()),
             Err(error) => Err(unavailable("started")(error)),
         }
@@ -321,9 +342,10 @@ impl Backend for KubernetesBackend {
         deleted.map(drop).map_err(unavailable("withdrawn"))
     }
 
-    async fn forget(&self, set: &str) -> Result<(), BackendError> {
+    async fn forget(&self, set: &str, life: &str) -> Result<(), BackendError> {
         if keeps_state(set) {
-            self.claims.remove(set).await.map_err(unavailable("forgotten"))?;
+            self.claims.remove(set, life).await.map_err(unavailable("forgotten"))?;
+            self.incarnations.lock().forget(set);
         }
         match self.budgets.remove(set).await {
             Err(error) if !error.is_lasting() => Err(unavailable("forgotten")(error)),
@@ -333,10 +355,14 @@ impl Backend for KubernetesBackend {
 
     /// Only state is on disks. Other journals are in an `emptyDir`, which is lost with the pod.
     async fn has_data(&self, spec: &PodSpec) -> Result<bool, BackendError> {
-        if !manifest::has_disk(spec) {
+        if !manifest::has_disk(spec) || self.is_out_of_reach(spec) {
             return Ok(false);
         }
         self.claims.exists(spec).await.map_err(unavailable("started"))
+    }
+
+    async fn forget_former(&self, replicas: &[PodSpec]) -> Result<(), BackendError> {
+        self.claims.remove_former(replicas).await.map_err(unavailable("forgotten"))
     }
 
     async fn keys(

@@ -197,7 +197,7 @@ impl Backend for ProcessBackend {
         self.order(PodCommand::Tell { pod: pod.into(), message })
     }
 
-    async fn forget(&self, set: &str) -> Result<(), BackendError> {
+    async fn forget(&self, set: &str, _life: &str) -> Result<(), BackendError> {
         // Replicas are numbered from 0. A file that can't be removed does no harm.
         let mut members = std::iter::once(None).chain((0..).map(Some));
         while members

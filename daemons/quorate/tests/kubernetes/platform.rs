@@ -53,7 +53,7 @@ impl Platform {
         let config = Arc::new(config);
         let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
         let (end, shutdown) = watch::channel(false);
-        let control_tls = ControlTls::of(&config).unwrap().expect("connections are protected by default");
+        let control_tls = ControlTls::of(&*config).unwrap().expect("connections are protected by default");
         let network = Network::of_daemon(Some(&control_tls));
         let protected = (network.clone(), Some(control_tls.authority().unwrap()));
         let (backend, pods) =

@@ -139,7 +139,7 @@ impl Backend for TracedBackend {
         self.backend.list().await
     }
 
-    async fn forget(&self, set: &str) -> Result<(), BackendError> {
-        self.backend.forget(set).await
+    async fn forget(&self, set: &str, life: &str) -> Result<(), BackendError> {
+        self.backend.forget(set, life).await
     }
 }

@@ -1,23 +1,35 @@
 //! Persistent volume claims: the disks of the replicas that keep a module's state. They outlive pods and nodes.
 //!
-//! A claim has no owner whose deletion would take it along: the platform deletes it with the set or after its replica was
-//! replaced. A replica whose claim an operator deletes, because the disk is lost, is replaced.
+//! A claim has no owner whose deletion would take it along. The platform deletes it with its group, or when the group is
+//! whole again after its replica was replaced. Claims of other groups are never deleted: if the records were lost, a set
+//! gets the name of a former one, whose disks may have the only copies of a state.
+//!
+//! A replica whose claim an operator deletes, because the disk is lost, is replaced.
 
 use super::{
     call::{Call, CallError, delete},
-    labels::{INDEX, SET, selector},
+    labels::{SET, selector},
     manifest,
 };
 use crate::backend::Stop;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::{api::core::v1::PersistentVolumeClaim, apimachinery::pkg::api::resource::Quantity};
 use kube::{
     Api, Client, ResourceExt,
-    api::{ListParams, PostParams},
+    api::{ListParams, Patch, PatchParams, PostParams},
 };
-use quorate_config::Kubernetes;
+use quorate_config::{Kubernetes, quantity};
 use quorate_transport::pod::PodSpec;
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The pause between two searches for disks that are too small.
+const EXPAND_EVERY: Duration = Duration::from_secs(60);
 
 /// The claims of a platform's sets.
+#[derive(Clone)]
 pub(super) struct Claims {
     claims: Api<PersistentVolumeClaim>,
     namespace: String,
@@ -38,36 +50,117 @@ impl Claims {
         }
     }
 
-    /// Creates the disk of a replica that has none, and deletes those of its predecessors.
+    /// Creates the disk of a replica that has none.
     pub(super) async fn keep(&self, spec: &PodSpec) -> Result<(), CallError> {
         let claim = manifest::claim(&self.settings, spec);
         let parameters = PostParams::default();
         match self.call("create").answer(self.claims.create(&parameters, &claim)).await {
-            Err(error) if !error.is_conflict() => return Err(error),
-            _ => {}
+            Err(error) if !error.is_conflict() => Err(error),
+            _ => Ok(()),
         }
-        let index = spec.index.unwrap_or_default();
-        let of_index = format!("{}={},{INDEX}={index}", selector(&self.settings, SET), spec.set);
-        self.remove_all(&of_index, claim.metadata.name.as_deref()).await
     }
 
-    /// Deletes the disks of a set.
-    pub(super) async fn remove(&self, set: &str) -> Result<(), CallError> {
-        self.remove_all(&format!("{}={set}", selector(&self.settings, SET)), None).await
+    /// Deletes the disks of the predecessors of a group's replicas. Those of later members stay, which records from an
+    /// old backup don't know.
+    pub(super) async fn remove_former(&self, replicas: &[PodSpec]) -> Result<(), CallError> {
+        let mut former = BTreeSet::new();
+        for mut spec in replicas.iter().filter(|spec| manifest::has_disk(spec)).cloned() {
+            while spec.successions.pop().is_some() {
+                former.insert(manifest::claim_name(&self.settings, &spec));
+            }
+        }
+        if former.is_empty() {
+            return Ok(());
+        }
+        self.remove_if(&replicas[0].set, |name| former.contains(name)).await
     }
 
-    async fn remove_all(&self, selector: &str, except: Option<&str>) -> Result<(), CallError> {
-        let parameters = ListParams::default().labels(selector);
-        for claim in self.call("list").answer(self.claims.list(&parameters)).await? {
+    /// Deletes the disks of a set's group.
+    pub(super) async fn remove(&self, set: &str, life: &str) -> Result<(), CallError> {
+        self.remove_if(set, |name| manifest::life_of_claim(name) == Some(life)).await
+    }
+
+    async fn remove_if(&self, set: &str, is_over: impl Fn(&str) -> bool) -> Result<(), CallError> {
+        for claim in self.list(&format!("{SET}={set}")).await? {
             let name = claim.name_any();
-            if except != Some(&name) {
+            if is_over(&name) {
                 delete(&self.claims, self.call("delete"), &name, Stop::Gently).await?;
             }
         }
         Ok(())
     }
 
+    /// Expands the disks that are smaller than the settings say, while their replicas run. Never returns.
+    pub(super) async fn expand(self) {
+        let larger = Patch::Merge(
+            json!({ "spec": { "resources": { "requests": { "storage": self.settings.disk } } } }),
+        );
+        let parameters = PatchParams::default();
+        let mut reported = BTreeSet::new();
+        loop {
+            // If the API server does not answer, the watch of the pods reports it.
+            let all = self.list(SET).await.unwrap_or_default();
+            let mut refused = BTreeSet::new();
+            for claim in all.iter().filter(|claim| is_smaller(claim, &self.settings.disk)) {
+                let (claim, size) = (claim.name_any(), &self.settings.disk);
+                match self.call("patch").answer(self.claims.patch(&claim, &parameters, &larger)).await {
+                    Ok(_) => tracing::info!(claim, size, "expanding the volume of a replica"),
+                    Err(error) => {
+                        if !reported.contains(&claim) {
+                            tracing::warn!(claim, size, %error, "can't expand the volume of a replica; retrying");
+                        }
+                        refused.insert(claim);
+                    }
+                }
+            }
+            reported = refused;
+            tokio::time::sleep(EXPAND_EVERY).await;
+        }
+    }
+
+    /// The platform's claims with this label that are not being deleted.
+    async fn list(&self, label: &str) -> Result<Vec<PersistentVolumeClaim>, CallError> {
+        let parameters = ListParams::default().labels(&selector(&self.settings, label));
+        let all = self.call("list").answer(self.claims.list(&parameters)).await?;
+        Ok(all.into_iter().filter(|claim| claim.metadata.deletion_timestamp.is_none()).collect())
+    }
+
     fn call(&self, verb: &'static str) -> Call<'_> {
         Call { verb, resource: "persistentvolumeclaims", namespace: &self.namespace }
+    }
+}
+
+/// Whether a claim has a volume, and neither has nor requests this size. Kubernetes lets only bound claims grow.
+fn is_smaller(claim: &PersistentVolumeClaim, size: &str) -> bool {
+    let is_less = |resources: Option<&BTreeMap<String, Quantity>>| {
+        let bytes = resources.and_then(|resources| quantity(&resources.get("storage")?.0));
+        bytes.is_some() && bytes < quantity(size)
+    };
+    let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
+    is_less(requests) && is_less(claim.status.as_ref().and_then(|status| status.capacity.as_ref()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_volumes_that_exist_and_are_too_small_are_expanded() {
+        for (requested, capacity, expected) in [
+            ("1Gi", Some("1Gi"), true),
+            ("10G", Some("10G"), true),
+            ("1Gi", None, false),
+            ("1Gi", Some("20Gi"), false),
+            ("10240Mi", Some("1Gi"), false),
+            ("1Pi", Some("1Pi"), false),
+        ] {
+            let claim = json!({
+                "metadata": {},
+                "spec": { "resources": { "requests": { "storage": requested } } },
+                "status": { "capacity": capacity.map(|capacity| json!({ "storage": capacity })) },
+            });
+            let claim = serde_json::from_value(claim).unwrap();
+            assert_eq!(is_smaller(&claim, "10Gi"), expected, "{requested} {capacity:?}");
+        }
     }
 }

@@ -34,6 +34,8 @@ const OVERTIME: Duration = Duration::from_secs(3);
 /// All incarnations that have an object in Kubernetes, by the object's name.
 pub(super) struct Incarnations {
     incarnations: BTreeMap<String, Incarnation>,
+    /// The replicas with disks whose latest incarnations did not start in time, by the pod's name.
+    unplaced: BTreeMap<String, Unplaced>,
     /// The connections to pods.
     network: Network,
     /// The time limit for starting a pod.
@@ -45,9 +47,20 @@ pub(super) struct Incarnations {
     connection_events: mpsc::Sender<(String, ConnectionEvent)>,
 }
 
+/// Successive attempts to start a replica with the same disk, none of which started in time.
+struct Unplaced {
+    claim: String,
+    /// When the first one began.
+    since: Instant,
+    /// When the last one was given up.
+    until: Instant,
+}
+
 struct Incarnation {
     pod: String,
     incarnation: u64,
+    /// The claim of its disk.
+    claim: Option<String>,
     state: State,
     /// When it was first known.
     since: Instant,
@@ -84,6 +97,7 @@ impl Incarnation {
         Self {
             pod: pod.into(),
             incarnation,
+            claim: None,
             state: State::Waits,
             since: now,
             shown: false,
@@ -111,7 +125,8 @@ impl Incarnations {
         remove: mpsc::UnboundedSender<String>,
         connection_events: mpsc::Sender<(String, ConnectionEvent)>,
     ) -> Self {
-        Self { incarnations: BTreeMap::new(), network, pod_start, events, remove, connection_events }
+        let (incarnations, unplaced) = (BTreeMap::new(), BTreeMap::new());
+        Self { incarnations, unplaced, network, pod_start, events, remove, connection_events }
     }
 
     /// Adds a pod whose object was just created.
@@ -153,7 +168,15 @@ impl Incarnations {
             let grace = Duration::from_secs(u64::try_from(grace).unwrap_or(0));
             entry.leaving = Some((why, now + grace + OVERTIME));
         }
-        match status::condition(object) {
+        let mut volumes = object.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        entry.claim =
+            volumes.find_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.clone()));
+        let condition = status::condition(object);
+        if !matches!(condition, Condition::Waiting(_)) {
+            // It has got a node. If it fails there, another disk would not help.
+            self.unplaced.remove(&entry.pod);
+        }
+        match condition {
             Condition::Ended(status) => return self.end(name, &status, now),
             Condition::Waiting(why) => entry.why = why,
             Condition::Runs(address) if entry.state == State::Waits => {
@@ -258,6 +281,11 @@ impl Incarnations {
                 }
                 State::Ended(_) => {}
                 State::Waits if now.duration_since(entry.since) >= self.pod_start => {
+                    if let Some(claim) = entry.claim.clone() {
+                        let before = self.unplaced.get(&entry.pod).filter(|before| before.claim == claim);
+                        let since = before.map_or(entry.since, |before| before.since);
+                        self.unplaced.insert(entry.pod.clone(), Unplaced { claim, since, until: now });
+                    }
                     late.push((
                         object.clone(),
                         format!("it did not start within {:?}: {}", self.pod_start, entry.why),
@@ -312,6 +340,26 @@ impl Incarnations {
                 all.push(message.clone());
             });
         }
+    }
+
+    /// For how long a replica has failed to start with the disk of this claim. `None` if it has not, or if the last attempt
+    /// is so long ago that another one may succeed.
+    pub(super) fn waited(&self, pod: &str, claim: &str, now: Instant) -> Option<Duration> {
+        let unplaced = self.unplaced.get(pod).filter(|unplaced| unplaced.claim == claim)?;
+        (now.duration_since(unplaced.until) < self.pod_start).then(|| unplaced.until - unplaced.since)
+    }
+
+    /// Forgets the attempts to start the replicas of a removed set.
+    pub(super) fn forget(&mut self, set: &str) {
+        self.unplaced
+            .retain(|pod, _| !pod.strip_prefix(set).is_some_and(|rest| rest.starts_with("-replica-")));
+    }
+
+    /// Whether a pod has become ready, still answers, and is not being deleted.
+    pub(super) fn is_ready(&self, pod: &str) -> bool {
+        let mut of_pod = self.incarnations.values().filter(|entry| entry.pod == pod && !entry.is_over());
+        of_pod
+            .any(|entry| entry.answers && entry.leaving.is_none() && entry.messages.contains(&FromPod::Ready))
     }
 
     /// The pods that have not ended.

@@ -1,8 +1,8 @@
 //! Converts a [`PodSpec`] to Kubernetes objects.
 //!
 //! The specification is stored in an annotation, which the pod reads as a file. It therefore exists exactly
-//! as long as this incarnation of the pod. The private key is in the set's Secret, of which each pod mounts
-//! only its own item.
+//! as long as this incarnation of the pod. So does one that is too long for that, in a Secret that the pod owns. The
+//! private key is in the set's Secret, of which each pod mounts only its own item.
 
 use super::{
     labels::{COMPONENT, FUNCTION, INCARNATION, INDEX, INSTANCE, NAME, POD, SET, instance, labels},
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::backend::PodDaemon;
 use k8s_openapi::{
-    api::core::v1::{PersistentVolumeClaim, Pod, Service},
+    api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service},
     apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
 use quorate_config::{Durability, Kubernetes, Spread, quantity};
@@ -23,12 +23,17 @@ use quorate_transport::{
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// The ports of a pod's gRPC services, its PBFT transport, and its connection to the cluster service.
-pub(super) const PORTS: [(&str, u16); 3] = [("grpc", 7401), ("pbft", 7402), ("attach", ATTACH_PORT)];
+/// The ports of a pod's gRPC services, its PBFT transport, its connection to the cluster service, and a replica's
+/// readiness probe.
+pub(super) const PORTS: [(&str, u16); 4] =
+    [("grpc", 7401), ("pbft", 7402), ("attach", ATTACH_PORT), ("probe", 7404)];
 pub(super) const ATTACH_PORT: u16 = 7403;
 
 /// The annotation with the specification.
 const SPEC: &str = "quorate.io/spec";
+/// The longest specification in an annotation. It grows with the proof of each replacement of a replica, and Kubernetes
+/// allows 256 KiB for all annotations of a pod, to which others may add theirs. A Secret holds 1 MiB.
+const ANNOTATION_BYTES_MAX: usize = 128 << 10;
 
 /// The folders of the specification, the private key and the data inside a pod.
 const SPEC_FOLDER: &str = "/etc/quorate/pod";
@@ -65,7 +70,7 @@ fn value(
     owner: Option<&OwnerReference>,
 ) -> Value {
     let inside = spec_inside(spec);
-    let annotation = serde_json::to_string(&inside).expect("a spec is plain data");
+    let name = format!("{}{}-{}-{unique}", settings.prefix, spec.pod, spec.incarnation);
     let (incarnation, index) = (spec.incarnation.to_string(), spec.index.map(|index| index.to_string()));
     let mut own = vec![
         (COMPONENT, daemon.name()),
@@ -80,16 +85,24 @@ fn value(
     args.extend(["--attach".into(), format!("0.0.0.0:{ATTACH_PORT}")]);
     let ports: Vec<_> = PORTS
         .iter()
-        .filter(|(name, _)| *name != "pbft" || spec.index.is_some())
+        .filter(|(name, _)| !matches!(*name, "pbft" | "probe") || spec.index.is_some())
         .map(|(name, port)| json!({ "name": name, "containerPort": port, "protocol": "TCP" }))
         .collect();
     let mut mounts = vec![json!({ "name": "pod", "mountPath": SPEC_FOLDER, "readOnly": true })];
-    let spec_item = json!({
-        "path": "spec.json",
-        "fieldRef": { "apiVersion": "v1", "fieldPath": format!("metadata.annotations['{SPEC}']") },
-    });
-    let mut volumes =
-        vec![json!({ "name": "pod", "downwardAPI": { "items": [spec_item], "defaultMode": 0o444 } })];
+    // Without this, the cluster autoscaler never removes a node with a pod that has no controller. It respects the
+    // budget of the pod's set, as Karpenter does.
+    let mut annotations = json!({ "cluster-autoscaler.kubernetes.io/safe-to-evict": "true" });
+    let text = spec_text(spec);
+    let mut volumes = vec![if text.len() > ANNOTATION_BYTES_MAX {
+        json!({ "name": "pod", "secret": { "secretName": name, "defaultMode": 0o444 } })
+    } else {
+        annotations[SPEC] = text.into();
+        let item = json!({
+            "path": "spec.json",
+            "fieldRef": { "apiVersion": "v1", "fieldPath": format!("metadata.annotations['{SPEC}']") },
+        });
+        json!({ "name": "pod", "downwardAPI": { "items": [item], "defaultMode": 0o444 } })
+    }];
     let kept = |volume: &str, items: &[(String, &str)]| {
         let items: Vec<_> = items.iter().map(|(key, path)| json!({ "key": key, "path": path })).collect();
         let name = secrets::name(settings, &spec.set);
@@ -116,16 +129,7 @@ fn value(
     let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {
-            "name": format!("{}{}-{}-{unique}", settings.prefix, spec.pod, spec.incarnation),
-            "labels": labels(settings, own),
-            "annotations": {
-                SPEC: annotation,
-                // An evicted replica loses its journal, so the cluster autoscaler must not evict replicas.
-                "cluster-autoscaler.kubernetes.io/safe-to-evict": "false",
-                "karpenter.sh/do-not-disrupt": "true",
-            },
-        },
+        "metadata": { "name": name, "labels": labels(settings, own), "annotations": annotations },
         "spec": {
             "restartPolicy": "Never",
             "automountServiceAccountToken": false,
@@ -158,16 +162,37 @@ fn value(
             pod["spec"]["affinity"] = apart(settings, spec);
         }
     }
-    if daemon == PodDaemon::Worker {
-        // Only for Services: the platform has its own probes. (The oldest supported Kubernetes has no gRPC
-        // probes.)
-        pod["spec"]["containers"][0]["readinessProbe"] =
-            json!({ "tcpSocket": { "port": "grpc" }, "periodSeconds": 5 });
-    }
+    // The platform has its own probes. (The oldest supported Kubernetes has no gRPC probes.)
+    pod["spec"]["containers"][0]["readinessProbe"] = match daemon {
+        // For Services.
+        PodDaemon::Worker => json!({ "tcpSocket": { "port": "grpc" }, "periodSeconds": 5 }),
+        // For the budget, which must not count a replica that is still copying the state.
+        PodDaemon::Replica => {
+            json!({ "tcpSocket": { "port": "probe" }, "periodSeconds": 2, "failureThreshold": 1 })
+        }
+    };
     if let Some(owner) = owner {
         pod["metadata"]["ownerReferences"] = json!([owner]);
     }
     pod
+}
+
+/// The Secret with the specification of a pod that was created, if it is too long for an annotation. It has the pod's name
+/// and is deleted with it.
+pub(super) fn long_spec(settings: &Kubernetes, spec: &PodSpec, pod: &Pod) -> Option<Secret> {
+    let text = Some(spec_text(spec)).filter(|text| text.len() > ANNOTATION_BYTES_MAX)?;
+    let (name, uid) = (&pod.metadata.name, &pod.metadata.uid);
+    let value = json!({
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {
+            "name": name,
+            "labels": labels(settings, [(POD, &*spec.pod)]),
+            "ownerReferences": [{ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid }],
+        },
+        "stringData": { "spec.json": text },
+    });
+    Some(serde_json::from_value(value).expect("the manifest is a Secret's"))
 }
 
 /// The name of a Service, or of a set's budget.
@@ -183,6 +208,11 @@ pub(super) fn has_disk(spec: &PodSpec) -> bool {
 /// The name of a replica's persistent volume claim. A successor, or a replica of a later group, has another one.
 pub(super) fn claim_name(settings: &Kubernetes, spec: &PodSpec) -> String {
     format!("{}{}-{}-{}", settings.prefix, spec.set, spec.key(), life(spec.genesis.as_deref()))
+}
+
+/// The life of the group that a claim of this name belongs to.
+pub(super) fn life_of_claim(name: &str) -> Option<&str> {
+    name.rsplit_once('-').map(|(_, life)| life)
 }
 
 pub(super) fn claim(settings: &Kubernetes, spec: &PodSpec) -> PersistentVolumeClaim {
@@ -263,16 +293,22 @@ pub(super) fn files() -> CertificateFiles {
     CertificateFiles { ca, cert, key }
 }
 
+/// The content of the file with a pod's specification.
+fn spec_text(spec: &PodSpec) -> String {
+    serde_json::to_string(&spec_inside(spec)).expect("a spec is plain data")
+}
+
 /// The specification for the pod, with the paths inside the pod.
 fn spec_inside(spec: &PodSpec) -> PodSpec {
     let at = |wanted: &str| {
-        let (_, port) = PORTS.iter().find(|(name, _)| *name == wanted).expect("one of the three");
+        let (_, port) = PORTS.iter().find(|(name, _)| *name == wanted).expect("one of the ports");
         format!("0.0.0.0:{port}")
     };
     PodSpec {
         identity: spec.identity.as_ref().map(|_| format!("{KEY_FOLDER}/identity.der").into()),
         listen: at("grpc"),
         transport: spec.transport.as_ref().map(|_| at("pbft")),
+        probe: spec.index.map(|_| at("probe")),
         data: DATA_FOLDER.into(),
         // Other folders are deleted with the pod, which ends with its process, so syncing would be useless.
         durability: if has_disk(spec) { spec.durability } else { Durability::Process },
@@ -303,19 +339,23 @@ fn apart(settings: &Kubernetes, spec: &PodSpec) -> Value {
 
 /// The memory limit of a pod, in addition to the memory of a call.
 const MEMORY_MAX: u32 = 1 << 30;
-/// The additional limit for a replica that keeps state. With the largest state, it needs nearly twice its length when it
-/// starts.
+/// The memory for the largest state with its answers. A replica needs nearly twice its length when it starts.
 const STATE_MEMORY_MAX: f64 = 2.0 * (1 << 30) as f64;
 
 /// The resource requests of a pod, and its memory limit, which has room for a call of a deployed function. Kubernetes
 /// rejects pods whose request exceeds their limit, so a larger request raises the limit.
 fn resources(settings: &Kubernetes, spec: &PodSpec) -> Value {
-    let requested = quantity(&settings.memory).unwrap_or_default().max(MEMORY_MAX.into());
+    let [memory, state] =
+        [&settings.memory, &settings.state_memory].map(|text| quantity(text).unwrap_or_default());
+    // A node that lacks memory first evicts the pods that use more than they have requested.
+    let request = if has_disk(spec) && state > memory { &settings.state_memory } else { &settings.memory };
+    let of_pod = memory.max(MEMORY_MAX.into());
     let of_call = spec.module.as_ref().map_or(0, |module| module.limits.memory);
-    let of_state = if has_disk(spec) { STATE_MEMORY_MAX } else { 0.0 };
+    // While a state is restored, replicas hold the old and the new one. The worker holds a state that it saves or restores.
+    let of_state = if is_of_state(&spec.function) { 2.0 * state.max(STATE_MEMORY_MAX) } else { 0.0 };
     json!({
-        "requests": { "cpu": settings.cpu, "memory": settings.memory },
-        "limits": { "memory": format!("{:.0}", (requested + f64::from(of_call) + of_state).ceil()) },
+        "requests": { "cpu": settings.cpu, "memory": request },
+        "limits": { "memory": format!("{:.0}", (of_pod + f64::from(of_call) + of_state).ceil()) },
     })
 }
 
@@ -412,7 +452,7 @@ mod tests {
                 spec(Some(2), BYZANTINE),
                 "replica",
                 vec!["pod", "key", "tls", "data"],
-                vec![7401, 7402, 7403],
+                vec![7401, 7402, 7403, 7404],
                 "replica-2.der",
                 true,
             ),
@@ -452,6 +492,7 @@ mod tests {
             identity: Some("/etc/quorate/key/identity.der".into()),
             listen: "0.0.0.0:7401".into(),
             transport: Some("0.0.0.0:7402".into()),
+            probe: Some("0.0.0.0:7404".into()),
             data: "/var/lib/quorate".into(),
             durability: Durability::Process,
             tls: Some(CertificateFiles {
@@ -484,11 +525,10 @@ mod tests {
         let claim = serde_json::to_value(claim(&settings, &spec)).unwrap();
         assert_eq!(claim["metadata"]["name"], name);
         assert_eq!(claim["spec"]["storageClassName"], "gp3");
-        assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "1Gi");
+        assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "10Gi");
         let annotation = pod["metadata"]["annotations"]["quorate.io/spec"].as_str().unwrap();
         let inside: PodSpec = serde_json::from_str(annotation).unwrap();
         assert_eq!(inside.durability, Durability::Disk);
-        assert_eq!(pod["spec"]["containers"][0]["resources"]["limits"]["memory"], "3221225472");
         spec.successions.push("00".into());
         assert_ne!(claim_name(&settings, &spec), name);
         spec.index = None;
@@ -518,7 +558,7 @@ mod tests {
             cpu: "2".into(),
             memory: "1Gi".into(),
             disk: "5Gi".into(),
-            storage_class: None,
+            ..Kubernetes::default()
         };
         let pod = made(&chosen, &spec(Some(0), BYZANTINE));
         let whole = &pod["spec"];
@@ -557,6 +597,35 @@ mod tests {
             let settings = Kubernetes { memory: memory.into(), ..settings() };
             let pod = made(&settings, &PodSpec { module, ..spec(Some(0), BYZANTINE) });
             assert_eq!(pod["spec"]["containers"][0]["resources"]["limits"], json!({ "memory": limit }));
+        }
+    }
+
+    #[test]
+    fn replicas_request_the_memory_of_a_state_and_all_pods_of_their_set_may_hold_two() {
+        for (memory, state_memory, index, request, limit_gib) in [
+            ("128Mi", "2Gi", Some(0), "2Gi", 5_u64),
+            ("128Mi", "2Gi", None, "128Mi", 5),
+            ("128Mi", "256Mi", Some(0), "256Mi", 5),
+            ("128Mi", "8Gi", Some(0), "8Gi", 17),
+            ("3Gi", "2Gi", Some(0), "3Gi", 7),
+        ] {
+            let settings =
+                Kubernetes { memory: memory.into(), state_memory: state_memory.into(), ..settings() };
+            let pod = made(&settings, &PodSpec { function: "account-s1".into(), ..spec(index, BYZANTINE) });
+            let resources = &pod["spec"]["containers"][0]["resources"];
+            assert_eq!(resources["requests"]["memory"], request);
+            assert_eq!(resources["limits"]["memory"], (limit_gib << 30).to_string());
+        }
+    }
+
+    #[test]
+    fn only_the_budget_keeps_node_autoscalers_from_evicting_a_pod() {
+        for (index, port) in [(None, "grpc"), (Some(0), "probe")] {
+            let pod = made(&settings(), &spec(index, BYZANTINE));
+            let annotations = &pod["metadata"]["annotations"];
+            assert_eq!(annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"], "true");
+            assert_eq!(annotations.get("karpenter.sh/do-not-disrupt"), None);
+            assert_eq!(pod["spec"]["containers"][0]["readinessProbe"]["tcpSocket"]["port"], port);
         }
     }
 

@@ -29,9 +29,10 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_s
 /// The interval at which a pod is asked whether it is alive.
 const ASK: Duration = Duration::from_secs(10);
 
-/// The largest number of messages on one connection. A pod sends two messages, and a worker some more when
-/// its replicas are replaced. If there are more, the connection is closed and opened again after a pause.
-const MESSAGES_MAX: usize = 16;
+/// The largest number of messages on one connection. A pod sends a few messages, and a worker one more for each of up
+/// to 100 replacements of its replicas. It repeats all of them on each connection. If there are more, the connection is
+/// closed and opened again after a pause.
+const MESSAGES_MAX: usize = 256;
 
 /// An event on a pod's connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -168,7 +169,7 @@ fn seen_from_outside(message: FromPod, address: IpAddr) -> FromPod {
         FromPod::Listening { address, transport } => {
             FromPod::Listening { address: at(address), transport: transport.map(at) }
         }
-        message @ (FromPod::Ready | FromPod::Succeeded { .. } | FromPod::Installed { .. }) => message,
+        message => message,
     }
 }
 
@@ -250,6 +251,24 @@ mod tests {
             received.extend(hex::decode(&part).unwrap());
         }
         assert_eq!(received, module);
+        connection.abort();
+    }
+
+    #[tokio::test]
+    async fn the_proofs_of_all_replacements_arrive_on_one_connection() {
+        let pod = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let ((_messages, messages), (_needs, needed)) = (watch::channel(Vec::new()), watch::channel(None));
+        let (events, mut received) = mpsc::channel(16);
+        let (object, address) = ("quorate-add-0-worker-1".into(), pod.local_addr().unwrap());
+        let to = (Network::plain(), Name::of_pod("add-0-worker"));
+        let connection = tokio::spawn(maintain_connection(object, to, address, (messages, needed), events));
+        let (mut stream, _) = pod.accept().await.unwrap();
+        assert_eq!(next(&mut received).await, ConnectionEvent::Connected);
+        let proofs = (0..100).map(|number| FromPod::Succeeded { succession: format!("{number:02x}") });
+        for message in proofs.chain([FromPod::Ready]) {
+            stream.write_all((serde_json::to_string(&message).unwrap() + "\n").as_bytes()).await.unwrap();
+            assert_eq!(next(&mut received).await, ConnectionEvent::Message(message));
+        }
         connection.abort();
     }
 

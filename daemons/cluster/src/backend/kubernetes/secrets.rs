@@ -305,6 +305,13 @@ impl Secrets {
         Ok(uid.map(|uid| owner(name, uid)))
     }
 
+    /// Creates a Secret that contains no keys.
+    pub(super) async fn create(&self, secret: &Secret) -> Result<(), CallError> {
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
+        let parameters = PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
+        self.call("create").answer(secrets.create(&parameters, secret)).await.map(drop)
+    }
+
     fn empty(&self, set: &str) -> SecretFields {
         SecretFields {
             api_version: Secret::API_VERSION.into(),

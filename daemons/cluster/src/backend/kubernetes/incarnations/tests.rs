@@ -147,6 +147,30 @@ async fn a_pod_that_does_not_start_in_time_ends_with_the_reason() {
 }
 
 #[tokio::test]
+async fn the_attempts_to_start_with_a_disk_add_up_until_one_succeeds() {
+    let mut stage = Stage::new();
+    let fail = |stage: &mut Stage, incarnation: u64, claim: &str| {
+        let mut pod = object(&incarnation.to_string(), incarnation, json!({ "phase": "Pending" }));
+        let volume = json!({ "name": "data", "persistentVolumeClaim": { "claimName": claim } });
+        pod["spec"] = json!({ "containers": [], "volumes": [volume] });
+        stage.show(&pod);
+        assert!(stage.after(POD_START).contains("did not start"));
+    };
+    let waited = |stage: &Stage, claim| stage.incarnations.waited("add-0-worker", claim, stage.now);
+    fail(&mut stage, 1, "disk");
+    fail(&mut stage, 2, "disk");
+    assert_eq!((waited(&stage, "disk"), waited(&stage, "successor")), (Some(2 * POD_START), None));
+    stage.after(POD_START);
+    assert_eq!(waited(&stage, "disk"), None, "a replica that was not replaced is tried again");
+    fail(&mut stage, 3, "disk");
+    assert_eq!(waited(&stage, "disk"), Some(4 * POD_START));
+    fail(&mut stage, 4, "successor");
+    assert_eq!(waited(&stage, "successor"), Some(POD_START));
+    stage.show(&running("5", 5));
+    assert_eq!(waited(&stage, "successor"), None);
+}
+
+#[tokio::test]
 async fn a_pod_that_a_list_lacks_has_ended_unless_it_is_new() {
     let mut stage = Stage::new();
     stage.show(&running("a", 1));
