@@ -24,7 +24,7 @@ ROLE = {
     ("", "pods"): {"get", "list", "watch", "create", "delete"},
     ("", "secrets"): {"get", "list", "create", "update", "delete"},
     ("", "services"): {"get", "list", "create", "patch", "delete"},
-    ("", "persistentvolumeclaims"): {"get", "list", "create", "delete"},
+    ("", "persistentvolumeclaims"): {"get", "list", "create", "patch", "delete"},
     ("policy", "poddisruptionbudgets"): {"create", "patch", "delete"},
 }
 
@@ -74,6 +74,8 @@ def workload(each, accounts, maps):
     for volume in pod.get("volumes", []):
         kind = (set(volume) - {"name"}).pop()
         expect(f"{its}: volume of kind {kind}", kind in {"configMap", "emptyDir", "secret"})
+        if kind == "emptyDir" and its == "cluster":
+            expect(f"{its}: is evicted when it has many modules", "sizeLimit" not in volume["emptyDir"])
         if kind == "configMap":
             expect(f"{its}: no such ConfigMap", volume["configMap"]["name"] in maps)
     containers = pod["containers"] + pod.get("initContainers", [])
@@ -201,6 +203,34 @@ def overlay(which, path):
     if which == "eks":
         budgets(all_of_them)
         network(all_of_them)
+
+
+def volumes(eks, etcd, cluster):
+    """Volumes outlive their claims, those of state can grow, and each zone replaces its own nodes."""
+    (state,), (records,) = (of_kind(objects(path), "StorageClass") for path in (eks, etcd))
+    for each in (state, records):
+        expect(f"class {name(each)}: a volume is deleted with its claim", each.get("reclaimPolicy") == "Retain")
+        expect(f"class {name(each)}: a volume may be in another zone than its pod", each["volumeBindingMode"] == "WaitForFirstConsumer")
+    expect("volumes of state can't grow", state.get("allowVolumeExpansion") is True)
+    rules = [rule for each in of_kind(objects(eks), "Role") for rule in each["rules"]]
+    expect("claims can't be changed", any("persistentvolumeclaims" in rule["resources"] and "patch" in rule["verbs"] for rule in rules))
+    (cluster,) = objects(cluster)
+    groups = cluster["managedNodeGroups"]
+    zones = [group.get("availabilityZones") for group in groups]
+    expect(f"zones of the node groups: {zones}", zones == [[zone] for zone in cluster.get("availabilityZones", [])])
+    expect("a zone has a single node", all(group["minSize"] >= 2 for group in groups))
+
+
+def queues(path):
+    """The page's command that deletes queues, with a shell function in place of `aws`."""
+    (command,) = re.findall(r"^aws sqs list-queues(?:.*[|\\]\n)*.*", Path(path).read_text(), re.M)
+    names = ["inbound", "inbound-dead", "events", "events-dead", "layer-add", "layer-bank-s1-dead", "outbound-gateway-0-7400"]
+    own, others = ([f"https://sqs.example/1/{prefix}{each}" for each in names] for prefix in ("quorate-", "quorate-test-"))
+    others += ["https://sqs.example/1/quorate-events-inbound", "https://sqs.example/1/quorate-inbound-2-events"]
+    listed = "\t".join(sorted(own + others))
+    aws = f'aws() {{ case $2 in list-queues) echo "{listed}" ;; delete-queue) echo "$4" ;; esac; }}'
+    run = subprocess.run(["bash", "-c", f"{aws}\n{command}"], capture_output=True, text=True, check=False)
+    expect(f"it deletes {run.stdout.split()} {run.stderr}", run.stdout.split() == sorted(own))
 
 
 def expand(text, given):
@@ -377,7 +407,7 @@ def alerts(path):
         expect(f"{each} is not tested", f"alertname: {each}" in tested)
 
 
-CHECKS = {check.__name__: check for check in (overlay, configuration, etcd, roles, dashboard, alerts)}
+CHECKS = {check.__name__: check for check in (overlay, volumes, queues, configuration, etcd, roles, dashboard, alerts)}
 
 if __name__ == "__main__":
     CHECKS[sys.argv[1]](*sys.argv[2:])

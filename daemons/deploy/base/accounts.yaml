@@ -48,14 +48,14 @@ rules:
     resources: [pods] # workers and replicas
     verbs: [get, list, watch, create, delete]
   - apiGroups: [""]
-    resources: [secrets] # the signing keys of worker sets, which outlive their pods
+    resources: [secrets] # the signing keys of worker sets, and long specifications of pods
     verbs: [get, list, create, update, delete]
   - apiGroups: [""]
     resources: [services] # a function's workers, for other programs
     verbs: [get, list, create, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims] # the disks of functions that keep state
-    verbs: [get, list, create, delete]
+    verbs: [get, list, create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets] # how many replicas of a set may be evicted at a time
     verbs: [create, patch, delete]

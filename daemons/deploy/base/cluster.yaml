@@ -36,6 +36,7 @@ spec:
             requests:
               cpu: 250m
               memory: 128Mi
+              ephemeral-storage: 2Gi # for modules: see modules.yaml
             limits:
               memory: 512Mi
       volumes:

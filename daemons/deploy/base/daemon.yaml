@@ -45,7 +45,7 @@ spec:
         - name: config
           configMap:
             name: quorate
-        - name: data # only locks; all persistent data is in queues, records and store
+        - name: data # all persistent data is in queues, records and store
           emptyDir:
             sizeLimit: 64Mi
         - name: tls # certificates for mutual TLS: ca.crt, tls.crt, tls.key

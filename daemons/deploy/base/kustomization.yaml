@@ -18,6 +18,7 @@ patches:
   - path: monitor.yaml
     target:
       kind: Deployment
+  - path: modules.yaml
 # The generated name ends in a digest of the content, so that a change starts a rollout.
 configMapGenerator:
   - name: quorate

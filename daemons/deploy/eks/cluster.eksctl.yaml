@@ -4,6 +4,10 @@ kind: ClusterConfig
 metadata:
   name: quorate
   region: eu-central-1
+availabilityZones:
+  - eu-central-1a
+  - eu-central-1b
+  - eu-central-1c
 iam:
   withOIDC: true # gives the daemons' service accounts their IAM roles
 addons:
@@ -13,13 +17,27 @@ addons:
   - name: coredns
   - name: aws-ebs-csi-driver # for the volumes of etcd and of functions that keep state
     attachPolicyARNs: [arn:aws:iam::aws:policy/service-role/AmazonEBSCSIDriverPolicy]
+# A volume can only be attached in its own zone. With one group for each zone, a node that fails is replaced in the same
+# zone, and the cluster autoscaler can add one where a volume waits. Each of a set's four replicas needs its own node.
 managedNodeGroups:
-  # Each of a set's four replicas needs its own node, and the fifth node replaces one that fails. With the
-  # default resource requests, the control plane, etcd and a worker set of each function use half of the
-  # capacity.
-  - name: quorate
+  - name: quorate-a
+    availabilityZones: [eu-central-1a]
     instanceType: m6i.large # not a burstable type
-    desiredCapacity: 5
-    minSize: 5
-    maxSize: 10
+    desiredCapacity: 2
+    minSize: 2
+    maxSize: 4
+    volumeSize: 30
+  - name: quorate-b
+    availabilityZones: [eu-central-1b]
+    instanceType: m6i.large
+    desiredCapacity: 2
+    minSize: 2
+    maxSize: 4
+    volumeSize: 30
+  - name: quorate-c
+    availabilityZones: [eu-central-1c]
+    instanceType: m6i.large
+    desiredCapacity: 2
+    minSize: 2
+    maxSize: 4
     volumeSize: 30

@@ -4,7 +4,8 @@
 # Workers and replicas listen on the ports 7401 (gRPC), 7402 (PBFT) and 7403 (cluster service). Daemons listen
 # on free ports, so the rules for them name no port, except 7404 for health and metrics. Policies can't
 # express "of the same worker set", so every replica and worker can connect to every replica. Messages from
-# other sets have no valid MAC there.
+# other sets have no valid MAC there. A replica's port 7404 needs no rule: only the kubelet's readiness probe
+# uses it, and a pod always accepts connections from its node.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

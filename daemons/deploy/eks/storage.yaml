@@ -9,4 +9,5 @@ parameters:
   type: gp3
   encrypted: "true"
 volumeBindingMode: WaitForFirstConsumer
-allowVolumeExpansion: true
+allowVolumeExpansion: true # the cluster service expands volumes to `kubernetes.disk`
+reclaimPolicy: Retain # a volume outlives its claim, and so the deletion of the namespace

@@ -137,6 +137,7 @@ parameters:
   type: gp3
   encrypted: "true"
 volumeBindingMode: WaitForFirstConsumer
+reclaimPolicy: Retain # without the records in etcd, the platform can't use the volumes of functions that keep state
 ---
 # The Service for clients.
 apiVersion: v1

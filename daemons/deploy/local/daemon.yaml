@@ -25,6 +25,8 @@ spec:
               value: 10m
             - name: QUORATE_KUBERNETES_MEMORY
               value: 32Mi
+            - name: QUORATE_KUBERNETES_STATE_MEMORY
+              value: 32Mi
             - name: AWS_ACCESS_KEY_ID # the emulator accepts any key
               value: local
             - name: AWS_SECRET_ACCESS_KEY

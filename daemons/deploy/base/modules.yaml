@@ -1,0 +1,14 @@
+# The cluster service writes the module of each version that has worker sets into its data folder, up to 8 MiB each.
+# A pod that exceeds a limit there is evicted, and so would be every successor. The modules come from etcd, so its quota
+# bounds them.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: cluster
+spec:
+  template:
+    spec:
+      volumes:
+        - name: data
+          emptyDir:
+            sizeLimit: null
