@@ -13,3 +13,4 @@ mod roles;
 mod scaling;
 mod state;
 mod succession;
+mod year;

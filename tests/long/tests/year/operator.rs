@@ -1,0 +1,360 @@
+//! Carries out the events of a year with the commands that an operator has, and checks what these say.
+
+use super::{
+    audit::{self, Log, Setback, Tally},
+    bank::{self, BANKS, BOUNCED, Migration},
+    calendar::{Chore, Event, Mishap},
+    clients::{Clients, Told},
+    machine::{Harm, Machine},
+    site::Site,
+};
+use quorate_gateway::api::{DeployedFunction, ProcessStatus, StateEntry};
+use quorate_tests::{Data, Http, Output, eventually_within};
+use serde::de::DeserializeOwned;
+use std::{cell::RefCell, fs, time::Instant};
+
+/// Each version has this much fuel plus the number of its edition, so its record tells which module it should run.
+const FUEL: u64 = 1_000_000_000;
+
+/// The number of successful requests between a save and the return to it.
+const MEANWHILE: usize = 20;
+
+/// The number of requests that are sent again at the end of the year.
+const REPEATS: usize = 50;
+
+pub(super) struct Operator<'a, S> {
+    site: &'a S,
+    pub(super) clients: Clients,
+    /// The folder in which commands run.
+    desk: Data,
+    http: Http,
+    /// The migration of each edition that was written.
+    editions: RefCell<Vec<Migration>>,
+    setbacks: RefCell<Vec<Setback>>,
+    /// The processes that have to be restarted or replaced.
+    struck: RefCell<Vec<ProcessStatus>>,
+}
+
+fn is_of(process: &ProcessStatus, daemon: &str, bank: usize) -> bool {
+    process.daemon == daemon && process.function == Some(format!("{}-s1", BANKS[bank]))
+}
+
+fn edition_of(function: &DeployedFunction, version: u32) -> usize {
+    let found = function.versions.iter().find(|one| one.version == version).expect("the version is kept");
+    usize::try_from(u64::from(found.limits.fuel) - FUEL).expect("there are few editions")
+}
+
+impl<'a, S: Site> Operator<'a, S> {
+    /// Deploys two versions of each bank, so that there is one to go back to, and lets the clients in.
+    pub(super) async fn open_banks(site: &'a S, seed: u64) -> Self {
+        let operator = Self {
+            site,
+            clients: Clients::new(site.door(), S::PATIENCE),
+            desk: Data::empty(),
+            http: Http::new(S::PATIENCE),
+            editions: RefCell::default(),
+            setbacks: RefCell::default(),
+            struck: RefCell::default(),
+        };
+        for migration in [Migration::None, Migration::Succeeds] {
+            for bank in 0..BANKS.len() {
+                operator.deploy(bank, migration, false, true).await;
+            }
+            operator.await_repairs().await;
+        }
+        operator.clients.start(seed);
+        operator.clients.succeeded(MEANWHILE).await;
+        operator
+    }
+
+    /// Waits for all outcomes, repeats some requests of the whole year, and checks the logs for the last time.
+    pub(super) async fn close_banks(self) -> Tally {
+        self.clients.finish().await;
+        let notes = self.clients.notes();
+        let mut tally = audit::tally(&notes, &self.setbacks.borrow());
+        for note in
+            notes.iter().step_by(notes.len().div_ceil(REPEATS)).filter(|note| note.told != Told::Nothing)
+        {
+            match (self.clients.repeat(&note.order).await, &note.told) {
+                (Told::Failed(now), Told::Failed(then)) => {
+                    assert_eq!((&now.kind, &now.effects), (&then.kind, &then.effects), "{note:?}");
+                }
+                (now, then) => assert_eq!(now, *then, "{note:?}"),
+            }
+            *tally.entry("repeated".into()).or_default() += 1;
+        }
+        audit::check_nothing_else(&notes, &self.audit().await);
+        tally
+    }
+
+    /// Checks all outcomes so far, and returns the logs.
+    pub(super) async fn audit(&self) -> Vec<Log> {
+        let (notes, mut logs) = (self.clients.notes(), Vec::new());
+        for name in BANKS {
+            let lines = self.insist(&["state", name, "--json"], false).await.stdout;
+            let entry = |line| {
+                let entry: StateEntry = serde_json::from_str(line).expect("each line is an entry");
+                entry.key.zip(entry.value).expect("the bank writes texts")
+            };
+            logs.push(lines.lines().map(entry).collect());
+        }
+        audit::check(&notes, &logs, &self.setbacks.borrow());
+        logs
+    }
+
+    async fn url(&self) -> String {
+        eventually_within(S::PATIENCE, "a gateway", || async { self.site.door().borrow().url.clone() }).await
+    }
+
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
+        let answer = self.http.get(&format!("{}{path}", self.url().await)).send().await.ok()?;
+        answer.status.is_success().then(|| answer.json())
+    }
+
+    async fn run(&self, arguments: &[&str]) -> Output {
+        let output = self.desk.run(&[arguments, &["--url", &self.url().await]].concat()).await;
+        if output.code != Some(0) {
+            println!("    quorate {}: {}", arguments.join(" "), output.stderr.trim_end());
+        }
+        output
+    }
+
+    /// Runs a command until it succeeds. In a calm month, it has to at once.
+    async fn insist(&self, arguments: &[&str], is_calm: bool) -> Output {
+        eventually_within(S::PATIENCE, &format!("the success of {arguments:?}"), || async {
+            let output = self.run(arguments).await;
+            assert!(output.code == Some(0) || !is_calm, "{arguments:?}: {output:?}");
+            (output.code == Some(0)).then_some(output)
+        })
+        .await
+    }
+
+    /// Waits until `look` finds something in the status.
+    async fn in_status<T>(&self, what: &str, look: impl Fn(Vec<ProcessStatus>) -> Option<T>) -> T {
+        let since = Instant::now();
+        eventually_within(2 * S::PATIENCE, what, || async {
+            let all: Vec<ProcessStatus> = self.get("/v1/status").await?;
+            assert!(since.elapsed() < S::PATIENCE, "waited in vain for {what}: {all:?}");
+            look(all)
+        })
+        .await
+    }
+
+    /// The four replicas of a bank, once all are ready.
+    async fn replicas(&self, bank: usize) -> Vec<ProcessStatus> {
+        self.in_status("four ready replicas", |mut all| {
+            all.retain(|one| is_of(one, "replica", bank));
+            (all.len() == 4 && all.iter().all(|one| one.state == "ready" && one.view.is_some()))
+                .then_some(all)
+        })
+        .await
+    }
+
+    /// Waits until all that was struck is replaced, and both groups are whole.
+    pub(super) async fn await_repairs(&self) {
+        let struck = self.struck.take();
+        let is_struck = |one: &ProcessStatus| {
+            struck
+                .iter()
+                .any(|old| (&old.pod, old.pid, old.incarnation) == (&one.pod, one.pid, one.incarnation))
+        };
+        self.in_status("the successors of what was struck", |all| (!all.iter().any(is_struck)).then_some(()))
+            .await;
+        self.in_status("the removal of bad disks", |_| self.site.is_tidy().then_some(())).await;
+        for bank in 0..BANKS.len() {
+            self.replicas(bank).await;
+        }
+    }
+
+    fn machine(&self) -> &Machine {
+        self.site.machine().expect("the calendar has this event only for one machine")
+    }
+
+    /// Lets a mishap happen, some requests into the month.
+    pub(super) async fn suffer(&self, &Event { kind, bank, chance }: &Event<Mishap>) {
+        self.clients.succeeded(chance / 4 % 12).await;
+        let is_victim = |one: &ProcessStatus| match kind {
+            Mishap::KillControl => one.daemon == ["gateway", "scheduler", "cluster", "admin"][chance % 4],
+            Mishap::KillWorker => is_of(one, "worker", bank),
+            Mishap::KillPrimary => is_of(one, "replica", bank) && one.primary == Some(true),
+            Mishap::KillReplicas => is_of(one, "replica", bank),
+            _ => is_of(one, "replica", bank) && one.index.is_some_and(|index| index as usize == chance % 4),
+        };
+        let most = match kind {
+            Mishap::Rush => return self.clients.rush(bank),
+            Mishap::Clock(offset) => return self.machine().set_clock(offset),
+            Mishap::KillReplicas => 2 + chance % 3,
+            _ => 1,
+        };
+        eventually_within(S::PATIENCE, &format!("a victim of {kind:?}"), || async {
+            let all: Vec<ProcessStatus> = self.get("/v1/status").await?;
+            let mut has_happened = None;
+            for victim in all.into_iter().filter(|one| one.state == "ready" && is_victim(one)).take(most) {
+                let is_hit = match kind {
+                    Mishap::Disk(Harm::Loss) => self.site.lose_disk(&victim),
+                    Mishap::Disk(harm) => self.machine().harm_running(&victim, harm),
+                    Mishap::Lie => self.run(&["inject", "lie", victim.pod.as_ref()?]).await.code == Some(0),
+                    _ => self.site.kill(&victim),
+                };
+                if is_hit {
+                    has_happened = Some(());
+                    self.struck.borrow_mut().extend(victim.set.is_some().then_some(victim));
+                }
+            }
+            has_happened
+        })
+        .await;
+    }
+
+    /// Does a chore. In a month that is not calm, commands may break off, and are repeated then.
+    pub(super) async fn work(&self, &Event { kind, bank, chance }: &Event<Chore>, is_calm: bool) {
+        match kind {
+            Chore::Deploy(migration) => self.deploy(bank, migration, false, is_calm).await,
+            Chore::DryRun => {
+                self.deploy(bank, Migration::Succeeds, true, is_calm).await;
+                self.deploy(bank, Migration::Fails, true, is_calm).await;
+            }
+            Chore::RollBack => self.roll_back(bank, chance, is_calm).await,
+            Chore::Restore => self.restore(bank, is_calm).await,
+            Chore::Recover | Chore::RecoverAtStart => self.recover(bank, kind, chance, is_calm).await,
+            Chore::Restart(harm) => {
+                let replicas = self.replicas(bank).await;
+                self.machine().stop().await;
+                self.machine().harm(&replicas[chance % 4], harm);
+                self.machine().start().await;
+            }
+            Chore::StartOnBackup => self.start_on_backup(is_calm).await,
+        }
+    }
+
+    /// The record of a bank when no switch is under way. Its current version has to be the one that answers.
+    async fn settled(&self, bank: usize) -> DeployedFunction {
+        let name = BANKS[bank];
+        let (function, running) = eventually_within(S::PATIENCE, "the end of a switch", || async {
+            let function: DeployedFunction = self.get(&format!("/v1/functions/{name}")).await?;
+            let url = format!("{}/v1/functions/{name}.edition?wait=10", self.url().await);
+            let answer = self.http.post(&url).send().await.ok()?;
+            (function.next.is_none() && answer.status == 200).then(|| (function, answer.json::<usize>()))
+        })
+        .await;
+        assert_eq!(edition_of(&function, function.current), running, "another edition runs: {function:?}");
+        function
+    }
+
+    /// Runs a command that changes the version until it succeeds, or is refused with these words. Returns whether it
+    /// has succeeded, and the edition that runs afterwards.
+    async fn switch(&self, bank: usize, arguments: &[&str], refusal: &str, is_calm: bool) -> (bool, usize) {
+        eventually_within(2 * S::PATIENCE, &format!("the last word on {arguments:?}"), || async {
+            let output = self.run(arguments).await;
+            let has_ended = output.code == Some(0) || output.stderr.contains(refusal);
+            assert!(has_ended || !is_calm, "{arguments:?}: {output:?}");
+            let function = self.settled(bank).await;
+            has_ended.then(|| (output.code == Some(0), edition_of(&function, function.current)))
+        })
+        .await
+    }
+
+    async fn deploy(&self, bank: usize, migration: Migration, is_dry: bool, is_calm: bool) {
+        let edition = self.editions.borrow().len();
+        self.editions.borrow_mut().push(migration);
+        let (file, fuel) = (self.desk.place("bank.wasm"), (FUEL + edition as u64).to_string());
+        fs::write(&file, bank::module(edition as u64, migration)).expect("the folder is ours");
+        let mut arguments = vec!["deploy", &file, "--name", BANKS[bank], "--fuel", &fuel];
+        arguments.extend(is_dry.then_some("--dry-run"));
+        let (is_accepted, running) = self.switch(bank, &arguments, BOUNCED, is_calm).await;
+        assert_eq!(is_accepted, migration != Migration::Fails, "{arguments:?}");
+        assert_eq!(running == edition, is_accepted && !is_dry, "edition {running} runs after {arguments:?}");
+    }
+
+    async fn roll_back(&self, bank: usize, chance: usize, is_calm: bool) {
+        let function = self.settled(bank).await;
+        let mut others = function.versions.clone();
+        others.retain(|one| !one.untried && one.version != function.current);
+        let version = others[chance % others.len()].version;
+        let (before, wanted) = (edition_of(&function, function.current), edition_of(&function, version));
+        let arguments = ["functions", "roll-back", BANKS[bank], &version.to_string(), "--skip-migration"];
+        let (is_accepted, running) = self.switch(bank, &arguments[..4], arguments[4], is_calm).await;
+        assert_eq!(running, if is_accepted { wanted } else { before }, "after {arguments:?}");
+        if !is_accepted {
+            assert_eq!(self.editions.borrow()[wanted], Migration::None, "it has a migration of its own");
+            assert_eq!(self.switch(bank, &arguments, BOUNCED, is_calm).await, (true, wanted));
+        }
+    }
+
+    async fn restore(&self, bank: usize, is_calm: bool) {
+        let saving = Instant::now();
+        self.insist(&["functions", "save", BANKS[bank], "bank.state"], is_calm).await;
+        let saved = Instant::now();
+        self.clients.succeeded(MEANWHILE).await;
+        // What is about to be given up is checked while it is there.
+        self.audit().await;
+        let restoring = Instant::now();
+        self.insist(&["functions", "restore", BANKS[bank], "bank.state"], is_calm).await;
+        let setback = Setback { bank, doubtful: saving..Instant::now(), undone: Some(saved..restoring) };
+        self.setbacks.borrow_mut().push(setback);
+    }
+
+    async fn recover(&self, bank: usize, kind: Chore, chance: usize, is_calm: bool) {
+        let (name, saving) = (BANKS[bank], Instant::now());
+        self.insist(&["functions", "save", name, "bank.state"], is_calm).await;
+        self.clients.succeeded(MEANWHILE).await;
+        if chance % 2 == 0 {
+            // The survivors can then prove a state that is newer than the first file.
+            self.insist(&["functions", "save", name, "later.state"], is_calm).await;
+        }
+        self.audit().await;
+        let mut victims = self.replicas(bank).await;
+        victims.rotate_left(chance / 2 % 4);
+        victims.truncate(2 + chance / 8 % 2);
+        if kind == Chore::RecoverAtStart {
+            self.machine().stop().await;
+            victims.iter().for_each(|victim| self.machine().harm(victim, Harm::Loss));
+            self.machine().start().await;
+        } else {
+            // All go at once, or the group would replace one after the other. A mishap may have killed some of them.
+            let victims = RefCell::new(victims);
+            self.in_status("replicas that can lose their disks", |all| {
+                let mut left = victims.borrow_mut();
+                left.retain(|victim| {
+                    !all.iter().any(|now| now.pod == victim.pod && self.site.lose_disk(now))
+                });
+                left.is_empty().then_some(())
+            })
+            .await;
+        }
+        let advice = format!("quorate functions recover {name}");
+        let advises = |one: &ProcessStatus| one.stopped.as_ref().is_some_and(|why| why.contains(&advice));
+        self.in_status("the advice to recover", |all| all.iter().any(advises).then_some(())).await;
+        eventually_within(S::PATIENCE, "the record of the stop", || async {
+            self.get::<DeployedFunction>(&format!("/v1/functions/{name}")).await?.stopped
+        })
+        .await;
+        let arguments = ["functions", "recover", name, "bank.state", "--force"];
+        let mut output = self.run(&arguments[..4]).await;
+        if output.code != Some(0) {
+            assert!(!is_calm, "{output:?}");
+            // The attempt that broke off may have begun a new group already.
+            output = self.insist(&arguments, is_calm).await;
+        }
+        println!("    {}", output.stdout.lines().next().unwrap_or_default());
+        self.setbacks.borrow_mut().push(Setback { bank, doubtful: saving..Instant::now(), undone: None });
+        self.settled(bank).await;
+    }
+
+    async fn start_on_backup(&self, is_calm: bool) {
+        let (machine, began) = (self.machine(), Instant::now());
+        let backup = eventually_within(S::PATIENCE, "a complete backup", || async {
+            let (backup, output) = machine.back_up().await;
+            assert!(output.code == Some(0) || !is_calm, "{output:?}");
+            println!("    quorate backup: {}", [output.stdout, output.stderr].concat().trim_end());
+            (output.code == Some(0)).then_some(backup)
+        })
+        .await;
+        self.clients.succeeded(MEANWHILE).await;
+        self.audit().await;
+        machine.stop().await;
+        machine.go_back_to(backup);
+        machine.start().await;
+        self.clients.ask_again(began, Instant::now()).await;
+    }
+}

@@ -1,0 +1,37 @@
+//! Where a year takes place.
+
+use super::machine::Machine;
+use quorate_gateway::api::ProcessStatus;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How a platform is reached at the moment.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Door {
+    /// The URL of its gateway, unless it is stopped.
+    pub(crate) url: Option<String>,
+    /// How often it has gone back to a backup, and has thereby forgotten requests.
+    pub(crate) setbacks: u32,
+}
+
+/// A platform, and the harm that can be done to it wherever it runs.
+pub(crate) trait Site {
+    /// The time limit for a repair, and for an outcome.
+    const PATIENCE: Duration;
+
+    fn door(&self) -> watch::Receiver<Door>;
+
+    /// Kills a process, and returns whether it was running.
+    fn kill(&self, process: &ProcessStatus) -> bool;
+
+    /// Takes a running replica's disk away and kills it. Returns whether it was running.
+    fn lose_disk(&self, replica: &ProcessStatus) -> bool;
+
+    /// Whether all disks that were lost or damaged are out of use and gone.
+    fn is_tidy(&self) -> bool;
+
+    /// The machine, if the test controls its clock and files, and can stop the whole platform.
+    fn machine(&self) -> Option<&Machine> {
+        None
+    }
+}
