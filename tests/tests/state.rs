@@ -1,5 +1,12 @@
 //! Functions that keep state.
 
+mod counter;
+mod members;
+mod outcomes;
+mod receipts;
+mod saved;
+mod versions;
+
 use quorate_tests::{BYZANTINE, Data, Ledger, NONE, Platform, eventually, process};
 use rustix::process::Signal;
 use std::fs;

@@ -160,9 +160,10 @@ impl Set {
             replica::serve(spec, listener, transport, peers, ending, say).await.unwrap();
         });
         let FromPod::Listening { address, transport } = pod.said().await else { panic!("not listening") };
-        assert_eq!(pod.said().await, FromPod::Ready);
         self.status[index] = address;
         self.peers.send_modify(|peers| peers[index] = transport);
+        // A new replica votes when its address is known, and then tells it again.
+        while pod.said().await != FromPod::Ready {}
         self.replicas[index] = Some(pod);
     }
 

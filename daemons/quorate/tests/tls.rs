@@ -120,7 +120,9 @@ impl Platform {
         let ((port, address), (transport, pbft)) = (bind().await, bind().await);
         let ending = ended();
         tokio::spawn(async move {
-            let (_peers, peers) = watch::channel(vec![None; 4]);
+            // A new replica serves when its own address is known.
+            let own = transport.local_addr().unwrap().to_string();
+            let (_peers, peers) = watch::channel(vec![Some(own), None, None, None]);
             replica::serve(spec, port, transport, peers, ending, |_| {}).await.unwrap();
         });
         all.push(at("replica", address, GRPC, name.clone(), control));

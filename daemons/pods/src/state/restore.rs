@@ -11,7 +11,7 @@ use super::{
 use bytes::Bytes;
 use quorate_formats::{
     backup,
-    state::{CallId, Kept, Origin, RULES, Refusal, Reply, STATE_BYTES_MAX, Staged, Status, Switch},
+    state::{CallId, Fate, Kept, Origin, RULES, Refusal, Reply, STATE_BYTES_MAX, Staged, Status, Switch},
 };
 use quorate_pbft::{Context, State};
 use std::io;
@@ -131,8 +131,15 @@ impl StateModule {
                 return Err(Refusal::GoesBack(origin.migrated));
             }
         }
-        // Bare entries may contain the effect of any call so far.
-        let forgotten_ms = switch.origin.map_or(books.live.newest_ms, |origin| origin.forgotten_ms);
+        // A call that was told to have failed stays so, although the saved state has not heard of it.
+        let has_failed = |(_, kept): &(CallId, Kept)| matches!(kept.fate, Fate::Refused | Fate::Cancelled);
+        let room = books.room();
+        for (id, kept) in books.live.all_kept(&state.clone()).filter(has_failed) {
+            books.spare.keep(id, kept, room, state);
+        }
+        // Bare entries may contain the effect of any call so far, also of one that a former group has executed.
+        let newest_ms = if books.is_waiting { books.time_ms } else { books.live.newest_ms };
+        let forgotten_ms = switch.origin.map_or(newest_ms, |origin| origin.forgotten_ms);
         books.spare.forgotten_ms = books.spare.forgotten_ms.max(forgotten_ms);
         std::mem::swap(&mut books.live, &mut books.spare);
         books.position = books.position.max(switch.origin.map(|origin| origin.position));

@@ -274,10 +274,13 @@ impl Functions {
                             .iter()
                             .filter(|version| !version.untried)
                             .map(|version| version.version);
-                        // During a switch, the way back leads to the version that it began with.
-                        let newest =
-                            function.next.map_or(function.current, |next| next.max(function.current));
-                        let earlier = earlier.filter(|version| *version < newest).max();
+                        let earlier = match function.next {
+                            // During a switch, the way back leads to the version that it began with.
+                            Some(next) if next > function.current => Some(function.current),
+                            next => {
+                                earlier.filter(|version| *version < next.unwrap_or(function.current)).max()
+                            }
+                        };
                         earlier.ok_or(Failure::NoEarlierVersion {
                             name: function.name,
                             current: function.current,

@@ -282,7 +282,7 @@ impl Failure {
             }
             Self::Fault(_) => "unproven-fault",
             Self::Refused { .. } => "not-deployable",
-            Self::Client(ClientError::Unknown { .. }) => "outcome-unknown",
+            Self::Client(ClientError::Unknown { .. }) => "not-yet-known",
             _ => match self.exit() {
                 Exit::TimedOut => "timed-out",
                 Exit::Unavailable => "platform-unavailable",

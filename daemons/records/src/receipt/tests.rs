@@ -169,7 +169,7 @@ fn a_receipt_with_other_keys_than_the_verifier_s_is_refused() {
     assert!(matches!(receipt.verify(Some(&swapped)), Err(ReceiptError::Keys(set)) if set == "mul-0"));
     let mut unknown = keys();
     unknown.sets.remove("div-0");
-    assert!(matches!(receipt.verify(Some(&unknown)), Err(ReceiptError::Keys(set)) if set == "div-0"));
+    assert!(matches!(receipt.verify(Some(&unknown)), Err(ReceiptError::UnknownSet(set)) if set == "div-0"));
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Finds out which calls of a failed request took effect, and makes sure that no other one ever does.
 //!
 //! The calls on state happen one after another. So the scheduler asks for each in turn, until one was refused, or the
-//! replicas cancel it. If they can't be asked, the request stays without an outcome, and holds nothing but its id here. It is
-//! sent to the inbound queue again when they answer.
+//! replicas cancel it; if it is not the first to work on the request, it asks for all. If the replicas can't be asked, the
+//! request stays without an outcome, and holds nothing but its id here. It is sent to the inbound queue again when they
+//! answer.
 
 use super::Inbound;
 use crate::{event::Ticket, failure::failure, work::Work};
@@ -83,6 +84,8 @@ impl Inbound {
             match fate {
                 Fate::Read => {}
                 Fate::Changed => effects.push(Effect { function, at }),
+                // An earlier attempt may have got past this call, before its state went back to a saved one.
+                Fate::Stopped if work.origin().is_again => {}
                 Fate::Stopped => break,
                 Fate::Open | Fate::Forgotten => {
                     let detail =

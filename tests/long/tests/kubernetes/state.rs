@@ -33,7 +33,7 @@ impl Disks {
             write!(
                 manifests,
                 "---\n{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: quorate-test-{number}}}, spec: {{\
-                 capacity: {{storage: 1Gi}}, accessModes: [ReadWriteOnce], storageClassName: quorate-test, \
+                 capacity: {{storage: 10Gi}}, accessModes: [ReadWriteOnce], storageClassName: quorate-test, \
                  local: {{path: {}}}, nodeAffinity: {{required: {{nodeSelectorTerms: [{{matchExpressions: [\
                  {{key: kubernetes.io/hostname, operator: In, values: [{node}]}}]}}]}}}}}}}}\n",
                 disk.display()

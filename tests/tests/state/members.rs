@@ -1,0 +1,96 @@
+//! A member that has begun never starts empty.
+
+use super::counter;
+use quorate_tests::{BYZANTINE, Data, Platform, eventually};
+use std::{fs, path::PathBuf};
+
+/// The folders of the counter's replicas, in the order of their names.
+fn folders(data: &Data) -> Vec<PathBuf> {
+    let inside =
+        |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut folders: Vec<_> =
+        inside(data.path().join("platform/sets/counter-s1-0")).flat_map(inside).collect();
+    folders
+        .retain(|folder| folder.file_name().is_some_and(|name| name.to_string_lossy().contains("replica")));
+    folders.sort();
+    folders
+}
+
+/// Waits until the counter waits for an operator, and returns what `status` says about it.
+async fn stopped(platform: &Platform) -> String {
+    eventually("that status says what to do", || async {
+        Some(platform.data.answer(&["status"]).await)
+            .filter(|said| said.contains("functions recover counter"))
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_lost_and_a_damaged_journal_are_replaced() {
+    let mut platform = counter::up(BYZANTINE, &["counter"]).await;
+    for (index, count) in [(0, "2"), (1, "3")] {
+        let data = platform.stop().await;
+        let folder = folders(&data).swap_remove(index);
+        if index == 0 {
+            fs::remove_dir_all(&folder).expect("can be removed");
+        } else {
+            for file in
+                fs::read_dir(&folder).expect("is a folder").map(|entry| entry.expect("is there").path())
+            {
+                let mut bytes = fs::read(&file).expect("is a file");
+                bytes.iter_mut().skip(40).step_by(97).for_each(|byte| *byte ^= 0x55);
+                fs::write(file, bytes).expect("is written");
+            }
+        }
+        platform = Platform::up_on(data, BYZANTINE).await;
+        assert_eq!(platform.result("counter.add(0)").await, count);
+        eventually("a successor in another folder", || async {
+            let folders = folders(&platform.data);
+            (folders.len() == 4 && !folders.contains(&folder)).then_some(())
+        })
+        .await;
+        platform.replicas("counter-s1").await;
+    }
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
+    let platform = counter::up(BYZANTINE, &["counter"]).await;
+    let (old, new) = (platform.data.place("old.state"), platform.data.place("new.state"));
+    platform.data.answer(&["functions", "save", "counter", &old]).await;
+    assert_eq!(platform.result("counter.add(0)").await, "2");
+    // This makes the replicas prove their state.
+    platform.data.answer(&["functions", "save", "counter", &new]).await;
+    assert_eq!(platform.data.run(&["functions", "recover", "counter"]).await.code, Some(2));
+    let data = platform.stop().await;
+    folders(&data)[1..].iter().for_each(|folder| fs::remove_dir_all(folder).expect("can be removed"));
+
+    let platform = Platform::up_on(data, BYZANTINE).await;
+    assert!(stopped(&platform).await.contains("3 of the 4 replicas"));
+    let refused = platform.post("/v1/functions/counter.add?wait=60", "0").await;
+    assert_eq!((refused.status, &refused.json()["kind"]), (503, &"stopped".into()));
+    let said = platform.data.answer(&["functions", "recover", "counter", &old]).await;
+    assert!(said.contains("a surviving replica") && said.contains("is lost"), "{said}");
+    assert_eq!(platform.result("counter.add(0)").await, "3");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_backup_without_its_state_does_not_start_empty() {
+    let platform = counter::up(BYZANTINE, &["counter"]).await;
+    let copy = Data::empty();
+    platform.data.answer(&["backup", copy.path().to_str().expect("is UTF-8")]).await;
+    platform.stop().await;
+    let states = copy.path().join("platform/states");
+    let file = fs::read_dir(states).expect("is a folder").next().expect("has one").expect("is there").path();
+    let elsewhere = copy.place("elsewhere.state");
+    fs::rename(file, &elsewhere).expect("can be moved");
+
+    let platform = Platform::up_on(copy, BYZANTINE).await;
+    stopped(&platform).await;
+    assert_ne!(platform.data.run(&["functions", "recover", "counter"]).await.code, Some(0));
+    platform.data.answer(&["functions", "recover", "counter", &elsewhere]).await;
+    assert_eq!(platform.result("counter.add(0)").await, "2");
+    platform.stop().await;
+}

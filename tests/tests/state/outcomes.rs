@@ -1,0 +1,53 @@
+//! What a client is told about its calls is what has happened.
+
+use super::counter;
+use quorate_tests::{BYZANTINE, eventually, process};
+use rustix::process::Signal;
+use serde_json::json;
+
+#[tokio::test]
+async fn a_failed_expression_lists_the_calls_that_took_effect() {
+    let platform = counter::up(BYZANTINE, &["north", "south"]).await;
+    let fail = async |expression: &str| {
+        let answer =
+            platform.post("/v1/expressions?wait=60", &json!({ "expression": expression }).to_string()).await;
+        assert_eq!(answer.status, 422, "{answer:?}");
+        answer.json()["effects"].clone()
+    };
+    let effects = fail("south.value(0) + north.add(0) + south.refuse(0) + north.add(0)").await;
+    assert_eq!(effects, json!([{ "function": "north.add", "at": 17 }]));
+    // A call waits for what stands before it, although it needs none of its results.
+    assert_eq!(fail("1 / (2 - 2) + north.add(0)").await, json!([]));
+    assert_eq!(platform.result("10 * north.value(0) + south.value(0)").await, "21");
+
+    let answer = platform.post("/v1/functions/north.id?wait=60", "").await;
+    assert_eq!(answer.header("content-location"), format!("/v1/expressions/{}", answer.text));
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn the_outcome_is_unknown_until_the_replicas_can_be_asked() {
+    let config = format!("{BYZANTINE}\n[timeouts]\nrequest = \"5s\"\n");
+    let platform = counter::up(&config, &["counter"]).await;
+    let replicas = platform.replicas("counter-s1").await;
+    replicas[2..].iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
+    let accepted = platform.post("/v1/expressions?wait=0", r#"{"expression": "counter.add(0)"}"#).await;
+    let address = accepted.header("location");
+    eventually("that the outcome is unknown", || async {
+        let answer = platform.get(address).await.json();
+        answer["unknown"].is_string().then(|| assert_eq!(answer["status"], "accepted"))
+    })
+    .await;
+    // The platform may have killed and restarted one.
+    for replica in replicas[2..].iter().filter(|replica| process::state(replica.process()) == Some('T')) {
+        process::signal(replica.process(), Signal::CONT);
+    }
+    let answer = eventually("the true outcome", || async {
+        Some(platform.get(address).await.json()).filter(|answer| answer["status"] != "accepted")
+    })
+    .await;
+    let has_happened = answer["status"] == "done";
+    assert!(has_happened || answer["error"]["effects"] == json!([]), "{answer}");
+    assert_eq!(platform.result("counter.add(0)").await, if has_happened { "3" } else { "2" });
+    platform.stop().await;
+}

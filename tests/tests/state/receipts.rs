@@ -1,0 +1,70 @@
+//! Receipts of calls on state.
+
+use super::counter;
+use quorate_core::receipt::{ExpressionReceipt, ReplicaKeys};
+use quorate_tests::{NONE, Platform};
+use serde_json::Value;
+use std::fs;
+
+/// The receipt of an expression, and the keys that verify it.
+async fn proven(platform: &Platform, expression: &str) -> (String, ReplicaKeys) {
+    let path = platform.data.place("receipt.json");
+    platform.data.run(&["eval", expression, "--receipt", &path]).await;
+    let keys = platform.data.answer(&["keys", "show", "--json"]).await;
+    (fs::read_to_string(path).expect("was written"), serde_json::from_str(&keys).expect("they are keys"))
+}
+
+fn is_valid(receipt: &str, keys: &ReplicaKeys) -> bool {
+    serde_json::from_str::<ExpressionReceipt>(receipt).is_ok_and(|receipt| receipt.verify(Some(keys)).is_ok())
+}
+
+/// The JSON pointers of all numbers, texts and truth values.
+fn fields(value: &Value, at: &str) -> Vec<String> {
+    let inner = |(name, value): (String, &Value)| fields(value, &format!("{at}/{name}"));
+    match value {
+        Value::Object(object) => {
+            object.iter().map(|(name, value)| (name.clone(), value)).flat_map(inner).collect()
+        }
+        Value::Array(list) => (0..).map(|index: u32| index.to_string()).zip(list).flat_map(inner).collect(),
+        _ => vec![at.to_owned()],
+    }
+}
+
+fn changed(value: &Value) -> Value {
+    match value {
+        Value::Bool(truth) => (!truth).into(),
+        Value::Number(number) => (number.as_u64().expect("is natural") + 1).into(),
+        text => {
+            let mut letters: Vec<char> = text.as_str().expect("is a text").chars().collect();
+            let middle = letters.len() / 2;
+            letters[middle] = if letters[middle] == '1' { '2' } else { '1' };
+            String::from_iter(letters).into()
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_field_of_a_receipt_can_be_changed() {
+    let platform = counter::up(NONE, &["north", "south"]).await;
+    for (expression, is_refused) in
+        [("north.add(0)", false), ("north.value(0)", false), ("north.refuse(0)", true)]
+    {
+        let (text, keys) = proven(&platform, expression).await;
+        assert!(is_valid(&text, &keys), "{text}");
+        let receipt: Value = serde_json::from_str(&text).expect("is JSON");
+        assert_eq!(receipt["refused"] == true, is_refused);
+        let mut unbound = fields(&receipt, "");
+        assert!(unbound.len() > 10, "{unbound:?}");
+        unbound.retain(|field| {
+            let mut forged = receipt.clone();
+            let value = forged.pointer_mut(field).expect("is there");
+            *value = changed(value);
+            is_valid(&forged.to_string(), &keys)
+        });
+        assert_eq!(unbound, [""; 0], "in {text}");
+        // The other function has the same module, and its keys are known, too.
+        assert!(!is_valid(&text.replace("north.", "south."), &keys));
+        assert!(!is_valid(&text.replace("north", "south"), &keys));
+    }
+    platform.stop().await;
+}

@@ -1,0 +1,82 @@
+//! States in files.
+
+use super::counter::{self, deploy};
+use quorate_tests::{BYZANTINE, Data, NONE, Platform};
+use std::fs;
+use tokio::sync::watch;
+
+#[tokio::test]
+async fn a_saved_state_comes_back_whole_or_not_at_all() {
+    let platform = counter::up(NONE, &["counter"]).await;
+    let add = async |platform: &Platform| {
+        platform
+            .post_with("/v1/functions/counter.add?wait=60", &[("idempotency-key", "once")], "0")
+            .await
+            .text
+    };
+    assert_eq!(add(&platform).await, "2");
+    let file = platform.data.place("counter.state");
+    platform.data.answer(&["functions", "save", "counter", &file]).await;
+    let _data = platform.stop().await;
+
+    let other = counter::up(NONE, &["counter"]).await;
+    let (bytes, broken) = (fs::read(&file).expect("was written"), other.data.place("broken.state"));
+    let mut changed = bytes.clone();
+    changed[bytes.len() / 2] ^= 1;
+    for bytes in [&changed, &bytes[..bytes.len() - 1], &[]] {
+        fs::write(&broken, bytes).expect("is written");
+        let refused = other.data.run(&["functions", "restore", "counter", &broken]).await;
+        assert_ne!(refused.code, Some(0), "{refused:?}");
+        assert_eq!(other.result("counter.value(0)").await, "1");
+    }
+    other.data.answer(&["functions", "restore", "counter", &file]).await;
+    // This platform has never seen the key, but the state has.
+    assert_eq!(add(&other).await, "2");
+    assert_eq!(other.result("counter.add(0)").await, "3");
+    other.stop().await;
+}
+
+#[tokio::test]
+async fn listed_entries_can_be_imported() {
+    let platform = counter::up(NONE, &["counter"]).await;
+    let listed = platform.data.run(&["state", "counter", "--json"]).await.stdout;
+    assert_eq!(listed, "{\"key\":\"n\",\"value\":\"1\"}\n");
+    let file = platform.data.file("counter.jsonl", &listed).to_str().expect("is UTF-8").to_owned();
+    assert_eq!(deploy(&platform, "copy", None, &[]).await.code, Some(0));
+    platform.data.answer(&["functions", "restore", "copy", &file]).await;
+    assert_eq!(platform.result("copy.add(0)").await, "2");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_backup_has_all_of_an_expression_or_nothing() {
+    const SUM: &str = r#"north.balance("ada") + south.balance("ada")"#;
+    let platform = Platform::up(BYZANTINE).await;
+    for name in ["north", "south"] {
+        platform.data.answer(&["deploy", super::ACCOUNT, "--name", name]).await;
+        platform.result(&format!(r#"{name}.open("ada 100000") + {name}.open("bob 100000")"#)).await;
+    }
+    let (moved, mut seen) = watch::channel(0);
+    let client = async || {
+        while !moved.is_closed() {
+            platform.result(r#"north.transfer("ada bob 1") + south.transfer("bob ada 1")"#).await;
+            moved.send_modify(|moved| *moved += 1);
+        }
+    };
+    let copy = Data::empty();
+    let backup = async {
+        seen.wait_for(|moved| *moved > 20).await.expect("the clients go on");
+        platform.data.answer(&["backup", copy.path().to_str().expect("is UTF-8")]).await;
+        drop(seen);
+    };
+    tokio::join!(client(), client(), client(), client(), backup);
+    platform.stop().await;
+
+    // The copy finishes the expressions that had begun.
+    let restored = Platform::up_on(copy, BYZANTINE).await;
+    quorate_tests::eventually("that the sum is right", || async {
+        (restored.result(SUM).await == "200000").then_some(())
+    })
+    .await;
+    restored.stop().await;
+}
