@@ -3,6 +3,7 @@
 #![cfg(feature = "engines")]
 
 mod state;
+mod year;
 
 use crate::engines::large_module;
 use quorate_tests::{

@@ -41,15 +41,20 @@ fn is_confirmed(note: &Note, payment: &Payment) -> bool {
     }
 }
 
+/// Whether the operator may have given up a payment.
+fn may_be_lost(note: &Note, payment: &Payment, setbacks: &[Setback]) -> bool {
+    let overlaps = |time: &Range<Instant>| time.start <= note.ended && note.sent <= time.end;
+    setbacks.iter().any(|setback| setback.bank == payment.bank && overlaps(&setback.doubtful))
+}
+
 /// How often a payment may be in the log.
 fn expected(note: &Note, payment: &Payment, setbacks: &[Setback]) -> RangeInclusive<u8> {
     let of_bank = || setbacks.iter().filter(|setback| setback.bank == payment.bank);
     let is_within = |time: &Range<Instant>| time.start < note.sent && note.ended < time.end;
-    let overlaps = |time: &Range<Instant>| time.start <= note.ended && note.sent <= time.end;
     if !is_confirmed(note, payment) || of_bank().filter_map(|setback| setback.undone.as_ref()).any(is_within)
     {
         0..=0
-    } else if of_bank().any(|setback| overlaps(&setback.doubtful)) {
+    } else if may_be_lost(note, payment, setbacks) {
         0..=1
     } else {
         1..=1
@@ -57,7 +62,7 @@ fn expected(note: &Note, payment: &Payment, setbacks: &[Setback]) -> RangeInclus
 }
 
 /// What is wrong with an outcome, whatever the logs say.
-fn flaw(note: &Note) -> Option<&'static str> {
+fn flaw(note: &Note, setbacks: &[Setback]) -> Option<&'static str> {
     let (order, payments) = (&note.order, &note.order.payments);
     if payments.iter().any(|payment| !payment.is_due && is_confirmed(note, payment)) {
         return Some("a call took effect although it or something before it fails");
@@ -66,11 +71,14 @@ fn flaw(note: &Note) -> Option<&'static str> {
         Told::Nothing => None,
         Told::Done(result) => (*result != payments.len().to_string()).then_some("the result is wrong"),
         Told::Failed(problem) => {
-            let confirmed: Vec<_> = payments.iter().map(|payment| is_confirmed(note, payment)).collect();
+            let confirmed = payments.iter().filter(|payment| is_confirmed(note, payment)).count();
+            let mut from_gap = payments
+                .iter()
+                .skip_while(|payment| is_confirmed(note, payment) || may_be_lost(note, payment, setbacks));
             let is_own = problem.detail.contains(BOUNCED) || problem.kind == "division-by-zero";
-            if confirmed.iter().filter(|is| **is).count() != problem.effects.iter().flatten().count() {
+            if confirmed != problem.effects.iter().flatten().count() {
                 Some("an effect is none of its payments")
-            } else if !confirmed.is_sorted_by(|earlier, later| earlier >= later) {
+            } else if from_gap.any(|payment| is_confirmed(note, payment)) {
                 Some("a call took effect without the one before it")
             } else if matches!(&*problem.kind, "deadline" | "function-unavailable")
                 || is_own && order.is_doomed
@@ -90,7 +98,7 @@ fn flaw(note: &Note) -> Option<&'static str> {
 pub(super) fn check(notes: &[Note], logs: &[Log], setbacks: &[Setback]) {
     let mut wrong = Vec::new();
     for note in notes {
-        wrong.extend(flaw(note).map(|flaw| format!("{flaw}: {note:?}")));
+        wrong.extend(flaw(note, setbacks).map(|flaw| format!("{flaw}: {note:?}")));
         for payment in &note.order.payments {
             let logged = logs[payment.bank].get(&payment.key).map_or("0", String::as_str);
             let expected = expected(note, payment, setbacks);
@@ -129,6 +137,8 @@ pub(super) fn tally(notes: &[Note], setbacks: &[Setback]) -> Tally {
             }
         }
         count("unknown at first", note.was_unknown);
+        let has_no_gap = note.order.payments.iter().is_sorted_by_key(|payment| !is_confirmed(note, payment));
+        count("with an effect after a lost call", !has_no_gap);
         let confirmed = || note.order.payments.iter().filter(|payment| is_confirmed(note, payment));
         let may_be = |range| confirmed().any(|payment| expected(note, payment, setbacks) == range);
         count("undone by a restore", may_be(0..=0));

@@ -298,7 +298,7 @@ impl<'a, S: Site> Operator<'a, S> {
         let (name, saving) = (BANKS[bank], Instant::now());
         self.insist(&["functions", "save", name, "bank.state"], is_calm).await;
         self.clients.succeeded(MEANWHILE).await;
-        if chance % 2 == 0 {
+        if chance.is_multiple_of(2) {
             // The survivors can then prove a state that is newer than the first file.
             self.insist(&["functions", "save", name, "later.state"], is_calm).await;
         }
