@@ -122,7 +122,7 @@ impl Platform {
         tokio::spawn(async move {
             // A new replica serves when its own address is known.
             let own = transport.local_addr().unwrap().to_string();
-            let (_peers, peers) = watch::channel(vec![Some(own), None, None, None]);
+            let (_peers, peers) = watch::channel(vec![None, None, Some(own), None]);
             replica::serve(spec, port, transport, peers, ending, |_| {}).await.unwrap();
         });
         all.push(at("replica", address, GRPC, name.clone(), control));

@@ -4,10 +4,12 @@ use super::counter;
 use quorate_tests::{BYZANTINE, Data, Platform, eventually};
 use std::{fs, path::PathBuf};
 
+fn inside(folder: PathBuf) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
 /// The folders of the counter's replicas, in the order of their names.
 fn folders(data: &Data) -> Vec<PathBuf> {
-    let inside =
-        |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut folders: Vec<_> =
         inside(data.path().join("platform/sets/counter-s1-0")).flat_map(inside).collect();
     folders
@@ -34,9 +36,7 @@ async fn a_lost_and_a_damaged_journal_are_replaced() {
         if index == 0 {
             fs::remove_dir_all(&folder).expect("can be removed");
         } else {
-            for file in
-                fs::read_dir(&folder).expect("is a folder").map(|entry| entry.expect("is there").path())
-            {
+            for file in inside(folder.clone()).filter(|path| path.is_file()) {
                 let mut bytes = fs::read(&file).expect("is a file");
                 bytes.iter_mut().skip(40).step_by(97).for_each(|byte| *byte ^= 0x55);
                 fs::write(file, bytes).expect("is written");
@@ -68,7 +68,7 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
 
     let platform = Platform::up_on(data, BYZANTINE).await;
     assert!(stopped(&platform).await.contains("3 of the 4 replicas"));
-    let refused = platform.post("/v1/functions/counter.add?wait=60", "0").await;
+    let refused = platform.post("/v1/functions/counter.add?wait=60", "[0]").await;
     assert_eq!((refused.status, &refused.json()["kind"]), (503, &"stopped".into()));
     let said = platform.data.answer(&["functions", "recover", "counter", &old]).await;
     assert!(said.contains("a surviving replica") && said.contains("is lost"), "{said}");

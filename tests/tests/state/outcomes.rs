@@ -21,13 +21,14 @@ async fn a_failed_expression_lists_the_calls_that_took_effect() {
     assert_eq!(platform.result("10 * north.value(0) + south.value(0)").await, "21");
 
     let answer = platform.post("/v1/functions/north.id?wait=60", "").await;
-    assert_eq!(answer.header("content-location"), format!("/v1/expressions/{}", answer.text));
+    assert_eq!(answer.header("location"), format!("/v1/expressions/{}", answer.text));
     platform.stop().await;
 }
 
 #[tokio::test]
 async fn the_outcome_is_unknown_until_the_replicas_can_be_asked() {
-    let config = format!("{BYZANTINE}\n[timeouts]\nrequest = \"5s\"\n");
+    // Probes would have the stopped replicas restarted before the deadline.
+    let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
     let platform = counter::up(&config, &["counter"]).await;
     let replicas = platform.replicas("counter-s1").await;
     replicas[2..].iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
@@ -38,10 +39,7 @@ async fn the_outcome_is_unknown_until_the_replicas_can_be_asked() {
         answer["unknown"].is_string().then(|| assert_eq!(answer["status"], "accepted"))
     })
     .await;
-    // The platform may have killed and restarted one.
-    for replica in replicas[2..].iter().filter(|replica| process::state(replica.process()) == Some('T')) {
-        process::signal(replica.process(), Signal::CONT);
-    }
+    replicas[2..].iter().for_each(|replica| process::signal(replica.process(), Signal::CONT));
     let answer = eventually("the true outcome", || async {
         Some(platform.get(address).await.json()).filter(|answer| answer["status"] != "accepted")
     })

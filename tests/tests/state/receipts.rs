@@ -37,7 +37,10 @@ fn changed(value: &Value) -> Value {
         text => {
             let mut letters: Vec<char> = text.as_str().expect("is a text").chars().collect();
             let middle = letters.len() / 2;
-            letters[middle] = if letters[middle] == '1' { '2' } else { '1' };
+            match letters.get_mut(middle) {
+                Some(letter) => *letter = if *letter == '1' { '2' } else { '1' },
+                None => letters.push('1'),
+            }
             String::from_iter(letters).into()
         }
     }

@@ -1,7 +1,7 @@
 //! States in files.
 
 use super::counter::{self, deploy};
-use quorate_tests::{BYZANTINE, Data, NONE, Platform};
+use quorate_tests::{BYZANTINE, Data, NONE, Platform, eventually};
 use std::fs;
 use tokio::sync::watch;
 
@@ -10,7 +10,7 @@ async fn a_saved_state_comes_back_whole_or_not_at_all() {
     let platform = counter::up(NONE, &["counter"]).await;
     let add = async |platform: &Platform| {
         platform
-            .post_with("/v1/functions/counter.add?wait=60", &[("idempotency-key", "once")], "0")
+            .post_with("/v1/functions/counter.add?wait=60", &[("idempotency-key", "once")], "[0]")
             .await
             .text
     };
@@ -50,16 +50,11 @@ async fn listed_entries_can_be_imported() {
 
 #[tokio::test]
 async fn a_backup_has_all_of_an_expression_or_nothing() {
-    const SUM: &str = r#"north.balance("ada") + south.balance("ada")"#;
-    let platform = Platform::up(BYZANTINE).await;
-    for name in ["north", "south"] {
-        platform.data.answer(&["deploy", super::ACCOUNT, "--name", name]).await;
-        platform.result(&format!(r#"{name}.open("ada 100000") + {name}.open("bob 100000")"#)).await;
-    }
+    let platform = counter::up(BYZANTINE, &["north", "south"]).await;
     let (moved, mut seen) = watch::channel(0);
     let client = async || {
         while !moved.is_closed() {
-            platform.result(r#"north.transfer("ada bob 1") + south.transfer("bob ada 1")"#).await;
+            platform.result("north.add(0) - south.add(0)").await;
             moved.send_modify(|moved| *moved += 1);
         }
     };
@@ -74,8 +69,8 @@ async fn a_backup_has_all_of_an_expression_or_nothing() {
 
     // The copy finishes the expressions that had begun.
     let restored = Platform::up_on(copy, BYZANTINE).await;
-    quorate_tests::eventually("that the sum is right", || async {
-        (restored.result(SUM).await == "200000").then_some(())
+    eventually("that both have counted equally far", || async {
+        (restored.result("north.value(0) - south.value(0)").await == "0").then_some(())
     })
     .await;
     restored.stop().await;

@@ -12,10 +12,10 @@ async fn migrations_can_be_tried_and_are_not_undone_by_accident() {
     let current = async || platform.get("/v1/functions/counter").await.json()["current"].clone();
     assert_eq!(deploy(&platform, "counter", COUNTS, &["--dry-run"]).await.code, Some(0));
     let refused = deploy(&platform, "counter", FAILS, &["--dry-run"]).await;
-    assert!(refused.code == Some(1) && refused.stderr.contains("sold out"), "{refused:?}");
+    assert!(refused.code == Some(2) && refused.stderr.contains("sold out"), "{refused:?}");
     assert_eq!((platform.result("counter.value(0)").await, current().await), ("1".into(), 1.into()));
 
-    assert_eq!(deploy(&platform, "counter", FAILS, &[]).await.code, Some(1));
+    assert_eq!(deploy(&platform, "counter", FAILS, &[]).await.code, Some(2));
     assert_eq!(deploy(&platform, "counter", COUNTS, &[]).await.code, Some(0));
     // Another limit is a version, but no other module.
     assert_eq!(deploy(&platform, "counter", COUNTS, &["--fuel", "5000000"]).await.code, Some(0));
@@ -24,7 +24,7 @@ async fn migrations_can_be_tried_and_are_not_undone_by_accident() {
 
     // Version 2 never ran, and version 1 would not understand what version 3 has written.
     let refused = platform.data.run(&["functions", "roll-back", "counter"]).await;
-    assert!(refused.code == Some(1) && refused.stderr.contains("--skip-migration"), "{refused:?}");
+    assert!(refused.code == Some(2) && refused.stderr.contains("--skip-migration"), "{refused:?}");
     assert_eq!(current().await, 3);
     platform.data.answer(&["functions", "roll-back", "counter", "--skip-migration"]).await;
     assert_eq!((platform.result("counter.value(0)").await, current().await), ("2".into(), 1.into()));
