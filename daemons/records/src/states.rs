@@ -1,6 +1,6 @@
 //! How the control plane reaches the worker and the replicas of a module with state.
 
-use crate::set::{Member, SETS, SetRecord, SetState};
+use crate::set::{Journal, Member, SETS, SetRecord, SetState};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, future::join_all, stream};
 use quorate_engines::store::Store;
@@ -32,6 +32,9 @@ use tonic::{Status, Streaming, transport::Channel};
 const CONNECT: Duration = Duration::from_secs(5);
 /// The time limit for a checkpoint, which comes after all calls that have begun.
 const CHECKPOINT: Duration = Duration::from_secs(30);
+/// How long replicas that have their journals may take to start, and how often they are asked meanwhile.
+const START: Duration = Duration::from_secs(20);
+const AGAIN: Duration = Duration::from_millis(100);
 /// The most connections that are kept.
 const CHANNELS_MAX: usize = 256;
 
@@ -161,6 +164,24 @@ impl States {
             Ok(Checkpoint { sequence: first.sequence, hold })
         };
         within(CHECKPOINT, taken).await
+    }
+
+    /// Waits a while until each replica that has a journal of this state answers. One that is only starting may have the newest.
+    pub async fn await_survivors(&self, store: &dyn Store, function: Function) {
+        let all_answer = async || {
+            let sets = sets_of(store, function).await.ok()?;
+            let replicas = holder(&sets).into_iter().flat_map(|set| &set.replicas);
+            for replica in replicas.filter(|replica| replica.journal == Journal::Begun) {
+                ReplicaClient::new(self.channel(replica).ok()?).status(ReplicaStatusRequest {}).await.ok()?;
+            }
+            Some(())
+        };
+        let waited = async {
+            while all_answer().await.is_none() {
+                tokio::time::sleep(AGAIN).await;
+            }
+        };
+        let _ = tokio::time::timeout(START, waited).await;
     }
 
     /// The file with the newest proven state that a replica has, not before this batch. The replica that sends it may lie, so

@@ -36,7 +36,7 @@ async fn a_lost_and_a_damaged_journal_are_replaced() {
         if index == 0 {
             fs::remove_dir_all(&folder).expect("can be removed");
         } else {
-            for file in inside(folder.clone()).filter(|path| path.is_file()) {
+            for file in inside(folder.join("journal")).filter(|path| path.is_file()) {
                 let mut bytes = fs::read(&file).expect("is a file");
                 bytes.iter_mut().skip(40).step_by(97).for_each(|byte| *byte ^= 0x55);
                 fs::write(file, bytes).expect("is written");

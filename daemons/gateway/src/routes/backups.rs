@@ -60,7 +60,9 @@ pub(super) async fn save(
     Query(Saving { proven, skip }): Query<Saving>,
 ) -> Result<Response, Problem> {
     let (deployed, function) = gateway.state_of(&name).await?;
-    if !proven {
+    if proven {
+        gateway.states.await_survivors(gateway.engine.store(), function).await;
+    } else {
         gateway.ask(&deployed, function, &Order::Status).await?;
     }
     let saved = async {

@@ -138,7 +138,10 @@ impl Recover {
                 (&**path, path.display().to_string())
             }
             (Ok((draft, _)), _) => (draft.path(), "a surviving replica".to_owned()),
-            (Err(_), Some((path, _))) => (&**path, path.display().to_string()),
+            (Err(why), Some((path, _))) => {
+                eprintln!("warning: {why}");
+                (&**path, path.display().to_string())
+            }
             (Err(why), None) => return Err(Failure::NothingToRecover(why.clone())),
         };
         let how = Restoration { new_group: true, skip_migration: self.skip_migration };
