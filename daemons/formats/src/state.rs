@@ -327,6 +327,8 @@ encoded! {
         pub changed_ms: u64,
         /// Whether [`Order::Tidy`] has something to remove.
         pub is_untidy: bool,
+        /// The [`Switch::upload`] of the last restore; 0 if there was none.
+        pub restored: u64,
     }
 }
 

@@ -32,9 +32,10 @@ use tonic::{Status, Streaming, transport::Channel};
 const CONNECT: Duration = Duration::from_secs(5);
 /// The time limit for a checkpoint, which comes after all calls that have begun.
 const CHECKPOINT: Duration = Duration::from_secs(30);
-/// How long replicas that have their journals may take to start, and how often they are asked meanwhile.
-const START: Duration = Duration::from_secs(20);
-const AGAIN: Duration = Duration::from_millis(100);
+/// How long a pod may take to start.
+pub const START: Duration = Duration::from_secs(20);
+/// How often it is asked meanwhile.
+pub const AGAIN: Duration = Duration::from_millis(100);
 /// The most connections that are kept.
 const CHANNELS_MAX: usize = 256;
 
@@ -68,6 +69,22 @@ pub async fn within<T>(
 ) -> Result<T, Status> {
     let late = |_| Err(Status::unavailable("the replicas have not answered in time"));
     tokio::time::timeout(patience, answer).await.unwrap_or_else(late)
+}
+
+/// Asks until there is an answer, for as long as a pod takes to start. Each deployment restarts the worker.
+///
+/// # Errors
+/// The last one.
+pub async fn patiently<T, F: Future<Output = Result<T, Status>>>(
+    mut ask: impl FnMut() -> F,
+) -> Result<T, Status> {
+    let end = tokio::time::Instant::now() + START;
+    loop {
+        match ask().await {
+            Err(_) if tokio::time::Instant::now() < end => tokio::time::sleep(AGAIN).await,
+            answer => return answer,
+        }
+    }
 }
 
 /// Decodes a worker's reply, and returns it with the reason of a refusal.
@@ -168,20 +185,18 @@ impl States {
 
     /// Waits a while until each replica that has a journal of this state answers. One that is only starting may have the newest.
     pub async fn await_survivors(&self, store: &dyn Store, function: Function) {
-        let all_answer = async || {
-            let sets = sets_of(store, function).await.ok()?;
-            let replicas = holder(&sets).into_iter().flat_map(|set| &set.replicas);
-            for replica in replicas.filter(|replica| replica.journal == Journal::Begun) {
-                ReplicaClient::new(self.channel(replica).ok()?).status(ReplicaStatusRequest {}).await.ok()?;
+        let all_answer = || async {
+            let sets = sets_of(store, function).await?;
+            let replicas = holder(&sets).map_or(&[][..], |set| &set.replicas);
+            for replica in replicas {
+                if replica.journal == Journal::Begun {
+                    let mut replica = ReplicaClient::new(self.channel(replica)?);
+                    within(CONNECT, replica.status(ReplicaStatusRequest {})).await?;
+                }
             }
-            Some(())
+            Ok(())
         };
-        let waited = async {
-            while all_answer().await.is_none() {
-                tokio::time::sleep(AGAIN).await;
-            }
-        };
-        let _ = tokio::time::timeout(START, waited).await;
+        let _ = patiently(all_answer).await;
     }
 
     /// The file with the newest proven state that a replica has, not before this batch. The replica that sends it may lie, so

@@ -37,6 +37,27 @@ async fn a_saved_state_comes_back_whole_or_not_at_all() {
 }
 
 #[tokio::test]
+async fn saves_restores_and_backups_outlast_deployments() {
+    let platform = counter::up(NONE, &["counter"]).await;
+    let (data, copy) = (&platform.data, Data::empty());
+    let lines = data.file("seven.jsonl", r#"{"key":"n","value":"7"}"#).to_str().expect("is UTF-8").to_owned();
+    let module = counter::module(data, None);
+    let deploy = async |fuel| data.answer(&["deploy", &module, "--fuel", fuel]).await;
+    let (backup, save) =
+        (["backup", copy.path().to_str().expect("is UTF-8")], ["functions", "save", "counter", "saved"]);
+    tokio::join!(data.answer(&backup), deploy("1000001"));
+    tokio::join!(data.answer(&save), deploy("1000002"));
+    let restore = ["functions", "restore", "counter", &lines];
+    let (restored, _) = tokio::join!(data.run(&restore), deploy("1000003"));
+    let is_restored = platform.result("counter.value(0)").await == "7";
+    assert!(
+        is_restored == (restored.code == Some(0)) || restored.stderr.contains("look at the state"),
+        "{restored:?}"
+    );
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn listed_entries_can_be_imported() {
     let platform = counter::up(NONE, &["counter"]).await;
     let listed = platform.data.run(&["state", "counter", "--json"]).await.stdout;

@@ -33,6 +33,7 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         answer_bytes: 23,
         changed_ms: 24,
         is_untidy: false,
+        restored: 9,
     };
     let orders = vec![
         Order::Call(Call { id, accepted_ms: 25, attempt: Attempt::Again, content: Some(content) }),

@@ -5,7 +5,7 @@ use crate::api::{Binary, Problem, Restoration, Restored, StateSize};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{NO_STATE, NOT_RESTORABLE, of_replicas},
+    problem::{NO_STATE, NOT_RESTORABLE, OUTCOME_UNKNOWN, of_replicas},
 };
 use axum::{
     Json,
@@ -17,18 +17,19 @@ use axum::{
 use futures::{StreamExt, stream};
 use quorate_formats::{
     function::Function,
-    state::{Order, Reply},
+    state::{Order, Reply, Status as StateStatus},
 };
 use quorate_records::{
     deployed,
     set::SetRecord,
-    states::{decoded, holder, sets_of, within},
+    states::{decoded, holder, patiently, sets_of, within},
 };
 use quorate_transport::proto::RestorePart;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tonic::{Code, Status};
+use uuid::Uuid;
 
 /// How long a client may pause while it sends a state.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -65,12 +66,16 @@ pub(super) async fn save(
     } else {
         gateway.ask(&deployed, function, &Order::Status).await?;
     }
-    let saved = async {
+    let checkpoint = || async {
         let sets = sets_of(gateway.engine.store(), function).await?;
         let set = if proven { holder(&sets) } else { sets.last() };
         let set = set.ok_or_else(|| Status::not_found("no group has had it"))?;
         let sequence = if proven { 0 } else { gateway.states.checkpoint(set, false).await?.sequence };
-        gateway.states.saved(set, sequence, skip).await
+        Ok((set.clone(), sequence))
+    };
+    let saved = async {
+        let (set, sequence) = if proven { checkpoint().await } else { patiently(checkpoint).await }?;
+        gateway.states.saved(&set, sequence, skip).await
     };
     let parts = saved.await.map_err(|status| match proven {
         true => NO_STATE.with(format!("no replica has a proven state of `{name}`: {}", status.message())),
@@ -79,7 +84,7 @@ pub(super) async fn save(
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(parts)).into_response())
 }
 
-/// Replaces the state of a function. If this fails or breaks off, the former state stays.
+/// Replaces the state of a function. The replicas switch to the whole new state, or keep the former one.
 #[utoipa::path(
     put, path = "/v1/functions/{function}/backup", security(("token" = ["admin"])), tag = "functions",
     params(("function" = String, Path, description = "Its name"), Restoration),
@@ -88,6 +93,7 @@ pub(super) async fn save(
         (status = 200, description = "The new state", body = Restored),
         (status = 404, description = "No such function, or it keeps no state", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The file is damaged, or the current version can't continue its state", body = Problem, content_type = "application/problem+json"),
+        (status = 500, description = "It broke off, and may have replaced the state", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "The replicas can't be asked", body = Problem, content_type = "application/problem+json"),
     ),
 )]
@@ -112,7 +118,8 @@ pub(super) async fn restore(
     let set = within(gateway.config.timeouts.pod_start * 2, gateway.started(function, abandoned))
         .await
         .map_err(failed)?;
-    let part = move |bytes, last| RestorePart { bytes, forced: how.skip_migration, last };
+    let upload = Uuid::now_v7().as_u64_pair().1;
+    let part = move |bytes, last| RestorePart { bytes, forced: how.skip_migration, last, upload };
     // Without its last part, the worker knows that the file was cut off.
     let parts = stream::unfold(Some(body.into_data_stream()), move |body| async move {
         let mut body = body?;
@@ -121,8 +128,22 @@ pub(super) async fn restore(
             None => (part(Default::default(), true), None),
         })
     });
-    let reply = gateway.states.worker_of(&set).map_err(failed)?.restore(parts).await.map_err(failed)?;
-    let (reply, reason) = decoded(reply.into_inner()).map_err(failed)?;
+    let (reply, reason) = match gateway.states.worker_of(&set).map_err(failed)?.restore(parts).await {
+        Ok(reply) => decoded(reply.into_inner()).map_err(failed)?,
+        Err(status) if status.code() == Code::InvalidArgument => return Err(failed(status)),
+        // The worker may have ended after the switch. The replicas know.
+        Err(broken) => {
+            match patiently(|| gateway.states.ask(gateway.engine.store(), function, &Order::Status)).await {
+                Ok((Reply::Done(status), reason)) if status.restored == upload => {
+                    (Reply::Done(StateStatus { changed_ms: 0, ..status }), reason)
+                }
+                _ => {
+                    let why = broken.message();
+                    return Err(OUTCOME_UNKNOWN.with(format!("the restore broke off ({why}), and the replicas have not confirmed it; look at the state before you repeat it")));
+                }
+            }
+        }
+    };
     let Reply::Done(status) = reply else { return Err(NOT_RESTORABLE.with(reason)) };
     tracing::warn!(function = %name, entries = status.entries, "restored a state");
     // The next call must not be refused for what was true before.

@@ -172,6 +172,7 @@ impl Books {
             answer_bytes,
             changed_ms,
             is_untidy: !self.spare.is_empty(),
+            restored: self.restored,
         }
     }
 

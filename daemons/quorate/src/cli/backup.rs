@@ -17,7 +17,7 @@ use quorate_engines::{Durability, sqlite};
 use quorate_formats::{backup, function::Function};
 use quorate_records::{
     set::{SETS, SetRecord},
-    states::{Checkpoint, States, holder, sets_of},
+    states::{AGAIN, Checkpoint, START, States, holder, sets_of},
 };
 use quorate_transport::{network::Network, tls::ControlTls};
 use serde_json::json;
@@ -29,6 +29,7 @@ use std::{
     pin::pin,
     time::Duration,
 };
+use tokio::time::Instant;
 use tonic::Status;
 
 const AFTER_HELP: &str = "\
@@ -142,7 +143,8 @@ async fn copy_moment(config: &Config, to: &Path) -> Result<Vec<String>, Failure>
     let write = |source| Failure::Write { path: to.clone(), source };
     // For each function, the number of replicas that have sent something useless.
     let mut skipped = BTreeMap::<Function, usize>::new();
-    for _ in 0..ATTEMPTS {
+    let (mut attempts, patient_until) = (0, Instant::now() + START);
+    while attempts < ATTEMPTS {
         if to.exists() {
             fs::remove_dir_all(&to).map_err(write)?;
         }
@@ -158,6 +160,14 @@ async fn copy_moment(config: &Config, to: &Path) -> Result<Vec<String>, Failure>
             None => states.checkpoint(set, true).await,
         };
         let mut held = join_all(sets.values().map(hold)).await;
+        // Each deployment restarts a worker, which may then have another address.
+        let is_away = |(set, held): (&SetRecord, &Result<_, _>)| held.is_err() && set.stopped().is_none();
+        if sets.values().zip(&held).any(is_away) && Instant::now() < patient_until {
+            drop(held);
+            tokio::time::sleep(AGAIN).await;
+            continue;
+        }
+        attempts += 1;
         let saved = sets.values().zip(&held).map(|(set, held)| {
             let sequence = held.as_ref().map_or(0, |held| held.sequence);
             states.saved(set, sequence, skipped.get(&set.function).copied().unwrap_or(0))

@@ -37,8 +37,8 @@ Examples:
   quorate state bank --json > bank.jsonl && quorate functions restore copy bank.jsonl
 
 Deploy the function first. Calls see the former state until the new one is complete, and if the
-command fails, the former one stays. If another module has written a saved state, the `migrate` of
-the current version runs on it.";
+command fails, the former one stays, unless the error says otherwise. If another module has written
+a saved state, the `migrate` of the current version runs on it.";
 
 const RECOVER_HELP: &str = "\
 Examples:

@@ -225,6 +225,9 @@ pub struct RestorePart {
     /// Whether the file ends here. A stream without such a part was cut off.
     #[prost(bool, tag = "3")]
     pub last: bool,
+    /// The number by which the replicas know this restore. It is not 0.
+    #[prost(uint64, tag = "4")]
+    pub upload: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckpointRequest {

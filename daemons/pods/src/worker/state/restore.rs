@@ -7,7 +7,7 @@ use quorate_formats::{
     backup,
     state::{Order, Origin, Reply, Staged, Status as StateStatus, Switch, read_lines},
 };
-use quorate_transport::{identity, proto::RestorePart};
+use quorate_transport::proto::RestorePart;
 use quorate_wasm::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use std::io::{self, BufReader, Read};
 use tokio::{runtime::Handle, sync::mpsc, task::spawn_blocking};
@@ -24,9 +24,7 @@ impl Keepers {
         let first = file.message().await?.ok_or_else(|| Status::cancelled("the file was cut off"))?;
         let _spare = self.spare_side.lock().await;
         self.tidy().await;
-        let seed = identity::seed().map_err(|error| Status::internal(error.to_string()))?;
-        let upload = u64::from_be_bytes(*seed.first_chunk().expect("a seed is longer")) | 1;
-        let (is_forced, (to, mut parts)) = (first.forced, mpsc::channel(1));
+        let (upload, is_forced, (to, mut parts)) = (first.upload, first.forced, mpsc::channel(1));
         let file = Upload { part: first, file, runtime: Handle::current() };
         let reading = spawn_blocking(move || {
             read(file, Parts { part: Staged { upload, ..Staged::default() }, bytes: 0, to })
@@ -47,10 +45,7 @@ impl Keepers {
             order(Order::Switch(Switch { upload, origin, is_forced })).await
         };
         self.restored.notify_one();
-        let unknown = |status: Status| {
-            Status::unknown(format!("{}; the state may have been replaced", status.message()))
-        };
-        Ok(match reply.map_err(unknown)? {
+        Ok(match reply? {
             Reply::Done(status) => {
                 // If too many replicas are lost now, the others must not offer the former state.
                 let _ = self.replicas.checkpoint().await;
@@ -83,7 +78,9 @@ fn read(file: Upload, mut parts: Parts) -> io::Result<Option<Origin>> {
             parts.entry(key.into(), value.into())
         })?;
         if is_empty {
-            return Err(io::Error::other("the file has no entries; `--delete-state` deletes a state"));
+            return Err(io::Error::other(
+                "the file has no entries; `functions remove --delete-state` deletes a state",
+            ));
         }
         None
     };
