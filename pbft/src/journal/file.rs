@@ -285,7 +285,7 @@ impl Journal {
     /// Writes and syncs all appended records; returns the last durable position.
     ///
     /// # Errors
-    /// When writing fails.
+    /// When writing fails, or the journal was deleted.
     pub fn commit(&mut self) -> Result<JournalPosition, JournalFailed> {
         if self.current.format != self.format {
             self.rotate()?;
@@ -309,6 +309,10 @@ impl Journal {
             *length = (*length).max(*bytes + zeros);
             if self.sync == SyncPolicy::Data {
                 file.sync_data().map_err(io_at(path))?;
+            }
+            // A deleted file can still be written and synced, but no restart would find these records.
+            if !fs::exists(&*path).map_err(io_at(path))? {
+                return Err(JournalFailed::Missing { path: self.folder.path.clone() });
             }
             self.pending.clear();
             self.pending.shrink_to(PENDING_BYTES_KEPT);
@@ -522,6 +526,16 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let missing = Journal::open(&setup(directory.path(), false), OWNER);
         assert!(matches!(missing, Err(JournalFailed::Missing { .. })));
+    }
+
+    #[test]
+    fn nothing_is_durable_in_a_deleted_journal() {
+        let directory = tempfile::tempdir().unwrap();
+        let setup = setup(directory.path(), true);
+        let (mut journal, ..) = Journal::open(&setup, OWNER).unwrap();
+        fs::remove_dir_all(&setup.path).unwrap();
+        append(&mut journal, 1);
+        assert!(matches!(journal.commit(), Err(JournalFailed::Missing { .. })));
     }
 
     #[test]
