@@ -16,6 +16,27 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_s
 /// second.
 const SILENCE: Duration = Duration::from_secs(60);
 
+/// How long a process may take to start.
+const START: Duration = Duration::from_secs(20);
+/// How often it is asked meanwhile.
+pub const AGAIN: Duration = Duration::from_millis(50);
+
+/// Asks until the answer is final, for as long as a process may take to start. Returns the last answer.
+pub async fn until<F: Future>(
+    mut ask: impl FnMut() -> F,
+    is_final: impl Fn(&F::Output) -> bool,
+) -> F::Output {
+    let end = Instant::now() + START;
+    loop {
+        // An answer may hold something up, so it is dropped before the pause.
+        match ask().await {
+            answer if is_final(&answer) || Instant::now() >= end => return answer,
+            _ => {}
+        }
+        tokio::time::sleep(AGAIN).await;
+    }
+}
+
 /// The state of a daemon's retries.
 pub struct Retries {
     daemon: &'static str,

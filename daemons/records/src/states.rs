@@ -11,6 +11,7 @@ use quorate_formats::{
     group::set_number,
     state::{Order, Reply},
 };
+use quorate_process::retry::until;
 use quorate_transport::{
     network::Network,
     proto::{
@@ -22,7 +23,7 @@ use quorate_transport::{
 };
 use std::{
     cmp::Reverse,
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -32,10 +33,6 @@ use tonic::{Status, Streaming, transport::Channel};
 const CONNECT: Duration = Duration::from_secs(5);
 /// The time limit for a checkpoint, which comes after all calls that have begun.
 const CHECKPOINT: Duration = Duration::from_secs(30);
-/// How long a pod may take to start.
-pub const START: Duration = Duration::from_secs(20);
-/// How often it is asked meanwhile.
-pub const AGAIN: Duration = Duration::from_millis(100);
 /// The most connections that are kept.
 const CHANNELS_MAX: usize = 256;
 
@@ -44,18 +41,43 @@ const CHANNELS_MAX: usize = 256;
 /// # Errors
 /// When the store can't be reached.
 pub async fn sets_of(store: &dyn Store, function: Function) -> Result<Vec<SetRecord>, Status> {
-    let listed = store.list(&format!("{SETS}{}-", function.name())).await;
+    Ok(listed(store, &format!("{}-", function.name())).await?.remove(&function).unwrap_or_default())
+}
+
+/// The sets whose names begin with a prefix, by their function, the newest last.
+async fn listed(store: &dyn Store, prefix: &str) -> Result<BTreeMap<Function, Vec<SetRecord>>, Status> {
+    let listed = store.list(&format!("{SETS}{prefix}")).await;
     let (entries, _) = listed.map_err(|error| Status::unavailable(error.to_string()))?;
     let sets = entries.iter().filter_map(|entry| serde_json::from_slice::<SetRecord>(&entry.value).ok());
-    let mut sets: Vec<_> =
-        sets.filter(|set| set.function == function && set.state != SetState::Draining).collect();
-    sets.sort_by_key(|set| set_number(&set.name));
-    Ok(sets)
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for set in sets.filter(|set| set.state != SetState::Draining) {
+        all.entry(set.function).or_default().push(set);
+    }
+    all.values_mut().for_each(|sets| sets.sort_by_key(|set| set_number(&set.name)));
+    Ok(all)
+}
+
+/// The set that executes the calls on a state.
+///
+/// # Errors
+/// When there is none, or the store can't be reached.
+pub async fn newest_set(store: &dyn Store, function: Function) -> Result<SetRecord, Status> {
+    sets_of(store, function).await?.pop().ok_or_else(|| Status::unavailable("its pods are not running"))
+}
+
+/// The set that has each state, or waits for it.
+///
+/// # Errors
+/// When the store can't be reached.
+pub async fn holders(store: &dyn Store) -> Result<BTreeMap<Function, SetRecord>, Status> {
+    let states = listed(store, "").await?.into_iter().filter(|(function, _)| function.keeps_state());
+    Ok(states
+        .filter_map(|(function, sets)| Some((function, holder(&sets).or(sets.last())?.clone())))
+        .collect())
 }
 
 /// The newest of these sets that has had the state.
-#[must_use]
-pub fn holder(sets: &[SetRecord]) -> Option<&SetRecord> {
+fn holder(sets: &[SetRecord]) -> Option<&SetRecord> {
     sets.iter().rfind(|set| set.start_ms.is_some())
 }
 
@@ -69,22 +91,6 @@ pub async fn within<T>(
 ) -> Result<T, Status> {
     let late = |_| Err(Status::unavailable("the replicas have not answered in time"));
     tokio::time::timeout(patience, answer).await.unwrap_or_else(late)
-}
-
-/// Asks until there is an answer, for as long as a pod takes to start. Each deployment restarts the worker.
-///
-/// # Errors
-/// The last one.
-pub async fn patiently<T, F: Future<Output = Result<T, Status>>>(
-    mut ask: impl FnMut() -> F,
-) -> Result<T, Status> {
-    let end = tokio::time::Instant::now() + START;
-    loop {
-        match ask().await {
-            Err(_) if tokio::time::Instant::now() < end => tokio::time::sleep(AGAIN).await,
-            answer => return answer,
-        }
-    }
 }
 
 /// Decodes a worker's reply, and returns it with the reason of a refusal.
@@ -143,19 +149,6 @@ impl States {
         Ok(StatesClient::new(self.channel(&set.worker)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    /// The worker of a state's newest set.
-    ///
-    /// # Errors
-    /// When there is none, or the store can't be reached.
-    pub async fn worker(
-        &self,
-        store: &dyn Store,
-        function: Function,
-    ) -> Result<StatesClient<Channel>, Status> {
-        let newest = sets_of(store, function).await?.pop();
-        self.worker_of(&newest.ok_or_else(|| Status::unavailable("its pods are not running"))?)
-    }
-
     /// The reply of a state's replicas to an order that changes nothing, with the reason of a refusal.
     ///
     /// # Errors
@@ -166,7 +159,7 @@ impl States {
         function: Function,
         order: &Order,
     ) -> Result<(Reply, String), Status> {
-        let mut worker = self.worker(store, function).await?;
+        let mut worker = self.worker_of(&newest_set(store, function).await?)?;
         decoded(worker.ask(StateOrder { bytes: order.to_bytes() }).await?.into_inner())
     }
 
@@ -183,20 +176,29 @@ impl States {
         within(CHECKPOINT, taken).await
     }
 
-    /// Waits a while until each replica that has a journal of this state answers. One that is only starting may have the newest.
-    pub async fn await_survivors(&self, store: &dyn Store, function: Function) {
+    /// The last stable checkpoint of a replica.
+    async fn stable(&self, replica: &Member) -> Result<u64, Status> {
+        let mut replica = ReplicaClient::new(self.channel(replica)?);
+        Ok(within(CONNECT, replica.status(ReplicaStatusRequest {})).await?.into_inner().stable)
+    }
+
+    /// The newest set that has had a state. This waits a while until each of its replicas with a journal answers, because one
+    /// that is only starting may have the newest state.
+    ///
+    /// # Errors
+    /// When no group has had it, or the store can't be reached.
+    pub async fn survivors(&self, store: &dyn Store, function: Function) -> Result<SetRecord, Status> {
+        let find = async || Ok::<_, Status>(holder(&sets_of(store, function).await?).cloned());
         let all_answer = || async {
-            let sets = sets_of(store, function).await?;
-            let replicas = holder(&sets).map_or(&[][..], |set| &set.replicas);
-            for replica in replicas {
+            for replica in find().await?.map(|set| set.replicas).unwrap_or_default() {
                 if replica.journal == Journal::Begun {
-                    let mut replica = ReplicaClient::new(self.channel(replica)?);
-                    within(CONNECT, replica.status(ReplicaStatusRequest {})).await?;
+                    self.stable(&replica).await?;
                 }
             }
             Ok(())
         };
-        let _ = patiently(all_answer).await;
+        let _ = until(all_answer, Result::<(), Status>::is_ok).await;
+        find().await?.ok_or_else(|| Status::not_found("no group has had it"))
     }
 
     /// The file with the newest proven state that a replica has, not before this batch. The replica that sends it may lie, so
@@ -212,12 +214,7 @@ impl States {
     ) -> Result<impl Stream<Item = Result<Bytes, Status>> + Send + use<>, Status> {
         let mut head = Vec::new();
         backup::begin(&mut head, &set.chain().ok_or_else(|| Status::internal("its set has no replicas"))?)?;
-        let stable = async |replica| {
-            let channel = self.channel(replica).ok()?;
-            let status =
-                within(CONNECT, ReplicaClient::new(channel.clone()).status(ReplicaStatusRequest {})).await;
-            Some((status.ok()?.into_inner().stable, channel))
-        };
+        let stable = async |replica| Some((self.stable(replica).await.ok()?, self.channel(replica).ok()?));
         let mut replicas: Vec<_> =
             join_all(set.replicas.iter().map(stable)).await.into_iter().flatten().collect();
         // All that have reached a requested checkpoint are equal, so their order is the same each time.

@@ -1,6 +1,6 @@
 //! Saves and restores the state of one function. The gateway only passes the bytes on.
 
-use super::state::{AGAIN, refuse_if_stopped};
+use super::state::refuse_if_stopped;
 use crate::api::{Binary, Problem, Restoration, Restored, StateSize};
 use crate::{
     extract::{Path, Query},
@@ -19,10 +19,11 @@ use quorate_formats::{
     function::Function,
     state::{Order, Reply, Status as StateStatus},
 };
+use quorate_process::retry::{AGAIN, until};
 use quorate_records::{
     deployed,
     set::SetRecord,
-    states::{decoded, holder, patiently, sets_of, within},
+    states::{decoded, newest_set, sets_of, within},
 };
 use quorate_transport::proto::RestorePart;
 use serde::Deserialize;
@@ -61,26 +62,23 @@ pub(super) async fn save(
     Query(Saving { proven, skip }): Query<Saving>,
 ) -> Result<Response, Problem> {
     let (deployed, function) = gateway.state_of(&name).await?;
-    if proven {
-        gateway.states.await_survivors(gateway.engine.store(), function).await;
+    let (states, store) = (&gateway.states, gateway.engine.store());
+    let parts = if proven {
+        let saved = async { states.saved(&states.survivors(store, function).await?, 0, skip).await };
+        saved.await.map_err(|status| {
+            NO_STATE.with(format!("no replica has a proven state of `{name}`: {}", status.message()))
+        })?
     } else {
         gateway.ask(&deployed, function, &Order::Status).await?;
-    }
-    let checkpoint = || async {
-        let sets = sets_of(gateway.engine.store(), function).await?;
-        let set = if proven { holder(&sets) } else { sets.last() };
-        let set = set.ok_or_else(|| Status::not_found("no group has had it"))?;
-        let sequence = if proven { 0 } else { gateway.states.checkpoint(set, false).await?.sequence };
-        Ok((set.clone(), sequence))
+        // Each deployment restarts the worker.
+        let checkpoint = || async {
+            let set = newest_set(store, function).await?;
+            Ok((states.checkpoint(&set, false).await?.sequence, set))
+        };
+        let (sequence, set) =
+            until(checkpoint, Result::is_ok).await.map_err(|status| of_replicas(&status))?;
+        states.saved(&set, sequence, skip).await.map_err(|status| of_replicas(&status))?
     };
-    let saved = async {
-        let (set, sequence) = if proven { checkpoint().await } else { patiently(checkpoint).await }?;
-        gateway.states.saved(&set, sequence, skip).await
-    };
-    let parts = saved.await.map_err(|status| match proven {
-        true => NO_STATE.with(format!("no replica has a proven state of `{name}`: {}", status.message())),
-        false => of_replicas(&status),
-    })?;
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(parts)).into_response())
 }
 
@@ -133,7 +131,8 @@ pub(super) async fn restore(
         Err(status) if status.code() == Code::InvalidArgument => return Err(failed(status)),
         // The worker may have ended after the switch. The replicas know.
         Err(broken) => {
-            match patiently(|| gateway.states.ask(gateway.engine.store(), function, &Order::Status)).await {
+            let ask = || gateway.states.ask(gateway.engine.store(), function, &Order::Status);
+            match until(ask, Result::is_ok).await {
                 Ok((Reply::Done(status), reason)) if status.restored == upload => {
                     (Reply::Done(StateStatus { changed_ms: 0, ..status }), reason)
                 }

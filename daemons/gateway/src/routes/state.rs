@@ -14,6 +14,7 @@ use quorate_formats::{
     hex,
     state::{Code, Install, Order, Release, Reply, StateEntries},
 };
+use quorate_process::retry::AGAIN;
 use quorate_records::{
     deployed::{self, FunctionRecord, NewVersion},
     states::within,
@@ -21,9 +22,6 @@ use quorate_records::{
 use quorate_transport::proto::ScaleRequest;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
-
-/// The pause until replicas that are starting are asked again.
-pub(super) const AGAIN: Duration = Duration::from_millis(50);
 
 /// How long a deployment waits until the replicas have agreed on the new version. They may have to migrate their state.
 const SETTLED: Duration = Duration::from_secs(15);
@@ -112,12 +110,16 @@ impl Gateway {
         refuse_if_stopped(deployed)?;
         let ask = async |order| self.states.ask(self.engine.store(), function, order).await;
         let asked = async {
-            while !matches!(ask(&Order::Status).await, Ok((Reply::Done(status), _)) if status.release.is_some())
-            {
+            loop {
+                // A deployment may restart the worker between the two questions.
+                if matches!(ask(&Order::Status).await, Ok((Reply::Done(status), _)) if status.release.is_some())
+                    && let Ok(reply) = ask(order).await
+                {
+                    return Ok(reply);
+                }
                 self.wake(function).await;
                 tokio::time::sleep(AGAIN).await;
             }
-            ask(order).await
         };
         within(self.config.timeouts.wait.max(SETTLED), asked).await.map_err(|status| of_replicas(&status))
     }

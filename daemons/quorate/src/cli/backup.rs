@@ -15,21 +15,22 @@ use futures::{FutureExt, Stream, StreamExt, future::join_all};
 use quorate_config::Config;
 use quorate_engines::{Durability, sqlite};
 use quorate_formats::{backup, function::Function};
+use quorate_process::retry::until;
 use quorate_records::{
-    set::{SETS, SetRecord},
-    states::{AGAIN, Checkpoint, START, States, holder, sets_of},
+    set::{Journal, Member, SetRecord},
+    states::{self, Checkpoint, States},
 };
 use quorate_transport::{network::Network, tls::ControlTls};
 use serde_json::json;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs, io,
     io::Write,
     path::{Path, PathBuf},
     pin::pin,
     time::Duration,
 };
-use tokio::time::Instant;
+
 use tonic::Status;
 
 const AFTER_HELP: &str = "\
@@ -123,33 +124,27 @@ fn copy_files(data: &Path, to: &Path) -> Result<(), Failure> {
 
 /// The set that has the state of each function, according to a database.
 async fn holders(database: &Path) -> Result<BTreeMap<Function, SetRecord>, Failure> {
-    let unreadable = |error: &dyn std::fmt::Display| Failure::States(error.to_string());
     let engine = sqlite::open(database, Durability::Disk)?;
-    let (sets, _) = engine.store().list(SETS).await.map_err(|error| unreadable(&error))?;
-    let sets = sets.iter().filter_map(|set| serde_json::from_slice::<SetRecord>(&set.value).ok());
-    let functions: BTreeSet<_> =
-        sets.map(|set| set.function).filter(|function| function.keeps_state()).collect();
-    let mut holders = BTreeMap::new();
-    for function in functions {
-        let sets = sets_of(engine.store(), function).await.map_err(|error| unreadable(&error))?;
-        holders.extend(holder(&sets).or(sets.last()).map(|set| (function, set.clone())));
-    }
-    Ok(holders)
+    states::holders(engine.store()).await.map_err(|status| Failure::States(status.message().into()))
 }
 
-/// Copies the database and all states as they are at one moment. Returns what is lacking, in words.
-async fn copy_moment(config: &Config, to: &Path) -> Result<Vec<String>, Failure> {
-    let (from, to) = (state_folder(&config.data).join(sqlite::FILE), state_folder(to));
-    let write = |source| Failure::Write { path: to.clone(), source };
-    // For each function, the number of replicas that have sent something useless.
-    let mut skipped = BTreeMap::<Function, usize>::new();
-    let (mut attempts, patient_until) = (0, Instant::now() + START);
-    while attempts < ATTEMPTS {
-        if to.exists() {
-            fs::remove_dir_all(&to).map_err(write)?;
-        }
-        fs::create_dir(&to).map_err(write)?;
-        let sets = if from.exists() { holders(&from).await? } else { BTreeMap::new() };
+/// The states of a running platform, whose calls wait.
+struct Moment {
+    states: States,
+    sets: BTreeMap<Function, SetRecord>,
+    /// The checkpoint of each set, or why it has none.
+    held: Vec<Result<Checkpoint, Status>>,
+}
+
+impl Moment {
+    async fn hold(config: &Config, database: &Path) -> Result<Self, Failure> {
+        // After a start of the platform, replicas have no addresses until they listen.
+        let listens = |replica: &Member| replica.journal != Journal::Begun || replica.address.is_some();
+        let all_listen = |sets: &Result<BTreeMap<_, SetRecord>, _>| {
+            sets.iter().flat_map(BTreeMap::values).flat_map(|set| &set.replicas).all(listens)
+        };
+        let sets =
+            if database.exists() { until(|| holders(database), all_listen).await? } else { BTreeMap::new() };
         if !sets.is_empty() && !DataLock::has_pods(&config.data)? {
             return Err(Failure::States("its pods are not running".into()));
         }
@@ -159,15 +154,29 @@ async fn copy_moment(config: &Config, to: &Path) -> Result<Vec<String>, Failure>
             Some(why) => Err(Status::unavailable(why)),
             None => states.checkpoint(set, true).await,
         };
-        let mut held = join_all(sets.values().map(hold)).await;
-        // Each deployment restarts a worker, which may then have another address.
-        let is_away = |(set, held): (&SetRecord, &Result<_, _>)| held.is_err() && set.stopped().is_none();
-        if sets.values().zip(&held).any(is_away) && Instant::now() < patient_until {
-            drop(held);
-            tokio::time::sleep(AGAIN).await;
-            continue;
+        let held = join_all(sets.values().map(hold)).await;
+        Ok(Self { states, sets, held })
+    }
+
+    /// Whether a set that has not stopped did not answer, as while a deployment restarts its worker.
+    fn lacks_worker(&self) -> bool {
+        self.sets.values().zip(&self.held).any(|(set, held)| held.is_err() && set.stopped().is_none())
+    }
+}
+
+/// Copies the database and all states as they are at one moment. Returns what is lacking, in words.
+async fn copy_moment(config: &Config, to: &Path) -> Result<Vec<String>, Failure> {
+    let (from, to) = (state_folder(&config.data).join(sqlite::FILE), state_folder(to));
+    let write = |source| Failure::Write { path: to.clone(), source };
+    // For each function, the number of replicas that have sent something useless.
+    let mut skipped = BTreeMap::<Function, usize>::new();
+    for attempt in 1..=ATTEMPTS {
+        if to.exists() {
+            fs::remove_dir_all(&to).map_err(write)?;
         }
-        attempts += 1;
+        fs::create_dir(&to).map_err(write)?;
+        let is_final = |moment: &Result<Moment, _>| !moment.as_ref().is_ok_and(Moment::lacks_worker);
+        let Moment { states, sets, mut held } = until(|| Moment::hold(config, &from), is_final).await?;
         let saved = sets.values().zip(&held).map(|(set, held)| {
             let sequence = held.as_ref().map_or(0, |held| held.sequence);
             states.saved(set, sequence, skipped.get(&set.function).copied().unwrap_or(0))
@@ -191,6 +200,8 @@ async fn copy_moment(config: &Config, to: &Path) -> Result<Vec<String>, Failure>
         for ((function, saved), broken) in sets.into_keys().zip(saved).zip(broken) {
             let name = function.version().map(|(name, _)| name).unwrap_or_default();
             match saved {
+                // The group has just worked, so its replicas are probably restarting.
+                Err(_) if broken.is_none() && attempt < ATTEMPTS => is_whole = false,
                 Err(missing) => lacks
                     .push(format!("it has no state of `{name}` ({})", broken.unwrap_or(missing).message())),
                 Ok(parts) => {

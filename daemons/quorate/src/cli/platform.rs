@@ -10,6 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use quorate_cluster::backend::process::Program;
 use quorate_config::{Access, Config, Durability, GatewayConfig};
 use quorate_gateway::client::{Client, ClientError};
+use quorate_process::retry::until;
 use serde::{Deserialize, Serialize};
 use std::{
     io::IsTerminal,
@@ -94,10 +95,11 @@ impl Platform {
         at: &PlatformOptions,
         token: Option<&str>,
     ) -> Result<Option<Self>, Failure> {
-        if !DataLock::is_alone(data)? {
-            return Ok(None);
-        }
-        let up = std::fs::read(data.join("up.json")).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        let read =
+            || std::fs::read(data.join("up.json")).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        // A platform that is starting has the lock already, and writes the file when all its daemons are ready.
+        let look = || async { DataLock::is_alone(data).map(|is_up| is_up.then(read)) };
+        let up = until(look, |up| !matches!(up, Ok(Some(None)))).await?.flatten();
         let Some(Up { url, certificate, .. }) = up else { return Ok(None) };
         let mut client = Client::new(&url)?.with_token(token);
         client = match certificate {

@@ -14,7 +14,7 @@ use quorate_formats::{
 };
 use quorate_records::{
     deployed,
-    states::{States, sets_of, within},
+    states::{States, newest_set, within},
 };
 use quorate_request::{Effect, Failure};
 use quorate_transport::{
@@ -108,8 +108,7 @@ impl Inbound {
             return Ok(None);
         }
         let asked = async {
-            let set = sets_of(self.engine.store(), function).await?.pop();
-            let set = set.ok_or_else(|| Status::unavailable("it has no worker set yet"))?;
+            let set = newest_set(self.engine.store(), function).await?;
             let patience_ms = u32::try_from(PATIENCE.as_millis()).expect("it is short");
             let last = proto::Operation { patience_ms, ..work.state_call(node, Attempt::Last) };
             let outcome = self.settlement.states.worker_of(&set)?.settle(last).await?;
