@@ -301,7 +301,9 @@ async fn replicas_agree_on_a_deployed_function_and_a_receipt_contains_its_digest
     let shop = data.place("shop.wasm");
     let said = data.answer(&["verify", &receipt, "--keys", &keys, "--module", &shop]).await;
     assert!(
-        said.starts_with("price(a, 3) + 1 = 7 with a = 2") && said.contains("price is the module"),
+        said.starts_with("price(a, 3) + 1 = 7 with a = 2")
+            && said.contains("price is the module")
+            && said.ends_with("shop.wasm is the module of price"),
         "{said}"
     );
     let other = module(&data, "cents.wasm", CENTS);

@@ -4,7 +4,7 @@
 //! file   length of the chain u32 · chain (`quorate_pbft::membership::Chain`) · backup (`quorate_pbft::Backup`)
 //! ```
 
-use quorate_pbft::{Backup, State, membership::Chain};
+use quorate_pbft::{Backup, BackupFailed, InvalidBackup, State, membership::Chain};
 use std::{
     fs::File,
     io::{self, BufRead, BufReader, Read, Write},
@@ -56,18 +56,27 @@ pub fn read(path: &Path) -> io::Result<State> {
 ///
 /// # Errors
 /// As [`read`], and when the state needs more memory.
-pub fn read_within(mut file: impl Read, bytes_max: u64) -> io::Result<(State, u32)> {
-    let mut length = [0; 4];
-    file.read_exact(&mut length)?;
-    let length = u32::from_be_bytes(length);
-    let mut chain = Vec::new();
-    file.by_ref().take(length.min(CHAIN_BYTES_MAX).into()).read_to_end(&mut chain)?;
-    let chain = Chain::from_bytes(&chain).map_err(io::Error::other)?;
-
-    let backup = Backup::read_within(&chain, file, bytes_max).map_err(io::Error::other)?;
+pub fn read_within(file: impl Read, bytes_max: u64) -> io::Result<(State, u32)> {
+    let backup = read_backup(file, bytes_max).map_err(|failed| match failed {
+        BackupFailed::Io(error) if error.kind() != io::ErrorKind::UnexpectedEof => error,
+        BackupFailed::TooLarge { .. } | BackupFailed::Invalid(InvalidBackup::Format(_)) => io::Error::other(failed),
+        _ => io::Error::other(
+            "the saved state is incomplete or was changed; copy it again as a binary file, or take another one",
+        ),
+    })?;
     // Every replica of a platform includes the version and the agreed time, unless it lies.
     let version = backup
         .version()
         .ok_or_else(|| io::Error::other("the backup lacks the version and the time of its state"))?;
     Ok((backup.into_state(), version))
+}
+
+fn read_backup(mut file: impl Read, bytes_max: u64) -> Result<Backup, BackupFailed> {
+    let mut length = [0; 4];
+    file.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length);
+    let mut chain = Vec::new();
+    file.by_ref().take(length.min(CHAIN_BYTES_MAX).into()).read_to_end(&mut chain)?;
+    let chain = Chain::from_bytes(&chain).map_err(|_| InvalidBackup::Malformed { field: "chain" })?;
+    Backup::read_within(&chain, file, bytes_max)
 }

@@ -58,17 +58,22 @@ impl Verify {
         if verified.refusal.is_some() != self.refusal {
             return Err(Failure::OtherEnding { refusal: verified.refusal });
         }
+        let mut identified = String::new();
         if let Some(path) = &self.module {
             let sha256 = deployed::sha256(&read(path)?);
-            if !verified.modules.values().any(|module| *module == sha256) {
+            let modules = verified.modules.iter();
+            let names: Vec<_> =
+                modules.filter(|(_, module)| **module == sha256).map(|(name, _)| &**name).collect();
+            if names.is_empty() {
                 return Err(Failure::OtherModule { sha256 });
             }
+            identified = format!("{} is the module of {}\n", path.display(), names.join(", "));
         }
         if global.json {
             return print_json(&verified);
         }
         say_trust(verified.trusted);
-        print(&text(&verified))
+        print(&(text(&verified) + &identified))
     }
 }
 
