@@ -185,6 +185,9 @@ fn the_functions_in_the_documentation_match_the_example_files() {
     let (_, ledger) = ledger.split_once("\n\n").expect("a comment and the code");
     let page_of_state = fs::read_to_string(root().join("docs/state.md")).expect("is there");
     assert!(page_of_state.contains(ledger), "docs/state.md has the code of {ACCOUNT}");
+    let migrated = fs::read_to_string(root().join(ACCOUNT).join("examples/migrated.rs")).expect("is there");
+    let migration = &migrated[migrated.find("/// The key of the form").expect("is there")..];
+    assert!(page_of_state.contains(migration), "docs/state.md has the migration of {ACCOUNT}");
     // Code blocks in lists are indented.
     let plain = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
     none(

@@ -7,6 +7,9 @@ use quorate_tests::{BYZANTINE, NONE, Platform};
 
 const MODULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/functions/wasm32-wasip1/release");
 
+const WITH_STATE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/functions/wasm32-unknown-unknown/release");
+
 /// A black image of 256 × 256 pixels.
 const PNG: &[u8] = b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\0\0\x01\0\0\0\x01\0\x01\0\0\0\0t\t\x95\xcb\
     \0\0\0\x1fIDATx\xda\xed\xc1\x01\r\0\0\0\xc2\xa0\xf7Om\x0e7\xa0\0\0\0\0\0\0\0\0\xbe\r!\0\0\x01`\xe4\x9d\x97\
@@ -83,9 +86,8 @@ const STATEFUL: [(&str, &str, &str); 10] = [
 #[tokio::test]
 async fn functions_that_keep_state_answer() {
     let platform = Platform::up(BYZANTINE).await;
-    let built = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/functions/wasm32-unknown-unknown/release");
     for module in ["account", "examples/seats", "examples/limit"] {
-        platform.data.answer(&["deploy", &format!("{built}/{module}.wasm")]).await;
+        platform.data.answer(&["deploy", &format!("{WITH_STATE}/{module}.wasm")]).await;
     }
     let visits = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/functions/assemblyscript/visits.wasm");
     platform.data.answer(&["deploy", visits]).await;
@@ -93,6 +95,32 @@ async fn functions_that_keep_state_answer() {
         let answer = platform.post(&format!("/v1/functions/{name}?wait=60"), input).await;
         assert!(answer.status == 200 && answer.text.contains(expected), "{name}: {answer:?}");
     }
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn the_documented_migration_keeps_the_accounts() {
+    let platform = Platform::up(NONE).await;
+    let (first, second) =
+        (format!("{WITH_STATE}/account.wasm"), format!("{WITH_STATE}/examples/migrated.wasm"));
+    platform.data.answer(&["deploy", &first]).await;
+    platform.result(r#"account.open("ada")"#).await;
+    let steps: [(&[&str], i32); 5] = [
+        (&["deploy", &first, "--fuel", "5000000"], 0),
+        (&["deploy", &second, "--name", "account"], 0),
+        (&["functions", "roll-back", "account"], 2),
+        (&["deploy", &first], 2),
+        (&["deploy", &second, "--name", "account", "--fuel", "6000000"], 0),
+    ];
+    for (command, code) in steps {
+        let said = platform.data.run(command).await;
+        assert_eq!(said.code, Some(code), "{said:?}");
+        assert_eq!(platform.result(r#"account.balance("ada")"#).await, "100", "after {command:?}");
+    }
+    // The migration runs again, and finds its work done.
+    platform.data.answer(&["functions", "roll-back", "account", "1", "--skip-migration"]).await;
+    platform.data.answer(&["deploy", &second, "--name", "account"]).await;
+    assert_eq!(platform.result(r#"account.balance("ada")"#).await, "100");
     platform.stop().await;
 }
 
