@@ -113,6 +113,14 @@ async fn versions_share_one_state_which_only_its_owner_can_delete() {
         answer.text.ends_with("ada").then_some(())
     })
     .await;
+    let receipt = platform.data.place("receipt.json");
+    let token = platform.data.file("ada.token", &token).to_str().expect("is UTF-8").to_owned();
+    platform
+        .data
+        .answer(&["eval", r#"visitors.visit("")"#, "--receipt", &receipt, "--token-file", &token])
+        .await;
+    let verified = platform.data.answer(&["verify", &receipt]).await;
+    assert!(verified.contains("the caller was the token `ada`"), "{verified}");
     platform.stop().await;
 }
 

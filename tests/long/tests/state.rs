@@ -58,11 +58,12 @@ async fn a_lying_replica_is_replaced_within_its_group() {
     let platform = Platform::up_lying(BYZANTINE, liar, &format!("{SET}-0:results")).await;
     let mut ledger = Ledger::start(&platform, CLIENTS).await;
     ledger.answered(AROUND).await;
-    eventually("a replaced liar", || async {
+    let fault = eventually("a replaced liar", || async {
         let faults: Vec<serde_json::Value> = platform.get("/v1/faults").await.json().as_array()?.clone();
         faults.into_iter().find(|fault| fault["how"] == "lying" && fault["replaced_ms"].is_u64())
     })
     .await;
+    assert_eq!(fault["alone"], true, "the set has stayed");
     ledger.answered(AROUND).await;
     ledger.finish().await;
     platform.stop().await;

@@ -94,3 +94,49 @@ async fn a_backup_without_its_state_does_not_start_empty() {
     assert_eq!(platform.result("counter.add(0)").await, "2");
     platform.stop().await;
 }
+
+#[tokio::test]
+async fn running_replicas_promise_nothing_without_their_folders() {
+    let platform = counter::up(BYZANTINE, &["counter"]).await;
+    platform.replicas("counter-s1").await;
+    let lost = folders(&platform.data).swap_remove(1);
+    fs::remove_dir_all(&lost).expect("can be removed");
+    assert_eq!(platform.result("counter.add(0)").await, "2");
+    eventually("a successor in another folder", || async {
+        let folders = folders(&platform.data);
+        (folders.len() == 4 && !folders.contains(&lost)).then_some(())
+    })
+    .await;
+    platform.replicas("counter-s1").await;
+    // This makes the replicas prove their state.
+    platform.data.answer(&["functions", "save", "counter", &platform.data.place("counter.state")]).await;
+
+    folders(&platform.data)[1..]
+        .iter()
+        .for_each(|folder| fs::remove_dir_all(folder).expect("can be removed"));
+    let accepted = platform.post("/v1/functions/counter.add?wait=0", "[0]").await;
+    stopped(&platform).await;
+    let address = accepted.header("location");
+    assert_eq!(platform.get(address).await.json()["status"], "accepted");
+    platform.data.answer(&["functions", "recover", "counter"]).await;
+    let answer = platform.get(&format!("{address}?wait=60")).await.json();
+    let count = if answer["status"] == "done" { "3" } else { "2" };
+    assert_eq!(platform.result("counter.value(0)").await, count, "{answer}");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_backup_has_the_other_states_if_one_is_lost() {
+    let data = counter::up(BYZANTINE, &["counter", "other"]).await.stop().await;
+    folders(&data).iter().for_each(|folder| fs::remove_dir_all(folder).expect("can be removed"));
+    let (platform, copy) = (Platform::up_on(data, BYZANTINE).await, Data::empty());
+    stopped(&platform).await;
+    let said = platform.data.run(&["backup", copy.path().to_str().expect("is UTF-8")]).await;
+    assert!(said.code == Some(3) && said.stderr.contains("no state of `counter`"), "{said:?}");
+    assert!(!said.stderr.contains("`other`"), "{said:?}");
+    platform.stop().await;
+
+    let restored = Platform::up_on(copy, BYZANTINE).await;
+    assert_eq!(restored.result("other.add(0)").await, "2");
+    restored.stop().await;
+}

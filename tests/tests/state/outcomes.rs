@@ -49,3 +49,25 @@ async fn the_outcome_is_unknown_until_the_replicas_can_be_asked() {
     assert_eq!(platform.result("counter.add(0)").await, if has_happened { "3" } else { "2" });
     platform.stop().await;
 }
+
+#[tokio::test]
+async fn an_effect_is_reported_although_a_restore_has_undone_the_call_before_it() {
+    let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
+    let platform = counter::up(&config, &["north", "south", "west"]).await;
+    let file = platform.data.place("north.state");
+    platform.data.answer(&["functions", "save", "north", &file]).await;
+    // The request gets past two calls, and waits for the third beyond its deadline.
+    let silent = platform.replicas("west-s1").await.split_off(2);
+    silent.iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
+    let expression = json!({ "expression": "west.add(south.add(north.add(0)))" }).to_string();
+    let accepted = platform.post("/v1/expressions?wait=0", &expression).await;
+    eventually("that the scheduler has put the request off", || async {
+        platform.log().iter().any(|line| line.contains("the outcome of calls is unknown")).then_some(())
+    })
+    .await;
+    platform.data.answer(&["functions", "restore", "north", &file]).await;
+    silent.iter().for_each(|replica| process::signal(replica.process(), Signal::CONT));
+    let answer = platform.get(&format!("{}?wait=60", accepted.header("location"))).await.json();
+    assert_eq!(answer["error"]["effects"][0]["function"], "south.add", "{answer}");
+    platform.stop().await;
+}

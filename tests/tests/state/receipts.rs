@@ -2,7 +2,8 @@
 
 use super::counter;
 use quorate_core::receipt::{ExpressionReceipt, ReplicaKeys};
-use quorate_tests::{NONE, Platform};
+use quorate_tests::{NONE, Platform, process};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
 
@@ -69,5 +70,25 @@ async fn no_field_of_a_receipt_can_be_changed() {
         assert!(!is_valid(&text.replace("north.", "south."), &keys));
         assert!(!is_valid(&text.replace("north", "south"), &keys));
     }
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_receipt_names_the_version_that_was_deployed_while_its_request_waited() {
+    let platform =
+        counter::up(&format!("{NONE}[timeouts]\nprobe_every = \"60s\"\n"), &["north", "south"]).await;
+    let worker = platform.worker("north-s1").await;
+    process::signal(worker.process(), Signal::STOP);
+    let body = r#"{"expression": "south.add(north.add(0))", "receipt": true}"#;
+    let accepted = platform.post("/v1/expressions?wait=0", body).await;
+    assert_eq!(counter::deploy(&platform, "south", Some(""), &[]).await.code, Some(0));
+    process::signal(worker.process(), Signal::CONT);
+    let address = accepted.header("location");
+    assert_eq!(platform.get(&format!("{address}?wait=60")).await.json()["result"], "2");
+    let receipt = platform.get(&address.replace("expressions", "receipts")).await.text;
+    let receipt = platform.data.file("receipt.json", &receipt).to_str().expect("is UTF-8").to_owned();
+    let module = counter::module(&platform.data, Some(""));
+    let verified = platform.data.answer(&["verify", &receipt, "--module", &module]).await;
+    assert!(verified.ends_with("is the module of south.add"), "{verified}");
     platform.stop().await;
 }

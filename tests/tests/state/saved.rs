@@ -8,13 +8,12 @@ use tokio::sync::watch;
 #[tokio::test]
 async fn a_saved_state_comes_back_whole_or_not_at_all() {
     let platform = counter::up(NONE, &["counter"]).await;
+    // If the read were repeated, it would see the call after it.
     let add = async |platform: &Platform| {
-        platform
-            .post_with("/v1/functions/counter.add?wait=60", &[("idempotency-key", "once")], "[0]")
-            .await
-            .text
+        let body = r#"{"expression": "10 * counter.value(0) + counter.add(0)"}"#;
+        platform.post_with("/v1/expressions?wait=60", &[("idempotency-key", "once")], body).await.json()["result"].clone()
     };
-    assert_eq!(add(&platform).await, "2");
+    assert_eq!(add(&platform).await, "12");
     let file = platform.data.place("counter.state");
     platform.data.answer(&["functions", "save", "counter", &file]).await;
     let _data = platform.stop().await;
@@ -23,15 +22,16 @@ async fn a_saved_state_comes_back_whole_or_not_at_all() {
     let (bytes, broken) = (fs::read(&file).expect("was written"), other.data.place("broken.state"));
     let mut changed = bytes.clone();
     changed[bytes.len() / 2] ^= 1;
-    for bytes in [&changed, &bytes[..bytes.len() - 1], &[]] {
+    let damaged = "incomplete or was changed";
+    for (bytes, why) in [(&changed[..], damaged), (&bytes[..bytes.len() - 1], damaged), (&[], "no entries")] {
         fs::write(&broken, bytes).expect("is written");
         let refused = other.data.run(&["functions", "restore", "counter", &broken]).await;
-        assert_ne!(refused.code, Some(0), "{refused:?}");
+        assert!(refused.code != Some(0) && refused.stderr.contains(why), "{refused:?}");
         assert_eq!(other.result("counter.value(0)").await, "1");
     }
     other.data.answer(&["functions", "restore", "counter", &file]).await;
     // This platform has never seen the key, but the state has.
-    assert_eq!(add(&other).await, "2");
+    assert_eq!(add(&other).await, "12");
     assert_eq!(other.result("counter.add(0)").await, "3");
     other.stop().await;
 }
@@ -67,6 +67,20 @@ async fn listed_entries_can_be_imported() {
     platform.data.answer(&["functions", "restore", "copy", &file]).await;
     assert_eq!(platform.result("copy.add(0)").await, "2");
     platform.stop().await;
+}
+
+#[tokio::test]
+async fn listing_a_large_state_stores_nothing() {
+    let platform = counter::up(NONE, &["counter"]).await;
+    let line = |number| format!("{{\"key\":\"{number:02}\",\"value\":\"{}\"}}\n", "x".repeat(100_000));
+    let lines = (0..30).map(line).collect::<Vec<_>>().concat();
+    let file = platform.data.file("large.jsonl", &lines).to_str().expect("is UTF-8").to_owned();
+    platform.data.answer(&["functions", "restore", "counter", &file]).await;
+    assert!(platform.data.run(&["state", "counter", "--json"]).await.stdout == lines);
+    let data = platform.stop().await;
+    let size = |name| fs::metadata(data.path().join("platform").join(name)).map_or(0, |file| file.len());
+    let stored = size("quorate.db") + size("quorate.db-wal");
+    assert!((1..lines.len() as u64).contains(&stored), "{stored}");
 }
 
 #[tokio::test]
