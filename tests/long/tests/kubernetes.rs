@@ -3,6 +3,7 @@
 #![cfg(feature = "engines")]
 
 mod state;
+mod volumes;
 mod year;
 
 use crate::engines::large_module;

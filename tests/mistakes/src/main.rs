@@ -71,12 +71,14 @@ fn write_copy(root: &Path, copy: &Path, mistakes: &[Mistake]) -> Result<()> {
     }
     write(&copy.join("Cargo.toml"), &manifest)?;
     write(&copy.join("Cargo.lock"), &fs::read_to_string(root.join("Cargo.lock"))?)?;
+    fs::create_dir_all(copy.join("pbft"))?;
     for entry in fs::read_dir(root.join("pbft"))? {
-        let (entry, link) = (entry?.path(), copy.join("pbft"));
-        let link = link.join(entry.file_name().ok_or("a file without a name")?);
-        if !entry.ends_with("src") && !link.exists() {
-            fs::create_dir_all(copy.join("pbft"))?;
-            std::os::unix::fs::symlink(entry, link)?;
+        let entry = entry?;
+        if entry.file_name() != "src" {
+            // A link that exists may lead to another checkout.
+            let link = copy.join("pbft").join(entry.file_name());
+            let _ = fs::remove_file(&link);
+            std::os::unix::fs::symlink(entry.path(), link)?;
         }
     }
     let mut changes: BTreeMap<&str, Vec<(usize, &Change)>> = BTreeMap::new();

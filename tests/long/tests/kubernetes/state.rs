@@ -1,59 +1,15 @@
 //! A function that keeps state in a real Kubernetes cluster: its replicas have disks that outlive them.
 
+use super::volumes::Volumes;
 use quorate_tests::{
     Data, eventually_within, kubectl,
     kubernetes::{Deployed, GATEWAY, PATIENCE},
     ledger,
 };
-use std::{fmt::Write, fs, process::Command};
 
 const CONFIG: &str =
     "[functions.default]\nreplication = \"none\"\n[kubernetes]\nstorage_class = \"quorate-test\"\n";
 const SET: &str = "quorate.io/set=account-s1-0";
-
-/// Folders of this machine as volumes for claims of the storage class `quorate-test`.
-struct Disks {
-    folder: tempfile::TempDir,
-}
-
-impl Disks {
-    /// One for each replica, and one for a successor.
-    const NUMBER: usize = 5;
-
-    fn create() -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let node = kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]);
-        let mut manifests = String::from(
-            "---\n{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: quorate-test}, \
-             provisioner: kubernetes.io/no-provisioner, volumeBindingMode: WaitForFirstConsumer}\n",
-        );
-        for number in 0..Self::NUMBER {
-            let disk = folder.path().join(number.to_string());
-            fs::create_dir(&disk).expect("the folder is ours");
-            write!(
-                manifests,
-                "---\n{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: quorate-test-{number}}}, spec: {{\
-                 capacity: {{storage: 10Gi}}, accessModes: [ReadWriteOnce], storageClassName: quorate-test, \
-                 local: {{path: {}}}, nodeAffinity: {{required: {{nodeSelectorTerms: [{{matchExpressions: [\
-                 {{key: kubernetes.io/hostname, operator: In, values: [{node}]}}]}}]}}}}}}}}\n",
-                disk.display()
-            )
-            .expect("strings grow");
-        }
-        let disks = Self { folder };
-        let file = disks.folder.path().join("disks.yaml");
-        fs::write(&file, manifests).expect("the folder is ours");
-        kubectl(&["apply", "-f", file.to_str().expect("is UTF-8")]);
-        disks
-    }
-}
-
-impl Drop for Disks {
-    fn drop(&mut self) {
-        let file = self.folder.path().join("disks.yaml");
-        let _ = Command::new("kubectl").args(["delete", "--wait=false", "-f"]).arg(file).status();
-    }
-}
 
 fn claims() -> Vec<String> {
     let all = kubectl(&["-n", "quorate", "get", "persistentvolumeclaims", "-l", SET, "-o", "name"]);
@@ -62,7 +18,8 @@ fn claims() -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
-    let _disks = Disks::create();
+    // One for each replica, and one for a successor.
+    let _volumes = Volumes::create("quorate-test", 5);
     let platform = Deployed::start(CONFIG, None).await;
     let data = Data::empty();
     data.answer(&["deploy", ledger::MODULE, "--url", GATEWAY]).await;

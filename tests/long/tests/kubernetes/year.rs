@@ -1,5 +1,6 @@
 //! The operator's year in a real Kubernetes cluster, where pods are killed and volumes get lost.
 
+use super::volumes::Volumes;
 use crate::year::{
     live,
     site::{Door, Site},
@@ -9,55 +10,16 @@ use quorate_tests::{
     kubectl,
     kubernetes::{Deployed, GATEWAY, PATIENCE},
 };
-use serde_json::json;
-use std::{cell::RefCell, fs, process::Command, time::Duration};
-use tempfile::TempDir;
+
+use std::{cell::RefCell, time::Duration};
+
 use tokio::sync::watch;
 
 const CONFIG: &str = "[functions.default]\nreplication = \"none\"\n[timeouts]\nrequest = \"5s\"\n\
                       [kubernetes]\nstorage_class = \"quorate-year\"\n";
 
-/// Folders of this machine as volumes of the storage class `quorate-year`.
-struct Volumes(TempDir);
-
-impl Volumes {
-    /// No volume is used twice, so each successor and each new group needs new ones.
-    const NUMBER: usize = 48;
-
-    fn create() -> Self {
-        let volumes = Self(tempfile::tempdir().expect("a folder"));
-        let node = kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]);
-        let on_node = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [node] });
-        let mut items = vec![json!({
-            "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": "quorate-year" },
-            "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer",
-        })];
-        for number in 0..Self::NUMBER {
-            let folder = volumes.0.path().join(number.to_string());
-            fs::create_dir(&folder).expect("the folder is ours");
-            items.push(json!({
-                "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": format!("quorate-year-{number}") },
-                "spec": {
-                    "capacity": { "storage": "64Gi" }, "accessModes": ["ReadWriteOnce"],
-                    "storageClassName": "quorate-year", "local": { "path": folder },
-                    "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [on_node] }] } },
-                },
-            }));
-        }
-        let file = volumes.0.path().join("volumes.json");
-        fs::write(&file, json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string())
-            .expect("the folder is ours");
-        kubectl(&["apply", "-f", file.to_str().expect("is UTF-8")]);
-        volumes
-    }
-}
-
-impl Drop for Volumes {
-    fn drop(&mut self) {
-        let file = self.0.path().join("volumes.json");
-        let _ = Command::new("kubectl").args(["delete", "--wait=false", "-f"]).arg(file).status();
-    }
-}
+/// No volume is used twice, so each successor and each new group needs new ones.
+const VOLUMES: usize = 48;
 
 struct Cluster {
     platform: Deployed,
@@ -115,7 +77,7 @@ impl Site for Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_are_told_the_truth_for_a_year_in_kubernetes() {
-    let _volumes = Volumes::create();
+    let _volumes = Volumes::create("quorate-year", VOLUMES);
     let platform = Deployed::start(CONFIG, None).await;
     let door = watch::Sender::new(Door { url: Some(GATEWAY.into()), setbacks: 0 });
     live(&Cluster { platform, door, lost: RefCell::default() }).await;
