@@ -314,10 +314,10 @@ impl Gateway {
         }
     }
 
-    /// Checks that records and store answer.
+    /// Checks that records and store answer. Counting records would take longest under load, when all gateways are needed.
     async fn engine_answers(&self) -> Result<(), Problem> {
         let ask = async {
-            self.engine.records().accepted().await?;
+            self.engine.records().get(uuid::Uuid::nil()).await?;
             self.engine.store().get(SETS).await?;
             Ok(())
         };
