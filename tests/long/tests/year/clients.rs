@@ -15,9 +15,6 @@ use tokio::{sync::watch, task::JoinSet};
 /// The number of clients that always have a request under way.
 const CLIENTS: u64 = 6;
 
-/// The number of slow calls in a rush.
-const RUSH: usize = 16;
-
 /// How long a client pauses after the platform has turned it away.
 const BACK_OFF: Duration = Duration::from_millis(200);
 
@@ -168,9 +165,9 @@ impl Clients {
         self.shared.notes().clone()
     }
 
-    /// Sends many slow calls at once.
-    pub(super) fn rush(&self, bank: usize) {
-        for _ in 0..RUSH {
+    /// Sends this many slow calls at once.
+    pub(super) fn rush(&self, bank: usize, count: usize) {
+        for _ in 0..count {
             let order = Order::call(format!("rush-{}", uuid::Uuid::now_v7()), bank, "crawl", false);
             let shared = Arc::clone(&self.shared);
             self.tasks.lock().expect("nobody panics with it").spawn(async move { shared.make(order).await });

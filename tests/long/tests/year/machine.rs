@@ -161,6 +161,7 @@ impl Machine {
 
 impl Site for Machine {
     const PATIENCE: Duration = PATIENCE;
+    const RUSH: usize = 16;
 
     fn door(&self) -> watch::Receiver<Door> {
         self.door.subscribe()

@@ -181,7 +181,7 @@ impl<'a, S: Site> Operator<'a, S> {
             _ => is_of(one, "replica", bank) && one.index.is_some_and(|index| index as usize == chance % 4),
         };
         let most = match kind {
-            Mishap::Rush => return self.clients.rush(bank),
+            Mishap::Rush => return self.clients.rush(bank, S::RUSH),
             Mishap::Clock(offset) => return self.machine().set_clock(offset),
             Mishap::KillReplicas => 2 + chance % 3,
             _ => 1,

@@ -19,6 +19,9 @@ pub(crate) trait Site {
     /// The time limit for a repair, and for an outcome.
     const PATIENCE: Duration;
 
+    /// The number of slow calls in a rush.
+    const RUSH: usize;
+
     fn door(&self) -> watch::Receiver<Door>;
 
     /// Kills a process, and returns whether it was running.
