@@ -12,6 +12,7 @@ use quorate_transport::{
     tls::Role,
 };
 use serde::{Deserialize, Serialize};
+use std::path::Path;
 use zeroize::Zeroizing;
 
 /// Starts and stops pods.
@@ -38,6 +39,10 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     /// When the backend can't be reached.
     async fn tell(&self, pod: &str, message: ToPod) -> Result<(), BackendError>;
+
+    /// Sends a pod the module in this file, unless it has got one. Another cluster service may have started the pod, and
+    /// ended before it could connect. Pods on this machine read the file themselves.
+    fn send_module(&self, _pod: &str, _file: &Path) {}
 
     /// The running pods.
     ///

@@ -45,6 +45,7 @@ use quorate_transport::{
 use secrets::{CertifyError, Secrets};
 use std::{
     collections::BTreeSet,
+    path::Path,
     sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
@@ -304,6 +305,10 @@ impl Backend for KubernetesBackend {
     async fn tell(&self, pod: &str, message: ToPod) -> Result<(), BackendError> {
         self.incarnations.lock().tell(pod, &message);
         Ok(())
+    }
+
+    fn send_module(&self, pod: &str, file: &Path) {
+        self.incarnations.lock().send_module(pod, file);
     }
 
     /// Returns the pods that the watch has reported, as soon as its first list is complete. This avoids

@@ -234,6 +234,15 @@ impl Cluster {
         Ok(())
     }
 
+    /// Sends a pod that is starting its module. If that is gone, the pod fails to start in time.
+    pub(super) async fn send_module(&self, set: &SetRecord, pod: &str) {
+        let Some(Code { version, .. }) = &set.deployed else { return };
+        match self.provide(version).await {
+            Ok(()) => self.backend.send_module(pod, &self.content_file(&version.sha256)),
+            Err(error) => tracing::warn!(%pod, %error, "can't send a module to a pod"),
+        }
+    }
+
     async fn provide_content(&self, sha256: &str, bytes: usize) -> Result<(), ClusterError> {
         let path = self.content_file(sha256);
         if tokio::fs::try_exists(&path).await.unwrap_or(false) {

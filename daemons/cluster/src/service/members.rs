@@ -69,6 +69,7 @@ impl Cluster {
                 if let PodEvent::Started { pod, .. } = event
                     && after.member(pod).is_some_and(|member| member.state == MemberState::Starting)
                 {
+                    self.send_module(after, pod).await;
                     self.tell_secrets(after, pod).await?;
                 }
             }

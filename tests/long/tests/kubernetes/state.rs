@@ -39,6 +39,20 @@ async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
     }
     assert_eq!(call("balance", "ada").await, "70");
 
+    // A worker that one cluster service has ordered gets its module from the next one.
+    let (worker, node) = (format!("{SET},app.kubernetes.io/component=worker"), "-lkubernetes.io/hostname");
+    let former = platform.pods(&worker);
+    kubectl(&["cordon", node]);
+    platform.kill_one(&worker);
+    let ordered = eventually_within(PATIENCE, "a worker that waits for a node", || async {
+        platform.pods(&worker).into_iter().find(|pod| !former.contains(pod))
+    })
+    .await;
+    platform.pods("app.kubernetes.io/component=cluster").iter().for_each(|pod| platform.kill(pod));
+    kubectl(&["uncordon", node]);
+    assert_eq!(call("balance", "ada").await, "70");
+    assert_eq!(platform.pods(&worker), [ordered]);
+
     let lost = claims().remove(0);
     kubectl(&["-n", "quorate", "delete", &lost, "--wait=false"]);
     let index = "-o=jsonpath={.metadata.labels.quorate\\.io/index}";

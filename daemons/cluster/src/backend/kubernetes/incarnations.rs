@@ -17,7 +17,7 @@ use quorate_transport::{
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 use tokio::{
@@ -330,10 +330,21 @@ impl Incarnations {
         std::mem::replace(&mut self.incarnations.get_mut(object)?.stopping, how)
     }
 
+    fn latest(&self, pod: &str) -> Option<&Incarnation> {
+        let of_pod = self.incarnations.values().filter(|entry| entry.pod == pod && !entry.is_over());
+        of_pod.max_by_key(|entry| entry.incarnation)
+    }
+
+    /// Sends a module to the latest incarnation of a pod, unless it was started with one.
+    pub(super) fn send_module(&self, pod: &str, file: &Path) {
+        if let Some(entry) = self.latest(pod).filter(|entry| entry.module.borrow().is_none()) {
+            entry.module.send_replace(Some(file.into()));
+        }
+    }
+
     /// Sends a message to the latest incarnation of a pod.
     pub(super) fn tell(&self, pod: &str, message: &ToPod) {
-        let of_pod = self.incarnations.values().filter(|entry| entry.pod == pod && !entry.is_over());
-        if let Some(entry) = of_pod.max_by_key(|entry| entry.incarnation) {
+        if let Some(entry) = self.latest(pod) {
             let kind = std::mem::discriminant(message);
             entry.to_pod.send_modify(|all| {
                 all.retain(|before| std::mem::discriminant(before) != kind);
