@@ -10,6 +10,7 @@ use std::{
     fs::{self, File},
     path::{Path, PathBuf},
     process::Stdio,
+    time::Duration,
 };
 use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, process::Command};
@@ -148,14 +149,19 @@ impl Data {
 
     /// Runs a command and returns its output.
     pub async fn run(&self, arguments: &[&str]) -> Output {
-        finish(self.command(arguments), arguments, None).await
+        self.run_within(PATIENCE, arguments).await
+    }
+
+    /// Runs a command that may take longer.
+    pub async fn run_within(&self, patience: Duration, arguments: &[&str]) -> Output {
+        finish(self.command(arguments), arguments, None, patience).await
     }
 
     /// Runs a command with this standard input and returns its output.
     pub async fn run_with_input(&self, arguments: &[&str], input: &str) -> Output {
         let mut command = self.command(arguments);
         command.stdin(Stdio::piped());
-        finish(command, arguments, Some(input)).await
+        finish(command, arguments, Some(input), PATIENCE).await
     }
 
     /// Runs a command that must succeed, and returns its standard output.
@@ -189,7 +195,7 @@ impl Data {
     ///
     /// # Panics
     /// When a process still does after `within`.
-    pub async fn deserted(&self, within: std::time::Duration) {
+    pub async fn deserted(&self, within: Duration) {
         let deserting = async {
             while let Some(left) = self.processes().first() {
                 process::ended(left.pid).await;
@@ -217,7 +223,7 @@ impl Drop for Data {
     }
 }
 
-async fn finish(mut command: Command, arguments: &[&str], input: Option<&str>) -> Output {
+async fn finish(mut command: Command, arguments: &[&str], input: Option<&str>, patience: Duration) -> Output {
     let running = async {
         let mut child = command.spawn().expect("the binary was just built");
         if let (Some(input), Some(mut stdin)) = (input, child.stdin.take()) {
@@ -226,8 +232,8 @@ async fn finish(mut command: Command, arguments: &[&str], input: Option<&str>) -
         }
         child.wait_with_output().await.expect("its pipes are ours")
     };
-    let Ok(output) = tokio::time::timeout(PATIENCE, running).await else {
-        panic!("quorate {arguments:?} has not ended within {PATIENCE:?}");
+    let Ok(output) = tokio::time::timeout(patience, running).await else {
+        panic!("quorate {arguments:?} has not ended within {patience:?}");
     };
     Output {
         code: output.status.code(),

@@ -112,7 +112,8 @@ impl<'a, S: Site> Operator<'a, S> {
     }
 
     async fn run(&self, arguments: &[&str]) -> Output {
-        let output = self.desk.run(&[arguments, &["--url", &self.url().await]].concat()).await;
+        let output =
+            self.desk.run_within(S::PATIENCE, &[arguments, &["--url", &self.url().await]].concat()).await;
         if output.code != Some(0) {
             println!("    quorate {}: {}", arguments.join(" "), output.stderr.trim_end());
         }
