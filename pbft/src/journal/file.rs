@@ -6,7 +6,7 @@ use std::{
     io::{self, Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
     thread,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use bytes::Bytes;
@@ -158,6 +158,8 @@ pub struct Journal {
 struct Folder {
     path: PathBuf,
     file: File,
+    /// The time of its last change when a segment was last looked for.
+    changed: Option<SystemTime>,
 }
 
 #[derive(Debug)]
@@ -310,10 +312,7 @@ impl Journal {
             if self.sync == SyncPolicy::Data {
                 file.sync_data().map_err(io_at(path))?;
             }
-            // A deleted file can still be written and synced, but no restart would find these records.
-            if !fs::exists(&*path).map_err(io_at(path))? {
-                return Err(JournalFailed::Missing { path: self.folder.path.clone() });
-            }
+            self.folder.expect(path)?;
             self.pending.clear();
             self.pending.shrink_to(PENDING_BYTES_KEPT);
         }
@@ -402,6 +401,19 @@ fn create_directory(directory: &Path) -> Result<(), JournalFailed> {
 }
 
 impl Folder {
+    /// Fails if a segment was deleted. It could still be written and synced, but no restart would find its records.
+    ///
+    /// The segment is only looked at if the folder has changed: Linux gives a file a finer timestamp after each `stat`, which
+    /// makes the next sync slower.
+    fn expect(&mut self, segment: &Path) -> Result<(), JournalFailed> {
+        let changed = self.file.metadata().and_then(|about| about.modified()).ok();
+        if (changed.is_none() || changed != self.changed) && !fs::exists(segment).map_err(io_at(segment))? {
+            return Err(JournalFailed::Missing { path: self.path.clone() });
+        }
+        self.changed = changed;
+        Ok(())
+    }
+
     fn lock(path: &Path) -> Result<Self, JournalFailed> {
         let file = File::open(path).map_err(io_at(path))?;
         let began = Instant::now();
@@ -412,7 +424,7 @@ impl Folder {
             }
             thread::sleep(LOCK_TIMEOUT / 200);
         }
-        Ok(Self { path: path.to_owned(), file })
+        Ok(Self { path: path.to_owned(), file, changed: None })
     }
 
     /// Creates a segment with its header atomically.
@@ -533,6 +545,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let setup = setup(directory.path(), true);
         let (mut journal, ..) = Journal::open(&setup, OWNER).unwrap();
+        append(&mut journal, 1);
+        // A clock with coarse ticks could give the deletion the time of the creation.
+        journal.folder.file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        journal.commit().unwrap();
         fs::remove_dir_all(&setup.path).unwrap();
         append(&mut journal, 1);
         assert!(matches!(journal.commit(), Err(JournalFailed::Missing { .. })));

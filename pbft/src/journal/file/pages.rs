@@ -59,7 +59,7 @@ impl Journal {
         let (journal, first, records) = Self::read(setup, owner, true)?;
         let path = journal.folder.path.clone();
         let file = journal.folder.file.try_clone().map_err(io_at(&path))?;
-        let files = PageFolder { folder: Folder { path, file }, open: None };
+        let files = PageFolder { folder: Folder { path, file, changed: None }, open: None };
         let (store, mut copy) = PageStore::open(files, scope, first, &records)?;
         if let Some(within) = last_copy(&records).filter(|copy| records[copy.clone()].iter().any(has_pages)) {
             copy = journal.read_copy(first.0 + within.start as u64..first.0 + within.end as u64, &scope)?;
