@@ -142,6 +142,21 @@ fn a_replica_with_all_batches_executes_them_in_place_of_fetching_the_state() {
 }
 
 #[test]
+fn a_backup_whose_window_opens_late_asks_at_once_for_what_it_has_ignored() {
+    let mut group = Group::new(SECOND, [1, 1, 1, 3]);
+    for batch in 0..21 {
+        group.submit(0, batch > 0, Options::default());
+        group.run_for(if batch == 15 { SECOND } else { 10 * MILLISECOND });
+    }
+    let executed = |group: &Group| group.cluster.replica(ReplicaId(3)).expect("it is up").executed();
+    while executed(&group) == Sequence(0) {
+        group.run_for(MILLISECOND);
+    }
+    group.run_for(10 * MILLISECOND);
+    assert_eq!(executed(&group), Sequence(21));
+}
+
+#[test]
 fn a_slow_read_is_sent_once_and_holds_up_nothing() {
     let mut group = Group::new(5 * SECOND, [1, 2, 1, 3]);
     group.submit(0, false, READ);
