@@ -77,10 +77,12 @@ async fn listing_a_large_state_stores_nothing() {
     let file = platform.data.file("large.jsonl", &lines).to_str().expect("is UTF-8").to_owned();
     platform.data.answer(&["functions", "restore", "counter", &file]).await;
     assert!(platform.data.run(&["state", "counter", "--json"]).await.stdout == lines);
-    let data = platform.stop().await;
-    let size = |name| fs::metadata(data.path().join("platform").join(name)).map_or(0, |file| file.len());
-    let stored = size("quorate.db") + size("quorate.db-wal");
-    assert!((1..lines.len() as u64).contains(&stored), "{stored}");
+    // The live database has a WAL of a fixed size.
+    let copy = Data::empty();
+    platform.data.answer(&["backup", copy.path().to_str().expect("is UTF-8")]).await;
+    let stored = fs::metadata(copy.path().join("platform/quorate.db")).expect("was written").len();
+    assert!(stored < lines.len() as u64, "{stored}");
+    platform.stop().await;
 }
 
 #[tokio::test]
