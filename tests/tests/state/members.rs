@@ -68,8 +68,12 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
 
     let platform = Platform::up_on(data, BYZANTINE).await;
     assert!(stopped(&platform).await.contains("3 of the 4 replicas"));
-    let refused = platform.post("/v1/functions/counter.add?wait=60", "[0]").await;
-    assert_eq!((refused.status, &refused.json()["kind"]), (503, &"stopped".into()));
+    // The gateway learns it from the function's record, which follows that of the set.
+    eventually("that calls are refused", || async {
+        let answer = platform.post("/v1/functions/counter.value?wait=0", "[0]").await;
+        (answer.status == 503).then(|| assert_eq!(answer.json()["kind"], "stopped"))
+    })
+    .await;
     let said = platform.data.answer(&["functions", "recover", "counter", &old]).await;
     assert!(said.contains("a surviving replica") && said.contains("is lost"), "{said}");
     assert_eq!(platform.result("counter.add(0)").await, "3");
