@@ -123,6 +123,12 @@ fn backups_whose_windows_open_late_keep_their_primary() {
     succeeds(include_str!("schedules/windows_that_open_late.txt"));
 }
 
+/// The client's quorum has a replica that skipped the operation by a state transfer, and one that it had spared.
+#[test]
+fn a_remark_arrives_although_the_answer_of_a_spared_replica_is_needed() {
+    succeeds(include_str!("schedules/remark_of_a_spared_replica.txt"));
+}
+
 /// The requests of a burst wait for one another, while the primary has as many unfinished batches as it may.
 #[test]
 fn a_burst_after_a_quiet_time_does_not_depose_the_primary() {

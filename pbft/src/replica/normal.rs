@@ -357,6 +357,8 @@ impl<S: Service> Replica<S> {
             let mut answers = Vec::with_capacity(group.len());
             let mut bytes = 0;
             for operation in group {
+                // A spared replica sends its remark, too: it may be asked for its answer later, and keeps no remarks.
+                self.send_remark(client, incarnation, operation.timestamp, &operation.remark);
                 let request = &batch.requests[operation.request];
                 let is_spared = request.body.spared(&self.group) == Some(self.me) && !self.is_primary();
                 if is_spared && !self.was_asked(request) {
@@ -366,7 +368,6 @@ impl<S: Service> Replica<S> {
                 let Some(answer) = self.execution.table().answer(client, operation.timestamp, full) else {
                     continue; // a later request of the same batch raised the floor above it
                 };
-                self.send_remark(client, incarnation, operation.timestamp, &operation.remark);
                 bytes += answer.weight();
                 answers.push(answer);
                 if bytes >= REPLY_BYTES {
