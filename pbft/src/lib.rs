@@ -67,7 +67,8 @@
 //!   that was paused or disconnected takes part again as soon as it receives messages. Clocks may be wrong, and may
 //!   be set at any time.
 //! * **Bounds**: the [`Limits`] bound memory, whatever peers and clients send. After a restart, a replica
-//!   executes again the operations since the last copy of the state: about 5 s of work with `runtime`.
+//!   executes again the operations since the last copy of the state: about 5 s of work with `runtime`, and more if
+//!   operations are slow and replicas far apart.
 //! * **Upgrades**: the operator can upgrade one replica after the other while the group is running. All
 //!   replicas switch to a new version of the service at the same batch ([`Service::versions`]).
 //!

@@ -427,7 +427,7 @@ impl<S: Service> Replica<S> {
         let (doubts, batch) = (message.doubts().to_vec(), message.batch());
         let message = message.into_received();
         let Unverified { sender, body, bytes, proof } = message;
-        if self.is_halted() && !matches!(body, Message::Status(_)) {
+        if self.is_halted() && !matches!(body, Message::Status(_) | Message::Versions(_)) {
             return self.put_aside(Ignored::Halted);
         }
         match (sender, body) {
@@ -469,7 +469,9 @@ impl<S: Service> Replica<S> {
                     Message::Want(message) => self.on_want(from, message),
                     Message::Body(message) => self.on_body(message),
                     Message::Committed(message) => self.on_committed(from, message),
-                    Message::Versions(message) => self.on_versions(from, message),
+                    Message::Versions(message) => {
+                        self.on_versions(from, message, wire::added::reached_in_versions(&bytes));
+                    }
                     Message::Request(_) | Message::Reply(_) | Message::Busy(_) | Message::Seal(_) => {
                         self.put_aside(Ignored::NotForUs);
                     }

@@ -75,7 +75,7 @@ pub trait Service {
     /// an operation.
     ///
     /// A change that affects any result or state needs a new version. Upgrade one replica after the other,
-    /// while the group is running. Once 2f+1 replicas support the new version, the whole group switches to
+    /// while the group is running. Once the primary and 2f others support the new version, the whole group switches to
     /// it at the same batch, and replicas without it stop until they are upgraded. You can remove the code
     /// for a version when no journal needs it any more
     /// ([`Replica::oldest_version`](crate::Replica::oldest_version)); each replica writes a copy of its

@@ -262,3 +262,58 @@ fn an_empty_batch_switches_the_version_only_for_builds_that_support_it() {
     net.run_for(5 * SECOND);
     assert_eq!(net.replicas[3].state().page(1), 2u64.to_be_bytes());
 }
+
+/// Three replicas have executed a step that panics, and the fourth one does not have its version.
+fn after_a_failed_step(mut lose: impl FnMut(u32, u32, &Message) -> bool + 'static) -> Net<Sum> {
+    let mut net = Net::new(setup(), [(); 4].map(|()| sum(0..=0)), None);
+    assert_eq!(add(&mut net, SECOND), Some(1));
+    net.filter(move |from, to, message| !lose(from, to, message));
+    (0..3).for_each(|id| net.restart(id, Sum { versions: 0..=1, broken: Some(1) }));
+    net.run_for(3 * SECOND);
+    assert_eq!(add(&mut net, SECOND), Some(2));
+    net.run_for(10 * SECOND);
+    net
+}
+
+#[test]
+fn a_replica_with_the_former_build_goes_on_after_a_failed_step() {
+    let mut net = after_a_failed_step(|_, _, _| false);
+    assert_eq!(net.replicas[3].readiness(net.now), Readiness::Ready);
+    net.restart(3, sum(0..=0));
+    net.filter(|from, to, _| from != 1 && to != 1);
+    assert_eq!(add(&mut net, 5 * SECOND), Some(3));
+}
+
+#[test]
+fn one_replica_cannot_make_another_one_leave_out_a_step() {
+    let net = after_a_failed_step(|from, to, message| {
+        matches!(message, Message::Versions(_)) && from > 0 && to == 3
+    });
+    assert_eq!(net.replicas[3].missing_version(), Some(1));
+}
+
+/// Replicas that have gone on to a later version prove nothing about the step before it.
+#[test]
+fn a_replica_stays_outdated_when_a_later_step_has_worked() {
+    let mut net = after_a_failed_step(|_, to, message| matches!(message, Message::Versions(_)) && to == 3);
+    (0..3).for_each(|id| net.restart(id, sum(0..=2)));
+    net.run_for(3 * SECOND);
+    assert_eq!(add(&mut net, 5 * SECOND), Some(3));
+    net.filter(|_, _, _| true);
+    net.run_for(10 * SECOND);
+    assert_eq!((net.replicas[0].version(), net.replicas[3].missing_version()), (2, Some(1)));
+}
+
+/// Its step works, so it must not execute the batch.
+#[test]
+fn a_mended_build_agrees_with_the_group_although_it_has_missed_the_failed_step() {
+    for is_away in [false, true] {
+        let mut net = after_a_failed_step(move |from, to, _| is_away && (from == 3 || to == 3));
+        net.restart(3, sum(0..=2));
+        net.filter(|_, _, _| true);
+        net.run_for(10 * SECOND);
+        assert_eq!(versions(&net), [0].into());
+        net.filter(|from, to, _| from != 1 && to != 1);
+        assert_eq!(add(&mut net, 5 * SECOND), Some(3));
+    }
+}

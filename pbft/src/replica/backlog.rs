@@ -74,6 +74,13 @@ impl Backlog {
         self.clients.entry(client).and_modify(|ahead| ahead.has_asked = true);
     }
 
+    /// Removes the switch of versions from the batch that waits behind this many others, if there is one.
+    pub(super) fn leave_out_step(&mut self, behind: u64) {
+        if let Some((batch, _)) = usize::try_from(behind).ok().and_then(|index| self.batches.get_mut(index)) {
+            batch.version = 0;
+        }
+    }
+
     /// Notes the requests of the next batch, and returns the operations that it will execute.
     fn plan(&mut self, table: &Table, sequence: Sequence, batch: &Batch) -> Vec<NewlyExecuted> {
         let mut fresh = Vec::with_capacity(batch.requests.len());
@@ -182,7 +189,7 @@ impl<S: Service> Replica<S> {
             let (batch, _) = self.backlog.batches.pop_front().expect("found above");
             self.execute(&batch, None, false);
         }
-        while let Some(batch) = self.next_committed() {
+        while let Some(batch) = self.committed_batch(self.committed().next()) {
             if !self.backlog.is_empty() || !self.is_quick(&batch) {
                 self.add_to_backlog(batch);
             } else if self.execution.admits(&batch) {
@@ -193,8 +200,8 @@ impl<S: Service> Replica<S> {
         }
     }
 
-    fn next_committed(&self) -> Option<Batch> {
-        let sequence = self.committed().next();
+    /// A batch that is committed, as it has to be executed.
+    pub(super) fn committed_batch(&self, sequence: Sequence) -> Option<Batch> {
         let slot = self.log.slot(sequence)?;
         let batch = match (&slot.learned, &slot.proposal) {
             (Learned::Durable(batch), _) => batch,

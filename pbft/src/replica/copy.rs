@@ -192,6 +192,12 @@ impl<S: Service> Replica<S> {
         }
     }
 
+    /// Brings the first checkpoint forward that covers this batch.
+    pub(super) fn hurry_to_checkpoint_of(&mut self, sequence: Sequence) {
+        let checkpoint = Sequence(sequence.0.next_multiple_of(self.configuration.limits.checkpoint_period));
+        self.copies.hurried = self.copies.hurried.max(checkpoint);
+    }
+
     /// Whether the batch belongs to a checkpoint that was brought forward.
     pub(super) fn is_hurried(&self, sequence: Sequence) -> bool {
         sequence <= self.copies.hurried

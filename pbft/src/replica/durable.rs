@@ -44,11 +44,13 @@ pub(super) struct Outbox {
     /// The records that rely on a state which the page store does not have yet. The window bounds them, like all
     /// records that are not durable.
     held: Option<Vec<Action>>,
+    /// The actions that were waiting when the replica halted, in case it goes on.
+    put_off: Vec<AfterDurable>,
 }
 
 impl Outbox {
     pub(super) fn new(journal: bool) -> Self {
-        Self { journal, last: JournalPosition(0), waiting: VecDeque::new(), held: None }
+        Self { journal, last: JournalPosition(0), waiting: VecDeque::new(), held: None, put_off: Vec::new() }
     }
 
     /// Holds the next records back.
@@ -124,10 +126,16 @@ impl<S: Service> Replica<S> {
         self.finish_waiting_transfer();
     }
 
+    /// Continues after a halt.
+    pub(super) fn end_halt(&mut self) {
+        std::mem::take(&mut self.outbox.put_off).into_iter().for_each(|then| self.act(then));
+        self.execute_committed();
+    }
+
     fn act(&mut self, then: AfterDurable) {
         if self.is_halted() && !matches!(then, AfterDurable::SendCheckpoint(..) | AfterDurable::Truncate(..))
         {
-            return;
+            return self.outbox.put_off.push(then);
         }
         match then {
             AfterDurable::SendProposal(view, sequence) => self.proposal_is_durable(view, sequence),

@@ -119,6 +119,11 @@ impl<S: Service> Execution<S> {
         self.missing.is_none()
     }
 
+    /// The next batches may need no other version after all.
+    pub(super) fn resume(&mut self) {
+        self.missing = None;
+    }
+
     pub(super) fn service(&self) -> &S {
         &self.service
     }

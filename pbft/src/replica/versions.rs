@@ -15,11 +15,15 @@
 //!   version. This needs both versions, even if the batch is empty.
 //! * *when the step of migration panics*: the former version stays, and this process counts as one without
 //!   the new one. Record that, so that a restart leaves the step out: a build that has mended it would reach
-//!   another state than the group did.
+//!   another state than the group did. For the same reason, bring the next checkpoint forward, so that replicas that were
+//!   away fetch the state and do not execute the batch. From then on, send VERSIONS with each STATUS, with the last
+//!   executed batch and the version after it.
 //! * *when a checkpoint after it is stable, but the journal begins with a state of a former version*: copy
 //!   the state (`copy`), so that a restart with a later build does not need the old version.
 //! * *when the next batch or a transferred state needs a version that this build does not support*: stop and
 //!   report it. A newer build can continue from the journal.
+//! * *when f+1 replicas have executed that batch and still have this replica's version*: its step has failed. Record that, and
+//!   go on.
 //!
 //! The version is part of the replicated state, so a restart executes each batch of the journal with its
 //! original version.
@@ -27,18 +31,27 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use super::Replica;
+use super::{Action, Replica};
 use crate::backup::Backup;
-use crate::crypto::Digest;
+use crate::crypto::{Digest, Principal};
 use crate::group::{ReplicaId, Sequence};
 use crate::journal::{JournalPosition, Record};
-use crate::message::{Batch, Message, Versions};
+use crate::message::{Batch, Message, Versions, wire::added};
 use crate::service::{Service, State};
 use crate::time::Instant;
 
-/// The newest version that each other replica supports, and when it said so.
+/// The last VERSIONS of each other replica.
 #[derive(Debug, Default)]
-pub(super) struct PeerVersions(BTreeMap<ReplicaId, (u32, Instant)>);
+pub(super) struct PeerVersions(BTreeMap<ReplicaId, Told>);
+
+#[derive(Debug)]
+struct Told {
+    /// The newest version that it supports.
+    newest: u32,
+    /// A batch that it has executed, and the version after it.
+    reached: Option<(Sequence, u32)>,
+    at: Instant,
+}
 
 /// The batches whose step of migration panicked, and whether the journal says so. An entry is added only above
 /// the low watermark, and then those below it are removed.
@@ -96,21 +109,54 @@ impl<S: Service> Replica<S> {
 
     /// Sends VERSIONS.
     pub(super) fn tell_versions(&mut self) {
-        if self.can_upgrade() {
-            let newest = self.execution.newest();
-            self.broadcast(Message::Versions(Versions { newest }));
+        let versions = Versions { newest: self.execution.newest() };
+        if !self.failed_steps.0.is_empty() && self.may_answer() {
+            let bytes = added::encode_versions(&versions, (self.executed(), self.version()));
+            let message =
+                Message::Versions(versions).proven_as(bytes, &self.keychain, Principal::Replica(self.me));
+            self.actions.push_back(Action::Broadcast { message });
+        } else if self.can_upgrade() {
+            self.broadcast(Message::Versions(versions));
         }
     }
 
-    pub(super) fn on_versions(&mut self, from: ReplicaId, message: Versions) {
-        self.abilities.0.insert(from, (message.newest, self.now));
+    pub(super) fn on_versions(
+        &mut self,
+        from: ReplicaId,
+        message: Versions,
+        reached: Option<(Sequence, u32)>,
+    ) {
+        self.abilities.0.insert(from, Told { newest: message.newest, reached, at: self.now });
+        if self.missing_version().is_some() {
+            self.skip_failed_steps();
+        }
+    }
+
+    /// Leaves out the switches of versions that have failed on the other replicas, and goes on.
+    fn skip_failed_steps(&mut self) {
+        let reached = self.abilities.0.values().filter_map(|told| told.reached);
+        let mut same: Vec<_> = reached.filter(|(_, version)| *version == self.version()).collect();
+        same.sort_unstable_by(|a, b| b.cmp(a));
+        let Some((until, _)) = same.get(self.group.f() as usize) else { return };
+        for sequence in (self.executed().next().0..=until.0.min(self.log.high().0)).map(Sequence) {
+            if let Some(batch) = self.committed_batch(sequence)
+                && batch.version > self.version()
+            {
+                self.note_failed_step(sequence, batch.version);
+                self.backlog.leave_out_step(sequence.0 - self.executed().next().0);
+                self.execution.resume();
+            }
+        }
+        if !self.is_halted() {
+            self.end_halt();
+        }
     }
 
     /// The newest version that 2f+1 replicas support, or the current one.
     fn newest_of_quorum(&self) -> u32 {
         let patience = self.settings.view_timeout_max;
-        let heard = self.abilities.0.values().filter(|(_, at)| self.now.since(*at) <= patience);
-        let mut newest: Vec<_> = heard.map(|(newest, _)| *newest).chain([self.execution.newest()]).collect();
+        let heard = self.abilities.0.values().filter(|told| self.now.since(told.at) <= patience);
+        let mut newest: Vec<_> = heard.map(|told| told.newest).chain([self.execution.newest()]).collect();
         newest.sort_unstable_by(|a, b| b.cmp(a));
         newest
             .get(self.group.quorum() as usize - 1)
@@ -154,6 +200,7 @@ impl<S: Service> Replica<S> {
         if version > self.version() {
             self.failed_steps.0 = self.failed_steps.0.split_off(&self.log.low());
             self.failed_steps.0.insert(sequence, false);
+            self.hurry_to_checkpoint_of(sequence);
             if !self.checkpoints.is_replaying() {
                 self.record_failed_steps();
             }

@@ -84,7 +84,8 @@ pub struct ReplicaSetup {
     /// The longest time that a restart may need to execute the operations in the journal again, without reading
     /// the state itself. The replica measures how long they take, and copies its state into the journal in time.
     /// Smaller values make restarts shorter, but write pages that keep changing more often. A restart may take longer if single
-    /// batches do. Default: 5 s.
+    /// batches do, or if the replicas are far apart: only a checkpoint can be copied, and each batch up to it takes a round of
+    /// messages. Default: 5 s.
     pub replay_max: Duration,
     /// Changes the replica's messages, for tests with replicas that lie.
     #[cfg(feature = "sim")]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::fields::{Encoded, Reader, put_content, put_number};
 use crate::group::{ReplicaId, Sequence, Timestamp};
-use crate::message::{Reply, Request, Status};
+use crate::message::{Reply, Request, Status, Versions};
 
 /// The fields of a STATUS.
 const CLOCK: u8 = 6;
@@ -19,6 +19,8 @@ const REMARK: u8 = 5;
 const READING: u8 = 6;
 /// The field of a REQUEST.
 const PIN: u8 = 11;
+/// The field of VERSIONS.
+const REACHED: u8 = 2;
 
 /// The most echoes in a STATUS. With more, other builds would take it for padded.
 pub(crate) const ECHOES_MAX: usize = 6;
@@ -111,4 +113,16 @@ pub(crate) fn encode_pinned(request: &Request, position: Sequence) -> Bytes {
 /// The batch that an encoded read is pinned to.
 pub(crate) fn pin_in_request(bytes: &Bytes) -> Option<Sequence> {
     number(bytes, PIN).map(Sequence)
+}
+
+/// The encoded body of VERSIONS with the last batch that its sender has executed, and the service's version after it.
+pub(crate) fn encode_versions(versions: &Versions, reached: (Sequence, u32)) -> Bytes {
+    let mut out = versions.encode().to_vec();
+    put_content(REACHED, &reached, &mut out);
+    out.into()
+}
+
+/// That batch and that version in encoded VERSIONS.
+pub(crate) fn reached_in_versions(bytes: &Bytes) -> Option<(Sequence, u32)> {
+    content(bytes, REACHED)
 }
