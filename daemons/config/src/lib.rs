@@ -388,6 +388,14 @@ pub(crate) const POD_START_ON_KUBERNETES: Duration = Duration::from_secs(120);
 /// about a replica costs its whole worker set.
 pub(crate) const PROBE_EVERY_ON_KUBERNETES: Duration = Duration::from_secs(1);
 
+impl Timeouts {
+    /// The age from which an unfinished request may be put on the inbound queue a second time.
+    #[must_use]
+    pub fn stuck(&self) -> Duration {
+        2 * self.lease
+    }
+}
+
 impl Default for Timeouts {
     fn default() -> Self {
         Self {

@@ -55,7 +55,7 @@ const REST: Duration = Duration::from_millis(500);
 pub(crate) struct InboundMessage {
     /// The ID of the request's record.
     pub(crate) id: Uuid,
-    /// The gateway that waits for the outcome; `None` for requests that a sweep has sent again.
+    /// The gateway that waits for the outcome; `None` if this is not the request's first message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reply_to: Option<String>,
 }
@@ -243,7 +243,8 @@ impl Inbound {
             None
         };
         let is_stored = progress.is_some();
-        let origin = Origin { id: ticket.id, accepted_ms: record.accepted_ms, is_again };
+        let alone_until = (!is_again).then(|| accepted + self.config.timeouts.stuck());
+        let origin = Origin { id: ticket.id, accepted_ms: record.accepted_ms, alone_until };
         match (self.plan(origin, &record.request, progress).await, failure) {
             (Ok(work), None) => {
                 if let Some(failure) = self.lacks_signers(&work) {

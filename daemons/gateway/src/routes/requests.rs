@@ -71,7 +71,8 @@ pub(super) async fn submit(
     let deadline_ms = accepted_ms.saturating_add(millis(gateway.config.timeouts.request));
     let expires_ms = deadline_ms.saturating_add(millis(gateway.config.timeouts.keep));
     let new = NewRecord { id, request: request.clone(), deadline_ms, expires_ms };
-    let created = gateway.engine.accept(new, &*gateway.inbound, gateway.inbound_message(id)).await?;
+    let message = inbound_message(id, Some(gateway.outbound.as_str()));
+    let created = gateway.engine.accept(new, &*gateway.inbound, message).await?;
     tracing::debug!(request = %id, repeated = created != Created::New, "accepted");
     let record = match created {
         Created::New => Record { id, request, accepted_ms, deadline_ms, expires_ms, outcome: None },
@@ -226,24 +227,24 @@ pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-impl Gateway {
-    /// The message to the schedulers: `{"id": …, "reply_to": …}`.
-    fn inbound_message(&self, id: Uuid) -> Bytes {
-        #[derive(serde::Serialize)]
-        struct Message<'a> {
-            id: Uuid,
-            reply_to: &'a str,
-        }
-        let message = Message { id, reply_to: self.outbound.as_str() };
-        serde_json::to_vec(&message).expect("plain strings serialise").into()
+/// The message to the schedulers. Only a request's first one has `reply_to`, by which they tell it from the others.
+fn inbound_message(id: Uuid, reply_to: Option<&str>) -> Bytes {
+    #[derive(serde::Serialize)]
+    struct Message<'a> {
+        id: Uuid,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        reply_to: Option<&'a str>,
     }
+    serde_json::to_vec(&Message { id, reply_to }).expect("plain strings serialise").into()
+}
 
-    /// Sends a repeated request to the inbound queue again if it has been unfinished for longer than a
-    /// scheduler's lease: a gateway may have crashed after storing the record and before sending the message.
+impl Gateway {
+    /// Sends a repeated request to the inbound queue again if it is stuck: a gateway may have crashed after storing the record
+    /// and before sending the message.
     async fn send_again_if_stuck(&self, record: &Record) -> Result<(), Problem> {
         let age_ms = self.engine.records().now_ms().saturating_sub(record.accepted_ms);
-        if record.outcome.is_none() && age_ms > 2 * millis(self.config.timeouts.lease) {
-            self.inbound.send(vec![self.inbound_message(record.id)]).await?;
+        if record.outcome.is_none() && age_ms > millis(self.config.timeouts.stuck()) {
+            self.inbound.send(vec![inbound_message(record.id, None)]).await?;
         }
         Ok(())
     }

@@ -85,7 +85,7 @@ impl Inbound {
                 Fate::Read => {}
                 Fate::Changed => effects.push(Effect { function, at }),
                 // An earlier attempt may have got past this call, before its state went back to a saved one.
-                Fate::Stopped if work.origin().is_again => {}
+                Fate::Stopped if work.origin().is_again() => {}
                 Fate::Stopped => break,
                 Fate::Open | Fate::Forgotten => {
                     let detail =

@@ -7,7 +7,7 @@ use quorate_formats::{
     state::{Attempt, Call, CallId, Content, Order},
 };
 use quorate_transport::proto::{self, Fate};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Instant};
 use uuid::Uuid;
 
 /// What identifies a request to the replicas of a state.
@@ -15,8 +15,15 @@ use uuid::Uuid;
 pub(crate) struct Origin {
     pub(crate) id: Uuid,
     pub(crate) accepted_ms: u64,
-    /// Whether another scheduler may have worked on it.
-    pub(crate) is_again: bool,
+    /// Until when this is its only run, if it has been so far. Later, a second message may start another one.
+    pub(crate) alone_until: Option<Instant>,
+}
+
+impl Origin {
+    /// Whether another run may have made calls of the request.
+    pub(crate) fn is_again(&self) -> bool {
+        self.alone_until.is_none_or(|until| Instant::now() >= until)
+    }
 }
 
 #[derive(Debug)]
@@ -73,8 +80,8 @@ impl Work {
 
     /// What a worker needs for a call on state. Only the last attempt needs no operands.
     pub(crate) fn state_call(&self, node: NodeId, attempt: Attempt) -> proto::Operation {
-        let Origin { id, accepted_ms, is_again } = self.calls.origin;
-        let attempt = if is_again && attempt == Attempt::First { Attempt::Again } else { attempt };
+        let origin @ Origin { id, accepted_ms, .. } = self.calls.origin;
+        let attempt = if attempt == Attempt::First && origin.is_again() { Attempt::Again } else { attempt };
         let content = self.callee(node).filter(|_| attempt != Attempt::Last).map(|(_, callee)| {
             let operands = self.arguments(node).into_iter().map(|value| value.to_bytes().into());
             Content::of(&self.request.caller, &callee.shape, self.digits_max(), operands.collect())
