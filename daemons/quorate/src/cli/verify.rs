@@ -139,7 +139,9 @@ fn text(verified: &VerifiedReceipt) -> String {
     let functions: String = modules.chain(environments).chain(positions).chain(caller).collect();
     match &verified.refusal {
         None => format!("{shown} = {}{with}\n{how}\n{functions}", verified.result),
-        Some(refusal) => format!("{shown}{with} was refused by {refusal}\n{how}\n{functions}"),
+        Some(refusal) => format!(
+            "{shown}{with} was refused by {refusal}\n{how}\n{functions}the parts of the expression that were not executed are not proven\n"
+        ),
     }
 }
 
