@@ -10,7 +10,10 @@
 use super::daemon::Failure;
 use quorate_config::Config;
 use quorate_engines::{Engine, registry::EMBEDDED, sqlite, store::election::LEADERS};
-use quorate_records::set::{CONDEMNED, DAEMONS, Journal, SETS, SetRecord, SetState, keeps_state};
+use quorate_records::{
+    deployed,
+    set::{CONDEMNED, DAEMONS, Journal, SETS, SetRecord, SetState, keeps_state},
+};
 use quorate_transport::tls::Authority;
 use std::{
     io,
@@ -48,14 +51,19 @@ pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) 
     for entry in entries {
         let name = &entry.key[SETS.len()..];
         let has_state = keeps_state(name) && state.join("sets").join(name).exists();
+        let set = serde_json::from_slice::<SetRecord>(&entry.value);
         if is_copy && !has_state {
+            // Its successor says for itself whether it has stopped.
+            if let Some(set) = set.ok().filter(|set| set.function.keeps_state()) {
+                deployed::report_stop(engine.store(), set.function, None).await?;
+            }
             // The name must not be used again, because the keys are stored by name.
             engine.store().put(&format!("{CONDEMNED}{name}"), "copied".into(), None).await?;
             engine.store().delete(&entry.key).await?;
             continue;
         }
         // The cluster service reports invalid records.
-        let Ok(mut set) = serde_json::from_slice::<SetRecord>(&entry.value) else { continue };
+        let Ok(mut set) = set else { continue };
         for member in std::iter::once(&mut set.worker).chain(&mut set.replicas) {
             (member.address, member.transport, member.pid) = (None, None, None);
             // An operator may have brought the journal back.
