@@ -362,8 +362,10 @@ pub struct StateSize {
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub struct Restoration {
-    /// Gives up the group of replicas, and lets a new one begin with this state.
+    /// Gives up a group of replicas that has stopped, and lets a new one begin with this state.
     pub new_group: bool,
+    /// With `new_group`: gives it up although it has not stopped.
+    pub force: bool,
     /// Accepts a state that a later version has migrated, although the current one has no `migrate`.
     pub skip_migration: bool,
 }

@@ -32,7 +32,7 @@ use tonic::{Status, Streaming, transport::Channel};
 /// The time limit for connecting to a pod, and for an answer that needs no agreement.
 const CONNECT: Duration = Duration::from_secs(5);
 /// The time limit for a checkpoint, which comes after all calls that have begun.
-const CHECKPOINT: Duration = Duration::from_secs(30);
+pub const CHECKPOINT: Duration = Duration::from_secs(30);
 /// The most connections that are kept.
 const CHANNELS_MAX: usize = 256;
 

@@ -1,6 +1,7 @@
 //! A member that has begun never starts empty.
 
 use super::counter;
+use hyper::Method;
 use quorate_tests::{BYZANTINE, Data, Platform, eventually};
 use std::{fs, path::PathBuf};
 
@@ -77,6 +78,21 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
     let said = platform.data.answer(&["functions", "recover", "counter", &old]).await;
     assert!(said.contains("a surviving replica") && said.contains("is lost"), "{said}");
     assert_eq!(platform.result("counter.add(0)").await, "3");
+
+    // A second `recover` that began while the function was stopped comes to this.
+    let late = platform
+        .try_send(
+            Method::PUT,
+            "/v1/functions/counter/backup?new_group=true",
+            &[],
+            r#"{"key":"n","value":"7"}"#,
+        )
+        .await;
+    assert_eq!(late.expect("is answered").status, 422);
+    assert_eq!(platform.result("counter.add(0)").await, "4");
+    // A group that works is asked for all its calls.
+    platform.data.answer(&["functions", "recover", "counter", "--force"]).await;
+    assert_eq!(platform.result("counter.add(0)").await, "5");
     platform.stop().await;
 }
 

@@ -15,22 +15,22 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures::{StreamExt, stream};
-use quorate_formats::{
-    function::Function,
-    state::{Order, Reply, Status as StateStatus},
-};
+use quorate_formats::state::{Order, Reply, Status};
 use quorate_process::retry::{AGAIN, until};
 use quorate_records::{
     deployed,
     set::SetRecord,
-    states::{decoded, newest_set, sets_of, within},
+    states::{CHECKPOINT, decoded, sets_of, within},
 };
 use quorate_transport::proto::RestorePart;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
+use tonic::Code;
 use uuid::Uuid;
+
+/// How long a group that may have stopped gets for a checkpoint.
+const PROMPT: Duration = Duration::from_secs(10);
 
 /// How long a client may pause while it sends a state.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -64,19 +64,24 @@ pub(super) async fn save(
     let (deployed, function) = gateway.state_of(&name).await?;
     let (states, store) = (&gateway.states, gateway.engine.store());
     let parts = if proven {
-        let saved = async { states.saved(&states.survivors(store, function).await?, 0, skip).await };
+        let saved = async {
+            let set = states.survivors(store, function).await?;
+            // A group that still works can prove all calls so far.
+            let taken = if deployed.stopped.is_none() {
+                within(PROMPT, states.checkpoint(&set, false)).await.ok()
+            } else {
+                None
+            };
+            states.saved(&set, taken.map_or(0, |taken| taken.sequence), skip).await
+        };
         saved.await.map_err(|status| {
             NO_STATE.with(format!("no replica has a proven state of `{name}`: {}", status.message()))
         })?
     } else {
-        gateway.ask(&deployed, function, &Order::Status).await?;
-        // Each deployment restarts the worker.
-        let checkpoint = || async {
-            let set = newest_set(store, function).await?;
-            Ok((states.checkpoint(&set, false).await?.sequence, set))
-        };
-        let (sequence, set) =
-            until(checkpoint, Result::is_ok).await.map_err(|status| of_replicas(&status))?;
+        refuse_if_stopped(&deployed)?;
+        let checkpoint = |set| async { Ok((states.checkpoint(&set, false).await?.sequence, set)) };
+        let patience = gateway.patience() + CHECKPOINT;
+        let (sequence, set) = gateway.once_started(function, None, patience, checkpoint).await?;
         states.saved(&set, sequence, skip).await.map_err(|status| of_replicas(&status))?
     };
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(parts)).into_response())
@@ -105,7 +110,8 @@ pub(super) async fn restore(
     let failed = |status| of_replicas(&status);
     let newest = sets_of(gateway.engine.store(), function).await.map_err(failed)?.pop();
     // A group that only waits for a state is new already.
-    let is_usable = |set: &SetRecord| set.too_many_lost().is_none() && (set.is_waiting || !how.new_group);
+    let is_usable =
+        |set: &SetRecord| set.too_many_lost().is_none() && (set.is_waiting || !(how.new_group && how.force));
     let abandoned = newest.filter(|set| !is_usable(set)).map(|set| set.name);
     match &abandoned {
         Some(set) if how.new_group => deployed::abandon(gateway.engine.store(), function, set).await?,
@@ -113,11 +119,16 @@ pub(super) async fn restore(
         None => {}
     }
     let abandoned = abandoned.or(deployed.abandoned);
-    let set = within(gateway.config.timeouts.pod_start * 2, gateway.started(function, abandoned))
-        .await
-        .map_err(failed)?;
+    let patience = gateway.config.timeouts.pod_start * 2;
+    let set = gateway.once_started(function, abandoned.as_deref(), patience, async |set| Ok(set)).await?;
     let upload = Uuid::now_v7().as_u64_pair().1;
-    let part = move |bytes, last| RestorePart { bytes, forced: how.skip_migration, last, upload };
+    let part = move |bytes, last| RestorePart {
+        bytes,
+        forced: how.skip_migration,
+        last,
+        upload,
+        first: how.new_group,
+    };
     // Without its last part, the worker knows that the file was cut off.
     let parts = stream::unfold(Some(body.into_data_stream()), move |body| async move {
         let mut body = body?;
@@ -134,7 +145,7 @@ pub(super) async fn restore(
             let ask = || gateway.states.ask(gateway.engine.store(), function, &Order::Status);
             match until(ask, Result::is_ok).await {
                 Ok((Reply::Done(status), reason)) if status.restored == upload => {
-                    (Reply::Done(StateStatus { changed_ms: 0, ..status }), reason)
+                    (Reply::Done(Status { changed_ms: 0, ..status }), reason)
                 }
                 _ => {
                     let why = broken.message();
@@ -143,7 +154,12 @@ pub(super) async fn restore(
             }
         }
     };
-    let Reply::Done(status) = reply else { return Err(NOT_RESTORABLE.with(reason)) };
+    let Reply::Done(status) = reply else {
+        let waits = format!(
+            "; the new group waits for a state, and `quorate functions recover {name}` takes that of the former one"
+        );
+        return Err(NOT_RESTORABLE.with(if how.new_group { reason + &waits } else { reason }));
+    };
     tracing::warn!(function = %name, entries = status.entries, "restored a state");
     // The next call must not be refused for what was true before.
     let resumed = async {
@@ -156,22 +172,4 @@ pub(super) async fn restore(
     gateway.callees.forget();
     let size = StateSize { count: status.entries, bytes: status.bytes };
     Ok(Json(Restored { size, changed_ms: Some(status.changed_ms).filter(|changed_ms| *changed_ms > 0) }))
-}
-
-impl Gateway {
-    /// Waits until the newest set of a state is not the abandoned one, and its replicas have their module.
-    async fn started(&self, function: Function, abandoned: Option<String>) -> Result<SetRecord, Status> {
-        loop {
-            if let Some(set) = sets_of(self.engine.store(), function).await?.pop()
-                && Some(&set.name) != abandoned.as_ref()
-                && let Ok((Reply::Done(status), _)) =
-                    self.states.ask(self.engine.store(), function, &Order::Status).await
-                && status.release.is_some()
-            {
-                return Ok(set);
-            }
-            self.wake(function).await;
-            sleep(AGAIN).await;
-        }
-    }
 }

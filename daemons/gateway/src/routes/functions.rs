@@ -95,6 +95,7 @@ fn changed(status: StatusCode, deployed: FunctionRecord) -> (StatusCode, Json<De
         (status = 201, description = "The function; the version in `current` is the module's", body = DeployedFunction),
         (status = 413, description = "The module is too large", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The module can't be a function, or the name or a variable can't be used", body = Problem, content_type = "application/problem+json"),
+        (status = 500, description = "Another version was chosen meanwhile, and the replicas of its state have not decided about both", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "The cluster service, which encrypts variables, is not available", body = Problem, content_type = "application/problem+json"),
     ),
 )]
@@ -339,6 +340,8 @@ pub(super) async fn function(
         (status = 202, description = "The replicas of its state have not switched to the version in `next` yet, nor refused it", body = DeployedFunction),
         (status = 200, description = "The function", body = DeployedFunction),
         (status = 404, description = "No such function or version", body = Problem, content_type = "application/problem+json"),
+        (status = 422, description = "The replicas of its state have refused the version, or run another one", body = Problem, content_type = "application/problem+json"),
+        (status = 500, description = "Another version was chosen meanwhile, and the replicas of its state have not decided about both", body = Problem, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn choose(

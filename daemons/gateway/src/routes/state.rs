@@ -5,7 +5,9 @@ use crate::api::{Problem, StateEntry, StatePart, StateSize};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{MALFORMED_QUERY, NO_STATE, NOT_DEPLOYABLE, STOPPED, UNAVAILABLE, of_replicas},
+    problem::{
+        MALFORMED_QUERY, NO_STATE, NOT_DEPLOYABLE, OUTCOME_UNKNOWN, STOPPED, UNAVAILABLE, of_replicas,
+    },
 };
 use axum::{Json, extract::State};
 use bytes::Bytes;
@@ -17,11 +19,14 @@ use quorate_formats::{
 use quorate_process::retry::AGAIN;
 use quorate_records::{
     deployed::{self, FunctionRecord, NewVersion},
-    states::within,
+    set::SetRecord,
+    states::{newest_set, within},
 };
 use quorate_transport::proto::ScaleRequest;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tonic::Status;
 
 /// How long a deployment waits until the replicas have agreed on the new version. They may have to migrate their state.
 const SETTLED: Duration = Duration::from_secs(15);
@@ -87,7 +92,7 @@ impl Gateway {
     }
 
     /// Asks the cluster service for the set of a state. Until its first use, it has none.
-    pub(super) async fn wake(&self, function: Function) {
+    async fn wake(&self, function: Function) {
         let request = ScaleRequest {
             function: function.name().into(),
             desired: 1,
@@ -100,28 +105,56 @@ impl Gateway {
         }
     }
 
-    /// The reply to an order that changes nothing, as soon as the replicas have a module.
-    pub(super) async fn ask(
+    /// Makes an attempt with the newest set of a state as soon as its replicas have their module, and again if it fails, because
+    /// each deployment restarts the worker. An `abandoned` set is not asked.
+    pub(super) async fn once_started<T, F: Future<Output = Result<T, Status>>>(
+        &self,
+        function: Function,
+        abandoned: Option<&str>,
+        patience: Duration,
+        attempt: impl Fn(SetRecord) -> F,
+    ) -> Result<T, Problem> {
+        let store = self.engine.store();
+        let once = || async {
+            let set = newest_set(store, function).await?;
+            if Some(&*set.name) == abandoned {
+                return Err(Status::unavailable("their new group has not begun"));
+            }
+            match self.states.ask(store, function, &Order::Status).await? {
+                (Reply::Done(status), _) if status.release.is_some() => attempt(set).await,
+                _ => Err(Status::unavailable("they have no module yet")),
+            }
+        };
+        let end = Instant::now() + patience;
+        loop {
+            match within(end - Instant::now(), once()).await {
+                Ok(done) => return Ok(done),
+                Err(cause) => {
+                    let _ = timeout_at(end, self.wake(function)).await;
+                    sleep(AGAIN).await;
+                    if Instant::now() >= end {
+                        return Err(of_replicas(&cause));
+                    }
+                }
+            }
+        }
+    }
+
+    /// How long a client waits for the replicas of a state.
+    pub(super) fn patience(&self) -> Duration {
+        self.config.timeouts.wait.max(SETTLED)
+    }
+
+    /// The reply to an order that changes nothing.
+    async fn ask(
         &self,
         deployed: &FunctionRecord,
         function: Function,
         order: &Order,
     ) -> Result<(Reply, String), Problem> {
         refuse_if_stopped(deployed)?;
-        let ask = async |order| self.states.ask(self.engine.store(), function, order).await;
-        let asked = async {
-            loop {
-                // A deployment may restart the worker between the two questions.
-                if matches!(ask(&Order::Status).await, Ok((Reply::Done(status), _)) if status.release.is_some())
-                    && let Ok(reply) = ask(order).await
-                {
-                    return Ok(reply);
-                }
-                self.wake(function).await;
-                tokio::time::sleep(AGAIN).await;
-            }
-        };
-        within(self.config.timeouts.wait.max(SETTLED), asked).await.map_err(|status| of_replicas(&status))
+        let ask = |_| self.states.ask(self.engine.store(), function, order);
+        self.once_started(function, None, self.patience(), ask).await
     }
 
     /// Lets the replicas run the `migrate` of a module, and returns the size that the state would have.
@@ -155,7 +188,8 @@ impl Gateway {
         }
     }
 
-    /// Waits until the replicas of a module with state have agreed on its next version, or refused it.
+    /// Waits until the replicas of a module with state have decided about its next version. If another one is chosen meanwhile, they
+    /// may still switch to this one first and refuse the other, so both have to be decided.
     pub(super) async fn settled(&self, mut deployed: FunctionRecord) -> Result<FunctionRecord, Problem> {
         let Some(next) = deployed.next else { return Ok(deployed) };
         let (store, name) = (self.engine.store(), deployed.name.clone());
@@ -163,7 +197,7 @@ impl Gateway {
         let mut changes = deployed::watch(store).await?;
         deployed = again().await?;
         let waiting = async {
-            while deployed.next == Some(next) && deployed.stopped.is_none() {
+            while deployed.next.is_some() && deployed.stopped.is_none() {
                 // The end of the watch, such as a lost connection, only costs the news.
                 if changes.recv().await.is_none() {
                     break;
@@ -172,21 +206,23 @@ impl Gateway {
             }
             Ok::<_, Problem>(())
         };
-        if let Ok(settled) = tokio::time::timeout(SETTLED, waiting).await {
+        if let Ok(settled) = timeout(SETTLED, waiting).await {
             settled?;
         }
         self.callees.forget();
-        match &deployed.refused {
-            Some(refused) if refused.version == next => Err(NOT_DEPLOYABLE.with(format!(
-                "version {next} can't continue the state, and version {} stays current: {}",
-                deployed.current, refused.reason
+        let current = deployed.current;
+        match (&deployed.refused, deployed.next) {
+            (Some(refused), _) if refused.version == next => Err(NOT_DEPLOYABLE.with(format!(
+                "version {next} can't continue the state, and version {current} stays current: {}",
+                refused.reason
             ))),
-            _ if deployed.next != Some(next) && deployed.current != next => {
-                Err(NOT_DEPLOYABLE.with(format!(
-                    "version {next} is not current, because version {} was chosen meanwhile",
-                    deployed.next.unwrap_or(deployed.current)
-                )))
-            }
+            (_, Some(other)) if other != next => Err(OUTCOME_UNKNOWN.with(format!(
+                "version {other} was chosen meanwhile, and the replicas have not decided; if they refuse it, version {next} may \
+                 be current"
+            ))),
+            (_, None) if current != next => Err(NOT_DEPLOYABLE.with(format!(
+                "version {next} is not current, because another one was chosen meanwhile; version {current} is"
+            ))),
             _ => Ok(deployed),
         }
     }

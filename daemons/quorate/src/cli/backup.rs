@@ -30,7 +30,6 @@ use std::{
     pin::pin,
     time::Duration,
 };
-
 use tonic::Status;
 
 const AFTER_HELP: &str = "\
@@ -88,9 +87,12 @@ async fn back_up(config: &Config, to: &Path) -> Result<(), Failure> {
     let write = |source| Failure::Write { path: to.to_owned(), source };
     fs::create_dir_all(to).map_err(write)?;
     // A file system of its own begins with this folder.
-    let is_content = |entry: fs::DirEntry| entry.file_name() != "lost+found";
-    if fs::read_dir(to).map_err(write)?.filter_map(Result::ok).any(is_content) {
-        return Err(Failure::NotEmpty { folder: to.to_owned() });
+    let is_content = |entry: &fs::DirEntry| entry.file_name() != "lost+found";
+    if let Some(entry) = fs::read_dir(to).map_err(write)?.filter_map(Result::ok).find(is_content) {
+        return Err(Failure::NotEmpty {
+            folder: to.to_owned(),
+            entry: entry.file_name().display().to_string(),
+        });
     }
     keep_private(to).map_err(write)?;
     // The parts get their places when all are complete, so that no platform starts from an incomplete backup. The
@@ -138,13 +140,7 @@ struct Moment {
 
 impl Moment {
     async fn hold(config: &Config, database: &Path) -> Result<Self, Failure> {
-        // After a start of the platform, replicas have no addresses until they listen.
-        let listens = |replica: &Member| replica.journal != Journal::Begun || replica.address.is_some();
-        let all_listen = |sets: &Result<BTreeMap<_, SetRecord>, _>| {
-            sets.iter().flat_map(BTreeMap::values).flat_map(|set| &set.replicas).all(listens)
-        };
-        let sets =
-            if database.exists() { until(|| holders(database), all_listen).await? } else { BTreeMap::new() };
+        let sets = if database.exists() { holders(database).await? } else { BTreeMap::new() };
         if !sets.is_empty() && !DataLock::has_pods(&config.data)? {
             return Err(Failure::States("its pods are not running".into()));
         }
@@ -158,9 +154,12 @@ impl Moment {
         Ok(Self { states, sets, held })
     }
 
-    /// Whether a set that has not stopped did not answer, as while a deployment restarts its worker.
-    fn lacks_worker(&self) -> bool {
-        self.sets.values().zip(&self.held).any(|(set, held)| held.is_err() && set.stopped().is_none())
+    /// Whether a set did not answer that may do so soon. A deployment restarts its worker, and after a start of the platform
+    /// even a stopped set has replicas that do not listen yet.
+    fn is_early(&self) -> bool {
+        let starts = |replica: &Member| replica.journal == Journal::Begun && replica.address.is_none();
+        let may_answer = |set: &SetRecord| set.stopped().is_none() || set.replicas.iter().any(starts);
+        self.sets.values().zip(&self.held).any(|(set, held)| held.is_err() && may_answer(set))
     }
 }
 
@@ -175,7 +174,7 @@ async fn copy_moment(config: &Config, to: &Path) -> Result<Vec<String>, Failure>
             fs::remove_dir_all(&to).map_err(write)?;
         }
         fs::create_dir(&to).map_err(write)?;
-        let is_final = |moment: &Result<Moment, _>| !moment.as_ref().is_ok_and(Moment::lacks_worker);
+        let is_final = |moment: &Result<Moment, _>| !moment.as_ref().is_ok_and(Moment::is_early);
         let Moment { states, sets, mut held } = until(|| Moment::hold(config, &from), is_final).await?;
         let saved = sets.values().zip(&held).map(|(set, held)| {
             let sequence = held.as_ref().map_or(0, |held| held.sequence);

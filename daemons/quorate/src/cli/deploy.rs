@@ -127,7 +127,8 @@ impl Deploy {
 async fn switched(client: &mut Client, mut function: DeployedFunction) -> Result<DeployedFunction, Failure> {
     let Some(version) = function.next else { return Ok(function) };
     let _progress = progress("waiting for the replicas to switch");
-    while function.next == Some(version) {
+    // If another version is chosen meanwhile, they may still switch to this one first, and refuse the other.
+    while function.next.is_some() {
         if let Some(why) = function.stopped {
             return Err(Failure::Stopped { version, why });
         }
@@ -137,9 +138,7 @@ async fn switched(client: &mut Client, mut function: DeployedFunction) -> Result
     let current = function.current;
     match function.refused.take_if(|refused| refused.version == version) {
         Some(refused) => Err(Failure::Refused { version, current, reason: refused.reason }),
-        None if current != version => {
-            Err(Failure::Overtaken { version, current: function.next.unwrap_or(current) })
-        }
+        None if current != version => Err(Failure::Overtaken { version, current }),
         None => Ok(function),
     }
 }

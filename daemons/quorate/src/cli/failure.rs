@@ -60,8 +60,8 @@ pub(crate) enum Failure {
     Write { path: PathBuf, source: io::Error },
     #[error("can't read {}: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
-    #[error("{} is not empty; choose another folder for the backup", folder.display())]
-    NotEmpty { folder: PathBuf },
+    #[error("{} is not empty (it contains `{entry}`); choose another folder for the backup", folder.display())]
+    NotEmpty { folder: PathBuf, entry: String },
     #[error(
         "can't copy the state that functions keep ({0}); start the platform with `quorate up`, because its replicas have it"
     )]
@@ -98,7 +98,7 @@ pub(crate) enum Failure {
     #[error("version {version} can't continue the state, and version {current} stays current: {reason}")]
     Refused { version: u32, current: u32, reason: String },
     #[error(
-        "version {version} was not installed, because another command has made version {current} current"
+        "version {version} is not current, because another one was chosen meanwhile; version {current} is"
     )]
     Overtaken { version: u32, current: u32 },
     #[error("version {version} is not installed yet, and will be when the replicas answer again: {why}")]

@@ -110,7 +110,7 @@ impl Save {
 impl Restore {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
-        let how = Restoration { new_group: false, skip_migration: self.skip_migration };
+        let how = Restoration { skip_migration: self.skip_migration, ..Restoration::default() };
         let restored = upload(platform.client(), &self.name, how, &self.file).await?;
         tell(&self.name, &self.file.display().to_string(), &restored, global)
     }
@@ -144,7 +144,7 @@ impl Recover {
             }
             (Err(why), None) => return Err(Failure::NothingToRecover(why.clone())),
         };
-        let how = Restoration { new_group: true, skip_migration: self.skip_migration };
+        let how = Restoration { new_group: true, force: self.force, skip_migration: self.skip_migration };
         tell(&self.name, &source, &upload(client, &self.name, how, path).await?, global)
     }
 }

@@ -228,6 +228,9 @@ pub struct RestorePart {
     /// The number by which the replicas know this restore. It is not 0.
     #[prost(uint64, tag = "4")]
     pub upload: u64,
+    /// Whether the group has to be one that waits for its first state.
+    #[prost(bool, tag = "5")]
+    pub first: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckpointRequest {

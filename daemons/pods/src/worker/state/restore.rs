@@ -23,14 +23,21 @@ impl Keepers {
     pub(super) async fn restore(&self, mut file: Streaming<RestorePart>) -> Result<Reply, Status> {
         let first = file.message().await?.ok_or_else(|| Status::cancelled("the file was cut off"))?;
         let _spare = self.spare_side.lock().await;
+        let order =
+            async |order| self.order(&order, false).await.map_err(|(_, detail)| Status::unavailable(detail));
+        // Another recovery may have ended meanwhile, and calls have followed it.
+        if first.first && !matches!(order(Order::Status).await?, Reply::Done(status) if status.is_waiting) {
+            return Err(Status::invalid_argument(
+                "the function has not stopped, and this state would undo its latest calls; `force=true` (`--force`) begins \
+                 a new group anyway",
+            ));
+        }
         self.tidy().await;
         let (upload, is_forced, (to, mut parts)) = (first.upload, first.forced, mpsc::channel(1));
         let file = Upload { part: first, file, runtime: Handle::current() };
         let reading = spawn_blocking(move || {
             read(file, Parts { part: Staged { upload, ..Staged::default() }, bytes: 0, to })
         });
-        let order =
-            async |order| self.order(&order, false).await.map_err(|(_, detail)| Status::unavailable(detail));
         while let Some(part) = parts.recv().await {
             match order(Order::Stage(part)).await? {
                 Reply::Done(_) => {}
