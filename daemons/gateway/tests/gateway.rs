@@ -4,6 +4,7 @@ mod bodies;
 mod clock;
 mod explained;
 mod forgiving;
+mod overlaps;
 mod page;
 mod pages;
 mod proxied;

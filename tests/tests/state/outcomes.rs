@@ -71,26 +71,3 @@ async fn an_effect_is_reported_although_a_restore_has_undone_the_call_before_it(
     assert_eq!(answer["error"]["effects"][0]["function"], "south.add", "{answer}");
     platform.stop().await;
 }
-
-/// The repetition starts a second run of the request, and the restored entries contain the effect of the first one.
-#[tokio::test]
-async fn a_repeated_request_does_not_execute_a_forgotten_call_again() {
-    let config = format!("{BYZANTINE}[timeouts]\nlease = \"500ms\"\nprobe_every = \"60s\"\n");
-    let platform = counter::up(&config, &["north", "south"]).await;
-    let silent = platform.replicas("south-s1").await.split_off(2);
-    silent.iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
-    let submit = async || {
-        let body = r#"{"expression": "south.add(north.add(0))"}"#;
-        platform.post_with("/v1/expressions?wait=1", &[("idempotency-key", "once")], body).await.json()
-    };
-    submit().await;
-    eventually("the first call", || async { (platform.result("north.value(0)").await == "2").then_some(()) })
-        .await;
-    let lines = platform.data.file("north.jsonl", &platform.data.answer(&["state", "north", "--json"]).await);
-    platform.data.answer(&["functions", "restore", "north", lines.to_str().expect("is UTF-8")]).await;
-    submit().await;
-    silent.iter().for_each(|replica| process::signal(replica.process(), Signal::CONT));
-    eventually("an outcome", || async { (submit().await["status"] != "accepted").then_some(()) }).await;
-    assert_eq!(platform.result("north.value(0)").await, "2");
-    platform.stop().await;
-}

@@ -1,7 +1,7 @@
 //! A command that changes the version ends when the replicas have switched or refused.
 
 use super::counter::{self, deploy};
-use quorate_tests::{NONE, Status};
+use quorate_tests::NONE;
 
 const COUNTS: Option<&str> = Some("(drop (call $add))");
 const FAILS: Option<&str> = Some("(drop (call $refuse))");
@@ -44,29 +44,5 @@ async fn variables_belong_to_the_version_and_are_not_saved_in_the_clear() {
     let file = platform.data.place("counter.state");
     platform.data.answer(&["functions", "save", "counter", &file]).await;
     assert!(!String::from_utf8_lossy(&std::fs::read(file).expect("was written")).contains("the-1st-one"));
-    platform.stop().await;
-}
-
-/// The replicas may switch to the first version before they refuse the second one.
-#[tokio::test]
-async fn a_deployment_that_another_one_overtakes_tells_whether_its_version_runs() {
-    let platform = counter::up(NONE, &["counter"]).await;
-    let worker = platform.worker("counter-s1").await;
-    let slow = "(local $n i32) (loop $again (br_if $again (i32.ne (i32.const 200000000) \
-                (local.tee $n (i32.add (local.get $n) (i32.const 1)))))) (drop (call $add))";
-    let overtake = async {
-        let installs = |now: &Status| {
-            now.set == worker.set
-                && now.daemon == "worker"
-                && now.incarnation > worker.incarnation
-                && now.address.is_some()
-        };
-        platform.find("the worker that installs the first version", installs).await;
-        deploy(&platform, "counter", FAILS, &[]).await
-    };
-    let (first, second) =
-        tokio::join!(deploy(&platform, "counter", Some(slow), &["--fuel", "4000000000"]), overtake);
-    assert_eq!(second.code, Some(2), "{second:?}");
-    assert_eq!(first.code == Some(0), platform.result("counter.value(0)").await == "2", "{first:?}");
     platform.stop().await;
 }

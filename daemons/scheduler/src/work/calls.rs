@@ -96,3 +96,19 @@ impl Work {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn a_first_run_is_the_only_one_until_a_second_message_may_have_been_sent() {
+        let is_again = |alone_until| Origin { alone_until, ..Origin::default() }.is_again();
+        let now = Instant::now();
+        assert_eq!(
+            [Some(now + Duration::from_secs(3600)), Some(now), None].map(is_again),
+            [false, true, true]
+        );
+    }
+}
