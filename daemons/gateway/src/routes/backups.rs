@@ -156,7 +156,7 @@ pub(super) async fn restore(
     };
     let Reply::Done(status) = reply else {
         let waits = format!(
-            "; the new group waits for a state, and `quorate functions recover {name}` takes that of the former one"
+            "; the new group waits for a state, and `quorate functions recover {name}` takes what the former one can prove"
         );
         return Err(NOT_RESTORABLE.with(if how.new_group { reason + &waits } else { reason }));
     };
