@@ -186,7 +186,8 @@ pub struct Problem {
     /// The end of what a failed function wrote to its log, such as a panic's message, if the client may read logs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
-    /// For a failed request with calls on state, those that took effect. The others have had none and will never have one.
+    /// For a failed request with calls on state, those that took effect. The others have had none and will never have one,
+    /// unless the kind is `outcome-unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effects: Option<Vec<Effect>>,
 }

@@ -104,7 +104,7 @@ pub struct Failure {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
     /// The calls that have changed state, in their order; `None` if the request calls no function with state. Its other calls
-    /// have had no effect and will never have one.
+    /// have had no effect and will never have one, unless the kind is `outcome-unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effects: Option<Vec<Effect>>,
 }

@@ -1,9 +1,9 @@
 //! What a client is told about its calls is what has happened.
 
 use super::counter;
-use quorate_tests::{BYZANTINE, eventually, process};
+use quorate_tests::{BYZANTINE, Platform, eventually, process};
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 #[tokio::test]
 async fn a_failed_expression_lists_the_calls_that_took_effect() {
@@ -50,13 +50,9 @@ async fn the_outcome_is_unknown_until_the_replicas_can_be_asked() {
     platform.stop().await;
 }
 
-#[tokio::test]
-async fn an_effect_is_reported_although_a_restore_has_undone_the_call_before_it() {
-    let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
-    let platform = counter::up(&config, &["north", "south", "west"]).await;
-    let file = platform.data.place("north.state");
-    platform.data.answer(&["functions", "save", "north", &file]).await;
-    // The request gets past two calls, and waits for the third beyond its deadline.
+/// A request gets past two calls, and waits for the third beyond its deadline. Meanwhile, the first function is restored from
+/// this file. Returns the request's outcome.
+async fn interrupted(platform: &Platform, file: &str) -> Value {
     let silent = platform.replicas("west-s1").await.split_off(2);
     silent.iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
     let expression = json!({ "expression": "west.add(south.add(north.add(0)))" }).to_string();
@@ -65,9 +61,30 @@ async fn an_effect_is_reported_although_a_restore_has_undone_the_call_before_it(
         platform.log().iter().any(|line| line.contains("the outcome of calls is unknown")).then_some(())
     })
     .await;
-    platform.data.answer(&["functions", "restore", "north", &file]).await;
+    platform.data.answer(&["functions", "restore", "north", file]).await;
     silent.iter().for_each(|replica| process::signal(replica.process(), Signal::CONT));
-    let answer = platform.get(&format!("{}?wait=60", accepted.header("location"))).await.json();
+    platform.get(&format!("{}?wait=60", accepted.header("location"))).await.json()
+}
+
+#[tokio::test]
+async fn an_effect_is_reported_although_a_restore_has_undone_the_call_before_it() {
+    let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
+    let platform = counter::up(&config, &["north", "south", "west"]).await;
+    let file = platform.data.place("north.state");
+    platform.data.answer(&["functions", "save", "north", &file]).await;
+    let answer = interrupted(&platform, &file).await;
     assert_eq!(answer["error"]["effects"][0]["function"], "south.add", "{answer}");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_forgotten_call_does_not_hide_the_effect_of_a_later_one() {
+    let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
+    let platform = counter::up(&config, &["north", "south", "west"]).await;
+    let lines = platform.data.file("north.jsonl", r#"{"key":"n","value":"2"}"#);
+    let answer = interrupted(&platform, lines.to_str().expect("is UTF-8")).await;
+    assert_eq!(answer["error"]["kind"], "outcome-unknown", "{answer}");
+    assert_eq!(answer["error"]["effects"][0]["function"], "south.add", "{answer}");
+    assert_eq!(platform.result("north.value(0)").await, "2");
     platform.stop().await;
 }

@@ -67,7 +67,7 @@ impl Inbound {
         if calls.is_empty() {
             return Ok(Err(failed));
         }
-        let mut effects = Vec::new();
+        let (mut effects, mut forgotten) = (Vec::new(), BTreeSet::new());
         for (node, mut fate) in calls {
             if fate == Fate::Open {
                 let Some((set, outcome)) = self.last_attempt(work, node).await? else { continue };
@@ -87,12 +87,18 @@ impl Inbound {
                 // An earlier attempt may have got past this call, before its state went back to a saved one.
                 Fate::Stopped if work.origin().is_again() => {}
                 Fate::Stopped => break,
-                Fate::Open | Fate::Forgotten => {
-                    let detail =
-                        format!("{function}: the replicas have forgotten whether this call was executed");
-                    return Ok(Err(failure("outcome-unknown", detail + &told(&effects))));
-                }
+                Fate::Open | Fate::Forgotten => _ = forgotten.insert(function),
             }
+        }
+        if !forgotten.is_empty() {
+            let functions = Vec::from_iter(forgotten).join(", ");
+            let detail = format!("{functions}: the replicas have forgotten whether this call was executed");
+            let unknown = failure("outcome-unknown", detail + &told(&effects));
+            // An empty list would say that nothing has happened.
+            return Ok(Err(Failure {
+                effects: Some(effects).filter(|effects| !effects.is_empty()),
+                ..unknown
+            }));
         }
         Ok(Err(Failure { detail: failed.detail + &told(&effects), effects: Some(effects), ..failed }))
     }
