@@ -46,7 +46,7 @@ async fn the_status_tells_that_a_function_s_time_stands_still() {
     assert!(!platform.data.answer(&["status"]).await.contains("stands still"));
 
     let platform = Platform::up_on(platform.stop().await, BYZANTINE).await;
-    let warning = "The time of account-s1-0 stands still for another 23h 5";
+    let warning = "The time of account-s1-0 stands still for up to 23h 5";
     eventually("the warning", async || {
         platform.data.answer(&["status"]).await.contains(warning).then_some(())
     })

@@ -2,7 +2,8 @@
 
 use super::counter;
 use hyper::Method;
-use quorate_tests::{BYZANTINE, Data, Platform, eventually};
+use quorate_tests::{BYZANTINE, Data, Platform, eventually, process};
+use rustix::process::Signal;
 use std::{fs, path::PathBuf};
 
 fn inside(folder: PathBuf) -> impl Iterator<Item = PathBuf> {
@@ -90,7 +91,8 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
         .await;
     assert_eq!(late.expect("is answered").status, 422);
     assert_eq!(platform.result("counter.add(0)").await, "4");
-    // A group that works is asked for all its calls.
+    // A group that works is asked for all its calls, also while its worker is away.
+    process::signal(platform.worker("counter-s1").await.process(), Signal::KILL);
     platform.data.answer(&["functions", "recover", "counter", "--force"]).await;
     assert_eq!(platform.result("counter.add(0)").await, "5");
     platform.stop().await;

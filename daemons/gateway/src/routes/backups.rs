@@ -20,7 +20,7 @@ use quorate_process::retry::{AGAIN, until};
 use quorate_records::{
     deployed,
     set::SetRecord,
-    states::{CHECKPOINT, decoded, sets_of, within},
+    states::{CHECKPOINT, decoded, sets_of},
 };
 use quorate_transport::proto::RestorePart;
 use serde::Deserialize;
@@ -28,9 +28,6 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 use uuid::Uuid;
-
-/// How long a group that may have stopped gets for a checkpoint.
-const PROMPT: Duration = Duration::from_secs(10);
 
 /// How long a client may pause while it sends a state.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -64,16 +61,7 @@ pub(super) async fn save(
     let (deployed, function) = gateway.state_of(&name).await?;
     let (states, store) = (&gateway.states, gateway.engine.store());
     let parts = if proven {
-        let saved = async {
-            let set = states.survivors(store, function).await?;
-            // A group that still works can prove all calls so far.
-            let taken = if deployed.stopped.is_none() {
-                within(PROMPT, states.checkpoint(&set, false)).await.ok()
-            } else {
-                None
-            };
-            states.saved(&set, taken.map_or(0, |taken| taken.sequence), skip).await
-        };
+        let saved = async { states.saved(&states.survivors(store, function).await?, 0, skip).await };
         saved.await.map_err(|status| {
             NO_STATE.with(format!("no replica has a proven state of `{name}`: {}", status.message()))
         })?

@@ -120,13 +120,14 @@ impl Recover {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
         let client = platform.client();
-        if client.function(&self.name).await?.stopped.is_none() && !self.force {
+        let has_stopped = client.function(&self.name).await?.stopped.is_some();
+        if !has_stopped && !self.force {
             return Err(Failure::NotStopped { name: self.name });
         }
         let read =
             |path: &PathBuf| changed_ms(path).map_err(|source| Failure::Read { path: path.clone(), source });
         let given = self.file.as_ref().map(|path| Ok::<_, Failure>((path, read(path)?))).transpose()?;
-        let surviving = match download(client, &self.name, true, &std::env::temp_dir()).await {
+        let surviving = match newest(client, &self.name, has_stopped).await {
             Err(Failure::Client(ClientError::Problem(problem))) if problem.kind == "no-state" => {
                 Err(problem.detail)
             }
@@ -147,6 +148,26 @@ impl Recover {
         let how = Restoration { new_group: true, force: self.force, skip_migration: self.skip_migration };
         tell(&self.name, &source, &upload(client, &self.name, how, path).await?, global)
     }
+}
+
+/// The newest state of a group. One that works has all calls so far, and single replicas only those up to a checkpoint.
+async fn newest(
+    client: &mut Client,
+    name: &str,
+    has_stopped: bool,
+) -> Result<(NamedTempFile, Option<u64>), Failure> {
+    let folder = std::env::temp_dir();
+    if !has_stopped {
+        match download(client, name, false, &folder).await {
+            Err(Failure::Client(ClientError::Problem(problem)))
+                if matches!(&*problem.kind, "unavailable" | "stopped") =>
+            {
+                eprintln!("warning: {}; the calls since their last checkpoint will be lost", problem.detail);
+            }
+            downloaded => return downloaded,
+        }
+    }
+    download(client, name, true, &folder).await
 }
 
 /// Checks a file, and returns when its state was last changed; `None` for bare entries.

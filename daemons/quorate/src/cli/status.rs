@@ -83,7 +83,7 @@ fn of_times(processes: &[ProcessStatus]) -> String {
     let ahead = processes.iter().filter_map(|process| Some((process.set.as_ref()?, process.time_ahead_s?)));
     let line = |(set, seconds)| {
         let rest = humantime::format_duration(Duration::from_secs(seconds));
-        format!("\nThe time of {set} stands still for another {rest}, because the clocks were ahead.\n")
+        format!("\nThe time of {set} stands still for up to {rest}, because it is ahead of the clocks.\n")
     };
     ahead.collect::<BTreeMap<_, _>>().into_iter().map(line).collect()
 }

@@ -28,8 +28,7 @@ impl Keepers {
         // Another recovery may have ended meanwhile, and calls have followed it.
         if first.first && !matches!(order(Order::Status).await?, Reply::Done(status) if status.is_waiting) {
             return Err(Status::invalid_argument(
-                "the function has not stopped, and this state would undo its latest calls; `force=true` (`--force`) begins \
-                 a new group anyway",
+                "another recovery has come first, or the function has not stopped; this state would undo its latest calls",
             ));
         }
         self.tidy().await;
