@@ -129,6 +129,12 @@ fn a_remark_arrives_although_the_answer_of_a_spared_replica_is_needed() {
     succeeds(include_str!("schedules/remark_of_a_spared_replica.txt"));
 }
 
+/// Two clocks were wrong when it made the batch. Its VOUCH was lost, and a liar sends none.
+#[test]
+fn a_correct_primary_is_replaced_if_its_batch_has_a_time_that_nobody_accepts() {
+    succeeds(include_str!("schedules/proposed_with_a_wrong_time.txt"));
+}
+
 /// The requests of a burst wait for one another, while the primary has as many unfinished batches as it may.
 #[test]
 fn a_burst_after_a_quiet_time_does_not_depose_the_primary() {

@@ -475,12 +475,12 @@ impl<S: Service> Replica<S> {
         if repeated {
             self.put_aside(Ignored::Repeated);
         }
-        if repeated && !committed {
+        if repeated && !committed && !leads {
             return;
         }
         if !open {
-            // Replicas that have not executed the request may have crashed and forgotten that this one
-            // vouched for it.
+            // Replicas that have not executed the request may have missed that this one vouched for it, or forgotten it
+            // in a crash.
             let period = self.settings.status_period;
             if !request.is_signed() && self.admission.may_relay(client, self.now, period) {
                 let digest = self.request_digest(&request);

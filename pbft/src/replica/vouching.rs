@@ -16,8 +16,8 @@
 //! * *upon 2f+1 VOUCHes, including its own*: expect the primary to order the request. At least f+1 of the
 //!   senders are correct and have sent their VOUCH to all, so every correct primary can order it. Requests
 //!   with fewer VOUCHes do not cause a view change.
-//! * *upon such a request that is already executed here*: still send VOUCH from time to time. Other replicas
-//!   may be waiting for it and may have lost this replica's VOUCH, for example in a crash.
+//! * *upon such a request that is already executed here, or that this replica has proposed*: still send VOUCH from time to time.
+//!   Other replicas may be waiting for it and may have lost this replica's VOUCH. They may also ignore the proposal for its time.
 //! * *upon a pre-prepare with requests that are not authentic here*: hold it back and send DOUBT. Accept it
 //!   once all requests are authentic.
 //!
