@@ -110,6 +110,8 @@ def call_all(client):
     account = (ROOT / "examples/functions/c/account.wasm").read_bytes()
     call("deploy", body=account, name="account", status=201)
     assert call("state", "account")["count"] == 0
+    assert call("restore", "account", body=b'{"key": "ada", "value": "7"}')["size"]["count"] == 1
+    assert call("restore", "account", body=bytes(call("save", "account")))["size"]["count"] == 1
     call("remove", "account", delete_state=True, status=204)
 
     assert call("scale", "mul", body=("Scale", {"desired": 1})) == {"desired": 1}
