@@ -475,7 +475,8 @@ impl<S: Service> Replica<S> {
         if repeated {
             self.put_aside(Ignored::Repeated);
         }
-        if repeated && !committed && !leads {
+        // A primary only repeats a VOUCH. A first one would keep it from marking a faulty client.
+        if repeated && !committed && !(leads && self.has_vouched(&request)) {
             return;
         }
         if !open {

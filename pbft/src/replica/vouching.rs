@@ -16,8 +16,10 @@
 //! * *upon 2f+1 VOUCHes, including its own*: expect the primary to order the request. At least f+1 of the
 //!   senders are correct and have sent their VOUCH to all, so every correct primary can order it. Requests
 //!   with fewer VOUCHes do not cause a view change.
-//! * *upon such a request that is already executed here, or that this replica has proposed*: still send VOUCH from time to time.
-//!   Other replicas may be waiting for it and may have lost this replica's VOUCH. They may also ignore the proposal for its time.
+//! * *upon such a request that is already executed here*: still send VOUCH from time to time. Other replicas
+//!   may be waiting for it and may have lost this replica's VOUCH, for example in a crash.
+//! * *upon such a request that this replica has proposed and vouched for*: do the same. The others may ignore the proposal for
+//!   its time, and need this VOUCH to want another view.
 //! * *upon a pre-prepare with requests that are not authentic here*: hold it back and send DOUBT. Accept it
 //!   once all requests are authentic.
 //!
@@ -140,6 +142,11 @@ impl<S: Service> Replica<S> {
         }
         let voters = self.vouching.voters(client, &self.request_digest(request));
         voters.has(self.me) || self.is_weak_quorum(voters)
+    }
+
+    /// Whether this replica has sent a VOUCH for a request.
+    pub(super) fn has_vouched(&self, request: &Unverified<Request>) -> bool {
+        self.vouching.voters(request.body.client, &self.request_digest(request)).has(self.me)
     }
 
     /// Whether enough replicas vouch for a request that every correct primary can order it.
