@@ -162,7 +162,7 @@ async fn schedule(engine: Arc<Engine>) {
 #[derive(serde::Deserialize)]
 struct Inbound {
     id: Uuid,
-    reply_to: String,
+    reply_to: Option<String>,
 }
 
 async fn conclude(engine: &Engine, message: &Message) {
@@ -171,7 +171,10 @@ async fn conclude(engine: &Engine, message: &Message) {
         panic!("no record {id}")
     };
     let inbound = engine.queue(&QueueName::inbound()).await.expect("a queue");
-    let outbound = engine.queue(&QueueName::named(&reply_to)).await.expect("a queue");
+    let outbound = engine
+        .queue(&QueueName::named(reply_to.as_deref().unwrap_or("outbound-nobody")))
+        .await
+        .expect("a queue");
     let receipt = record.request.receipt.then(|| Bytes::from_static(b"{\"a\": \"receipt\"}"));
     let end = Conclusion {
         id,

@@ -92,6 +92,10 @@ async fn all_traffic_of_a_protected_group_is_sealed() {
         let reply = timeout(PATIENCE, client.invoke(operation.into())).await.unwrap().unwrap();
         assert_eq!(reply.result[..], u64::to_be_bytes(sum));
     }
+    // The client needs only three of them.
+    for index in 0..4 {
+        cluster.until(index, |status| status.last_executed.0 >= 2).await;
+    }
     assert!(sealed.load(Ordering::Relaxed) > 4 * (300 << 10), "the operations went to four replicas");
     cluster.stop(2).await;
     count(&client, 3..=40).await;
