@@ -49,14 +49,19 @@ async fn figure(endpoint: &str, name: &str) -> f64 {
 
 const WATCHERS: &str = "etcd_debugging_mvcc_watcher_total";
 
-/// Waits until a member has this number of watches.
-async fn watchers(endpoint: &str, many: f64) {
+/// Waits until a member's metric has an expected value. etcd announces no change of it.
+async fn reaches(endpoint: &str, name: &str, is_expected: impl Fn(f64) -> bool) {
     let reached = async {
-        while figure(endpoint, WATCHERS).await != many {
+        while !is_expected(figure(endpoint, name).await) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     soon(reached).await;
+}
+
+/// Waits until a member has this number of watches.
+async fn watchers(endpoint: &str, many: f64) {
+    reaches(endpoint, WATCHERS, |watchers| watchers == many).await;
 }
 
 /// Changes several keys at one revision, as transactions and expiring leases do, and single keys.
@@ -146,12 +151,7 @@ async fn an_idle_watch_survives_compactions() {
     // these.
     let told = "grpc_server_msg_sent_total{grpc_method=\"Watch\",grpc_service=\"etcdserverpb.Watch\",grpc_type=\"bidi_stream\"}";
     let before = figure(&etcd.endpoint(0), told).await;
-    soon(async {
-        while figure(&etcd.endpoint(0), told).await < before + 2.0 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    reaches(&etcd.endpoint(0), told, |reports| reports >= before + 2.0).await;
     etcd.compact(etcd.revision());
     etcd.kill(0);
     etcd.restart(0);
