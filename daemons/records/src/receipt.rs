@@ -190,8 +190,11 @@ pub struct VerifiedReceipt {
     /// The name of the token that functions with state were called with.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub caller: String,
-    /// The number of operations. All of them are signed.
+    /// The number of executed operations. All of them are signed.
     pub operations: usize,
+    /// For a refusal, the number of the expression's other operations, about which the receipt proves nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unproven: Option<usize>,
     /// The sets that executed them.
     pub sets: Vec<String>,
     /// The SHA-256 of each deployed function's module, by the function's name.
@@ -389,6 +392,7 @@ impl ExpressionReceipt {
             refusal: refusal.map(|last| format!("{}: {}", last.function, last.result)),
             caller: self.caller.clone(),
             operations: found,
+            unproven: self.refused.then_some(planned - found),
             sets: sets.into_keys().map(str::to_owned).collect(),
             modules: functions().map(|(name, code)| (name.clone(), code.sha256.clone())).collect(),
             environments: functions()

@@ -74,6 +74,24 @@ async fn no_field_of_a_receipt_can_be_changed() {
 }
 
 #[tokio::test]
+async fn a_refusal_is_not_verified_as_a_result_and_counts_the_operations_that_it_does_not_prove() {
+    let platform = counter::up(NONE, &["north"]).await;
+    for (expression, last) in [
+        ("north.refuse(0)", "in the history of its state"),
+        ("north.add(north.refuse(0))", "1 other operation of the expression is not proven"),
+        ("north.add(north.add(north.refuse(0)))", "2 other operations of the expression are not proven"),
+    ] {
+        proven(&platform, expression).await;
+        let receipt = platform.data.place("receipt.json");
+        assert_eq!(platform.data.run(&["verify", &receipt]).await.code, Some(1));
+        let verified = platform.data.answer(&["verify", &receipt, "--refusal"]).await;
+        assert!(verified.starts_with(&format!("{expression} was refused by north.refuse")), "{verified}");
+        assert!(verified.ends_with(last), "{verified}");
+    }
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn a_receipt_names_the_version_that_was_deployed_while_its_request_waited() {
     let platform =
         counter::up(&format!("{NONE}[timeouts]\nprobe_every = \"60s\"\n"), &["north", "south"]).await;

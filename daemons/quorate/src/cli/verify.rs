@@ -113,6 +113,7 @@ fn text(verified: &VerifiedReceipt) -> String {
         (0, _) => "no operations, so there is nothing to sign".to_owned(),
         (1, true) => format!("1 operation, signed by the replicas of {}", verified.sets.join(", ")),
         (n, true) => format!("{n} operations, each signed by the replicas of {}", verified.sets.join(", ")),
+        (1, false) => "1 operation, signed with keys from the receipt itself".to_owned(),
         (n, false) => format!("{n} operations, signed with keys from the receipt itself"),
     };
     // The result holds only for these parameters.
@@ -137,11 +138,14 @@ fn text(verified: &VerifiedReceipt) -> String {
     let caller =
         (!verified.caller.is_empty()).then(|| format!("the caller was the token `{}`\n", verified.caller));
     let functions: String = modules.chain(environments).chain(positions).chain(caller).collect();
+    let unproven = match verified.unproven {
+        None | Some(0) => String::new(),
+        Some(1) => "1 other operation of the expression is not proven\n".to_owned(),
+        Some(n) => format!("{n} other operations of the expression are not proven\n"),
+    };
     match &verified.refusal {
         None => format!("{shown} = {}{with}\n{how}\n{functions}", verified.result),
-        Some(refusal) => format!(
-            "{shown}{with} was refused by {refusal}\n{how}\n{functions}the parts of the expression that were not executed are not proven\n"
-        ),
+        Some(refusal) => format!("{shown}{with} was refused by {refusal}\n{how}\n{functions}{unproven}"),
     }
 }
 
@@ -159,6 +163,7 @@ mod tests {
             refusal: None,
             caller: String::new(),
             operations: 2,
+            unproven: None,
             sets: vec!["add-0".into(), "mul-0".into()],
             modules: BTreeMap::new(),
             environments: BTreeMap::new(),
