@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 pub use quorate_formats::state::StateEntry;
 pub use quorate_records::{
+    deployed::RefusedVersion,
     fault::{InjectedFault, Injection},
     function_log::{LogEntry, LogPart},
     receipt::{SignedResult, VerifiedReceipt},
@@ -331,22 +332,13 @@ pub struct DeployedFunction {
     pub next: Option<u32>,
     /// The last version that the replicas have refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refused: Option<Refused>,
+    pub refused: Option<RefusedVersion>,
     /// Why they can't answer until an operator acts, and what to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
     /// After a dry run, the size that the state would have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub would_keep: Option<StateSize>,
-}
-
-/// A version that could not continue the state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
-pub struct Refused {
-    /// Its number.
-    pub version: u32,
-    /// Why.
-    pub reason: String,
 }
 
 /// The size of a state.

@@ -14,7 +14,8 @@
 mod record;
 
 pub use record::{
-    ExportedFunction, FunctionRecord, NewEnvironment, NewVersion, RefusedVersion, StoredEnvironment, Version,
+    ExportedFunction, FunctionRecord, NewEnvironment, NewVersion, NotSwitched, RefusedVersion,
+    StoredEnvironment, Version,
 };
 
 use bytes::Bytes;

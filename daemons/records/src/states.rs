@@ -149,17 +149,12 @@ impl States {
         Ok(StatesClient::new(self.channel(&set.worker)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    /// The reply of a state's replicas to an order that changes nothing, with the reason of a refusal.
+    /// The reply of a set's replicas to an order that changes nothing, with the reason of a refusal.
     ///
     /// # Errors
     /// When they can't be asked.
-    pub async fn ask(
-        &self,
-        store: &dyn Store,
-        function: Function,
-        order: &Order,
-    ) -> Result<(Reply, String), Status> {
-        let mut worker = self.worker_of(&newest_set(store, function).await?)?;
+    pub async fn ask(&self, set: &SetRecord, order: &Order) -> Result<(Reply, String), Status> {
+        let mut worker = self.worker_of(set)?;
         decoded(worker.ask(StateOrder { bytes: order.to_bytes() }).await?.into_inner())
     }
 

@@ -20,7 +20,7 @@ use quorate_process::retry::{AGAIN, until};
 use quorate_records::{
     deployed,
     set::SetRecord,
-    states::{CHECKPOINT, decoded, sets_of},
+    states::{CHECKPOINT, decoded, newest_set, sets_of},
 };
 use quorate_transport::proto::RestorePart;
 use serde::Deserialize;
@@ -130,7 +130,9 @@ pub(super) async fn restore(
         Err(status) if status.code() == Code::InvalidArgument => return Err(failed(status)),
         // The worker may have ended after the switch. The replicas know.
         Err(broken) => {
-            let ask = || gateway.states.ask(gateway.engine.store(), function, &Order::Status);
+            let store = gateway.engine.store();
+            let ask =
+                || async { gateway.states.ask(&newest_set(store, function).await?, &Order::Status).await };
             match until(ask, Result::is_ok).await {
                 Ok((Reply::Done(status), reason)) if status.restored == upload => {
                     (Reply::Done(Status { changed_ms: 0, ..status }), reason)

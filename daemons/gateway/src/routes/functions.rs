@@ -3,7 +3,7 @@
 use super::{environment::read_deployment, requests::unknown, state::refuse_if_stopped};
 use crate::api::{
     Chosen, DeployedFunction, Deployment, FunctionEnvironment, FunctionLimits, FunctionVersion,
-    ModuleFunction, Problem, Refused, Settings,
+    ModuleFunction, Problem, Settings,
 };
 use crate::{
     extract::{Path, Query},
@@ -64,7 +64,6 @@ impl From<FunctionRecord> for DeployedFunction {
             untried: untried.contains(&version.version),
             ..version.into()
         };
-        let refused = refused.map(|refused| Refused { version: refused.version, reason: refused.reason });
         Self {
             name,
             current,

@@ -18,7 +18,7 @@ use quorate_formats::{
 };
 use quorate_process::retry::AGAIN;
 use quorate_records::{
-    deployed::{self, FunctionRecord, NewVersion},
+    deployed::{self, FunctionRecord, NewVersion, NotSwitched},
     set::SetRecord,
     states::{newest_set, within},
 };
@@ -120,7 +120,7 @@ impl Gateway {
             if Some(&*set.name) == abandoned {
                 return Err(Status::unavailable("their new group has not begun"));
             }
-            match self.states.ask(store, function, &Order::Status).await? {
+            match self.states.ask(&set, &Order::Status).await? {
                 (Reply::Done(status), _) if status.release.is_some() => attempt(set).await,
                 _ => Err(Status::unavailable("they have no module yet")),
             }
@@ -153,7 +153,7 @@ impl Gateway {
         order: &Order,
     ) -> Result<(Reply, String), Problem> {
         refuse_if_stopped(deployed)?;
-        let ask = |_| self.states.ask(self.engine.store(), function, order);
+        let ask = |set| async move { self.states.ask(&set, order).await };
         self.once_started(function, None, self.patience(), ask).await
     }
 
@@ -210,18 +210,13 @@ impl Gateway {
             settled?;
         }
         self.callees.forget();
-        let current = deployed.current;
-        match (&deployed.refused, deployed.next) {
-            (Some(refused), _) if refused.version == next => Err(NOT_DEPLOYABLE.with(format!(
-                "version {next} can't continue the state, and version {current} stays current: {}",
-                refused.reason
-            ))),
+        match (NotSwitched::of(next, deployed.current, deployed.refused.as_ref()), deployed.next) {
+            (Some(why @ NotSwitched::Refused { .. }), _) | (Some(why), None) => {
+                Err(NOT_DEPLOYABLE.with(why.to_string()))
+            }
             (_, Some(other)) if other != next => Err(OUTCOME_UNKNOWN.with(format!(
                 "version {other} was chosen meanwhile, and the replicas have not decided; if they refuse it, version {next} may \
                  be current"
-            ))),
-            (_, None) if current != next => Err(NOT_DEPLOYABLE.with(format!(
-                "version {next} is not current, because another one was chosen meanwhile; version {current} is"
             ))),
             _ => Ok(deployed),
         }

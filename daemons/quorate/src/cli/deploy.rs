@@ -16,6 +16,7 @@ use quorate_gateway::{
     api::{Chosen, DeployedFunction, Deployment, FunctionVersion, Settings},
     client::Client,
 };
+use quorate_records::deployed::NotSwitched;
 use quorate_wasm::Module;
 use std::{
     path::{Path, PathBuf},
@@ -135,12 +136,8 @@ async fn switched(client: &mut Client, mut function: DeployedFunction) -> Result
         tokio::time::sleep(LOOK_EVERY).await;
         function = client.function(&function.name).await?;
     }
-    let current = function.current;
-    match function.refused.take_if(|refused| refused.version == version) {
-        Some(refused) => Err(Failure::Refused { version, current, reason: refused.reason }),
-        None if current != version => Err(Failure::Overtaken { version, current }),
-        None => Ok(function),
-    }
+    NotSwitched::of(version, function.current, function.refused.as_ref())
+        .map_or(Ok(function), |why| Err(why.into()))
 }
 
 /// The file names a program, and a module that keeps state, because no function in them does.

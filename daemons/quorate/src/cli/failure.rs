@@ -10,6 +10,7 @@ use quorate_dag::ExpressionError;
 use quorate_formats::environment::EnvironmentError;
 use quorate_gateway::{api::Problem, client::ClientError};
 use quorate_records::{
+    deployed::NotSwitched,
     fault::FaultProofError,
     receipt::{AuditError, ReceiptError},
 };
@@ -95,12 +96,8 @@ pub(crate) enum Failure {
         None => "the receipt proves a result, not a refusal".to_owned(),
     })]
     OtherEnding { refusal: Option<String> },
-    #[error("version {version} can't continue the state, and version {current} stays current: {reason}")]
-    Refused { version: u32, current: u32, reason: String },
-    #[error(
-        "version {version} is not current, because another one was chosen meanwhile; version {current} is"
-    )]
-    Overtaken { version: u32, current: u32 },
+    #[error(transparent)]
+    NotSwitched(#[from] NotSwitched),
     #[error("version {version} is not installed yet, and will be when the replicas answer again: {why}")]
     Stopped { version: u32, why: String },
     #[error(
@@ -212,10 +209,7 @@ impl Failure {
             | Self::Audit(_)
             | Self::Fault(_) => Exit::Expression,
             Self::Stopped { .. } | Self::Incomplete { .. } => Exit::Unavailable,
-            Self::Refused { .. }
-            | Self::Overtaken { .. }
-            | Self::NotStopped { .. }
-            | Self::NothingToRecover(_) => Exit::Usage,
+            Self::NotSwitched(_) | Self::NotStopped { .. } | Self::NothingToRecover(_) => Exit::Usage,
             Self::Client(ClientError::TimedOut { .. } | ClientError::Unknown { .. }) | Self::Interrupted => {
                 Exit::TimedOut
             }
@@ -281,7 +275,7 @@ impl Failure {
                 "unproven-receipt"
             }
             Self::Fault(_) => "unproven-fault",
-            Self::Refused { .. } => "not-deployable",
+            Self::NotSwitched(_) => "not-deployable",
             Self::Client(ClientError::Unknown { .. }) => "not-yet-known",
             _ => match self.exit() {
                 Exit::TimedOut => "timed-out",

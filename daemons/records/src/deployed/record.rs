@@ -44,11 +44,49 @@ pub struct FunctionRecord {
 
 /// A version that could not continue the state of the one before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RefusedVersion {
     /// Its number.
     pub version: u32,
     /// Why.
     pub reason: String,
+}
+
+/// Why a version that was chosen is not current.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotSwitched {
+    /// The replicas have refused it.
+    #[error("version {version} can't continue the state, and version {current} stays current: {reason}")]
+    Refused {
+        /// Its number.
+        version: u32,
+        /// The version that runs.
+        current: u32,
+        /// What the replicas have said.
+        reason: String,
+    },
+    /// Another one has taken its place.
+    #[error(
+        "version {version} is not current, because another one was chosen meanwhile; version {current} is"
+    )]
+    Overtaken {
+        /// Its number.
+        version: u32,
+        /// The version that runs.
+        current: u32,
+    },
+}
+
+impl NotSwitched {
+    /// What has become of a version after the replicas have decided; `None` if it runs.
+    #[must_use]
+    pub fn of(version: u32, current: u32, refused: Option<&RefusedVersion>) -> Option<Self> {
+        match refused.filter(|refused| refused.version == version) {
+            Some(refused) => Some(Self::Refused { version, current, reason: refused.reason.clone() }),
+            None => (current != version).then_some(Self::Overtaken { version, current }),
+        }
+    }
 }
 
 /// One version of a function.

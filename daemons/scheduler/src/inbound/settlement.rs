@@ -169,11 +169,11 @@ impl Inbound {
             tokio::time::sleep(AGAIN).await;
             let functions: Vec<_> = self.settlement.waiting().keys().copied().collect();
             let each = async |function| {
-                let status = within(
-                    PATIENCE,
-                    self.settlement.states.ask(self.engine.store(), function, &Order::Status),
-                )
-                .await;
+                let ask = async {
+                    let set = newest_set(self.engine.store(), function).await?;
+                    self.settlement.states.ask(&set, &Order::Status).await
+                };
+                let status = within(PATIENCE, ask).await;
                 if !matches!(status, Ok((Reply::Done(status), _)) if status.release.is_some() && !status.is_waiting)
                     && !self.is_deleted(function).await
                 {
