@@ -50,9 +50,9 @@ async fn the_outcome_is_unknown_until_the_replicas_can_be_asked() {
     platform.stop().await;
 }
 
-/// A request gets past two calls, and waits for the third beyond its deadline. Meanwhile, the first function is restored from
-/// this file. Returns the request's outcome.
-async fn interrupted(platform: &Platform, file: &str) -> Value {
+/// A request gets past two calls, and waits for the third beyond its deadline. Meanwhile, this command runs.
+/// Returns the request's outcome.
+async fn interrupted(platform: &Platform, command: &[&str]) -> Value {
     let silent = platform.replicas("west-s1").await.split_off(2);
     silent.iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
     let expression = json!({ "expression": "west.add(south.add(north.add(0)))" }).to_string();
@@ -61,7 +61,7 @@ async fn interrupted(platform: &Platform, file: &str) -> Value {
         platform.log().iter().any(|line| line.contains("the outcome of calls is unknown")).then_some(())
     })
     .await;
-    platform.data.answer(&["functions", "restore", "north", file]).await;
+    platform.data.answer(command).await;
     silent.iter().for_each(|replica| process::signal(replica.process(), Signal::CONT));
     platform.get(&format!("{}?wait=60", accepted.header("location"))).await.json()
 }
@@ -72,7 +72,7 @@ async fn an_effect_is_reported_although_a_restore_has_undone_the_call_before_it(
     let platform = counter::up(&config, &["north", "south", "west"]).await;
     let file = platform.data.place("north.state");
     platform.data.answer(&["functions", "save", "north", &file]).await;
-    let answer = interrupted(&platform, &file).await;
+    let answer = interrupted(&platform, &["functions", "restore", "north", &file]).await;
     assert_eq!(answer["error"]["effects"][0]["function"], "south.add", "{answer}");
     platform.stop().await;
 }
@@ -82,9 +82,24 @@ async fn a_forgotten_call_does_not_hide_the_effect_of_a_later_one() {
     let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
     let platform = counter::up(&config, &["north", "south", "west"]).await;
     let lines = platform.data.file("north.jsonl", r#"{"key":"n","value":"2"}"#);
-    let answer = interrupted(&platform, lines.to_str().expect("is UTF-8")).await;
+    let answer =
+        interrupted(&platform, &["functions", "restore", "north", lines.to_str().expect("is UTF-8")]).await;
     assert_eq!(answer["error"]["kind"], "outcome-unknown", "{answer}");
     assert_eq!(answer["error"]["effects"][0]["function"], "south.add", "{answer}");
     assert_eq!(platform.result("north.value(0)").await, "2");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_call_on_a_deleted_state_is_not_said_to_have_had_no_effect() {
+    let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
+    let platform = counter::up(&config, &["north", "south", "west"]).await;
+    let answer = interrupted(&platform, &["functions", "remove", "north", "--delete-state"]).await;
+    assert_eq!(answer["error"]["kind"], "outcome-unknown", "{answer}");
+    assert!(
+        answer["error"]["detail"].as_str().is_some_and(|detail| detail.starts_with("north.add:")),
+        "{answer}"
+    );
+    assert_eq!(answer["error"]["effects"][0]["function"], "south.add", "{answer}");
     platform.stop().await;
 }

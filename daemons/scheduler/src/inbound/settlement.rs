@@ -69,8 +69,10 @@ impl Inbound {
         }
         let (mut effects, mut forgotten) = (Vec::new(), BTreeSet::new());
         for (node, mut fate) in calls {
-            if fate == Fate::Open {
-                let Some((set, outcome)) = self.last_attempt(work, node).await? else { continue };
+            // The call of a deleted state stays open: a copy that was saved before may have it.
+            if fate == Fate::Open
+                && let Some((set, outcome)) = self.last_attempt(work, node).await?
+            {
                 fate = outcome.fate();
                 let is_cancelled = matches!(&outcome.result, Some(proto::outcome::Result::Failure(said)) if said.reason == "deadline");
                 if work.nodes() == 1 && !is_cancelled {
@@ -92,7 +94,9 @@ impl Inbound {
         }
         if !forgotten.is_empty() {
             let functions = Vec::from_iter(forgotten).join(", ");
-            let detail = format!("{functions}: the replicas have forgotten whether this call was executed");
+            let detail = format!(
+                "{functions}: the replicas have forgotten whether this call was executed, or were deleted"
+            );
             let unknown = failure("outcome-unknown", detail + &told(&effects));
             // An empty list would say that nothing has happened.
             return Ok(Err(Failure {
