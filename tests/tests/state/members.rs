@@ -162,3 +162,33 @@ async fn a_backup_has_the_other_states_if_one_is_lost() {
     assert_eq!(restored.result("other.add(0)").await, "2");
     restored.stop().await;
 }
+
+#[tokio::test]
+async fn a_new_group_decides_about_a_version_only_when_it_has_the_state() {
+    let platform =
+        counter::up(&format!("{BYZANTINE}[timeouts]\nprobe_every = \"60s\"\n"), &["counter"]).await;
+    let file = platform.data.place("counter.state");
+    platform.data.answer(&["functions", "save", "counter", &file]).await;
+    let silent = platform.replicas("counter-s1").await.split_off(2);
+    silent.iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
+    let record = async || platform.get("/v1/functions/counter").await.json();
+    let give_up = async {
+        eventually("that version 2 is wanted", || async { (record().await["next"] == 2).then_some(()) })
+            .await;
+        // The new group refuses an empty file, and goes on waiting.
+        let path = "/v1/functions/counter/backup?new_group=true&force=true";
+        platform.try_send(Method::PUT, path, &[], "").await.expect("is answered");
+    };
+    let (deployed, ()) =
+        tokio::join!(counter::deploy(&platform, "counter", Some("unreachable"), &[]), give_up);
+    assert!(deployed.code == Some(3) && deployed.stderr.contains("not installed yet"), "{deployed:?}");
+    silent.iter().for_each(|replica| process::signal(replica.process(), Signal::CONT));
+
+    platform.data.answer(&["functions", "recover", "counter", &file]).await;
+    let decided =
+        eventually("the decision", || async { Some(record().await).filter(|now| now["next"].is_null()) })
+            .await;
+    assert_eq!((&decided["current"], &decided["refused"]["version"]), (&1.into(), &2.into()), "{decided}");
+    assert_eq!(platform.result("counter.add(0)").await, "2");
+    platform.stop().await;
+}

@@ -4,7 +4,9 @@ use super::{Cluster, ClusterError, environment::needs_variables, installation::c
 use crate::backend::Stop;
 use quorate_config::Replication;
 use quorate_engines::store::StoreError;
-use quorate_formats::{backup, environment::ENVIRONMENT_BYTES_MAX, function::Function, hex};
+use quorate_formats::{
+    backup, environment::ENVIRONMENT_BYTES_MAX, function::Function, group::set_number, hex,
+};
 use quorate_pbft::{Configuration, GroupId, Limits};
 use quorate_records::{
     deployed::{self, Version},
@@ -143,7 +145,14 @@ impl Cluster {
             }
         };
         let ordered_ms = self.engine.records().now_ms();
-        Ok(SetRecord { deployed, genesis, ordered_ms, ..SetRecord::new(set, function, replication) })
+        let is_waiting = function.keeps_state() && set_number(set) > 0 && self.backup_of(function).is_none();
+        Ok(SetRecord {
+            deployed,
+            genesis,
+            ordered_ms,
+            is_waiting,
+            ..SetRecord::new(set, function, replication)
+        })
     }
 
     /// The specification of a member.

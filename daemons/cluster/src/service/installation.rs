@@ -40,7 +40,8 @@ impl Cluster {
             return Ok(deployed::settle(self.engine.store(), function, version.version, asked).await?);
         };
         let (number, code) = (version.version, Some(code(version, Some(deployed.switch))));
-        if set.deployed == code {
+        // A group without its state could not tell whether the version can continue it.
+        if set.deployed == code || set.is_waiting {
             return Ok(());
         }
         let (name, worker) = (set.name.clone(), set.worker.clone());

@@ -279,7 +279,7 @@ impl Functions {
                         };
                         earlier.ok_or(Failure::NoEarlierVersion {
                             name: function.name,
-                            current: function.current,
+                            current: function.next.unwrap_or(function.current),
                         })?
                     }
                 };
