@@ -17,7 +17,7 @@ COPY . .
 # The target is musl, which is linked statically.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --release --locked --package quorate --features engines && \
+    cargo build --release --locked --package quorate --features engines,compiler && \
     install -D -m 755 target/release/quorate /image/usr/bin/quorate && \
     strip /image/usr/bin/quorate
 # A dynamically linked program would not start in an empty image, so the build fails for one.

@@ -12,6 +12,7 @@ pub mod pbft_evidence;
 pub mod pbft_journal;
 pub mod pbft_receipt;
 pub mod pbft_replica;
+pub mod wasm_engines;
 pub mod wasm_module;
 
 #[cfg(fuzzing)]
@@ -80,6 +81,7 @@ mod tests {
         pbft_journal,
         pbft_receipt,
         pbft_replica,
+        wasm_engines,
         wasm_module,
     }
 }

@@ -40,6 +40,8 @@ fn build() -> PathBuf {
     cargo
         .args(["build", "--quiet", "--package", "quorate", "--profile", profile])
         .args(if cfg!(feature = "engines") { &["--features", "engines"][..] } else { &[] })
+        // The optimised program is the one that people install.
+        .args(if folder == "release" { &["--features", "compiler"][..] } else { &[] })
         .arg("--target-dir")
         .arg(&target)
         // Only this package is built, as users do. Otherwise, cargo would add features that the tests enable

@@ -240,12 +240,13 @@ async fn worker_sets_of_another_webassembly_engine_are_replaced() {
     let data = platform.stop().await;
     let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
     // The set's record becomes that of a program with another engine.
-    let change = "UPDATE entries SET value = CAST(replace(CAST(value AS TEXT), 'wasmi 2', 'wasmi 1') AS BLOB)
-        WHERE CAST(key AS TEXT) = 'sets/price-v1-0' AND instr(CAST(value AS TEXT), 'wasmi 2')";
+    let change =
+        "UPDATE entries SET value = CAST(replace(CAST(value AS TEXT), 'quorate 2', 'quorate 9') AS BLOB)
+        WHERE CAST(key AS TEXT) = 'sets/price-v1-0' AND instr(CAST(value AS TEXT), 'quorate 2')";
     assert_eq!(database.execute(change, []).expect("it can be written"), 1);
     let platform = Platform::up_on(data, BYZANTINE).await;
     assert_eq!(platform.result("price(2, 3)").await, "6");
-    let former = "SELECT count(*) FROM entries WHERE instr(CAST(value AS TEXT), 'wasmi 1')";
+    let former = "SELECT count(*) FROM entries WHERE instr(CAST(value AS TEXT), 'quorate 9')";
     eventually("the end of the former set", || async {
         let left: u32 = database.query_row(former, [], |row| row.get(0)).expect("it can be read");
         (left == 0).then_some(())
@@ -594,7 +595,7 @@ const BAD: &str = r#"(module
 async fn no_replica_is_taken_for_a_liar_because_of_what_a_function_does() {
     let platform = Platform::up(BYZANTINE).await;
     let bad = module(&platform.data, "bad.wasm", BAD);
-    platform.data.answer(&["deploy", &bad, "--fuel", "5000000", "--memory", "4Mi"]).await;
+    platform.data.answer(&["deploy", &bad, "--fuel", "5000000", "--memory", "2Mi"]).await;
     for (how, kind) in
         [(1, "out-of-fuel"), (2, "trap"), (3, "out-of-memory"), (4, "not-finite"), (5, "not-finite")]
     {
@@ -640,10 +641,26 @@ async fn a_deployment_that_is_cut_off_or_too_large_changes_nothing() {
     assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400"), "{answer}");
 
     let large = platform.data.place("large.wasm");
-    fs::write(&large, [&b"\0asm\x01\0\0\0"[..], &[0; 8 << 20]].concat()).expect("written");
+    fs::write(&large, [&b"\0asm\x01\0\0\0"[..], &vec![0; 32 << 20]].concat()).expect("written");
     let refused = platform.data.run(&["deploy", &large]).await;
     assert_eq!(refused.code, Some(2), "{refused:?}");
-    assert!(refused.stderr.contains("what a module may have (8388608)"), "{refused:?}");
+    let is_explained =
+        |said: &str| ["33554440 bytes", "33554432", "strip = true"].iter().all(|part| said.contains(part));
+    assert!(is_explained(&refused.stderr), "{refused:?}");
+    let sent = platform
+        .http
+        .post(&format!("{}/v1/functions", platform.url))
+        .body(fs::read(&large).expect("is there"));
+    let refused = sent.send().await.expect("the gateway answers");
+    assert!(refused.status == 413 && is_explained(&refused.text()), "{refused:?}");
+    fs::write(&large, [&b"\0asm\x0d\0\x01\0"[..], &vec![0; 32 << 20]].concat()).expect("written");
+    for (command, code) in [("deploy", 2), ("run", 1)] {
+        let refused = platform.data.run(&[command, &large]).await;
+        assert!(
+            refused.code == Some(code) && refused.stderr.contains("a component; compile it"),
+            "{refused:?}"
+        );
+    }
     assert_eq!(platform.get("/v1/functions").await.text, "[]");
     platform.stop().await;
 }

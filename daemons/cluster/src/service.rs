@@ -39,7 +39,7 @@ use quorate_transport::{
     network::Network,
     tls::Role,
 };
-use quorate_wasm::ENGINE;
+use quorate_wasm::Rule;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     net::SocketAddr,
@@ -299,12 +299,12 @@ impl Cluster {
             }
         }
         let changed = |set: &SetRecord| {
-            let is_of_engine = set.deployed.as_ref().is_none_or(|code| code.engine == ENGINE);
+            let is_of_engine = set.deployed.as_ref().is_none_or(|code| Rule::named(&code.engine).is_some());
             let is_replicated = set.replication == self.replication_of(set.function);
             match (is_of_engine, is_replicated) {
                 (true, true) => None,
                 (_, false) => Some((set.name.clone(), "its function's replication has changed")),
-                // Members that start from now on have another one.
+                // Members that start from now on don't have it.
                 (false, _) => Some((set.name.clone(), "its engine for WebAssembly has changed")),
             }
         };

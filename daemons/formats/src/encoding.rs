@@ -97,6 +97,16 @@ impl<const N: usize> Encoded for [u8; N] {
     }
 }
 
+impl Encoded for u8 {
+    fn write(&self, to: &mut Vec<u8>) {
+        to.put_u8(*self);
+    }
+
+    fn read(from: &mut Bytes) -> Option<Self> {
+        from.try_get_u8().ok()
+    }
+}
+
 impl Encoded for u32 {
     fn write(&self, to: &mut Vec<u8>) {
         to.put_u32(*self);

@@ -20,6 +20,9 @@ use ring::digest::{Context, SHA256};
 /// another one.
 pub const RULES: u32 = 1;
 
+/// The most bytes of a module in one operation. The genesis of every group with state has room for them.
+pub const MODULE_PART_BYTES_MAX: usize = 8 << 20;
+
 /// The most bytes of all keys and values of a state.
 pub const STATE_BYTES_MAX: u64 = 1 << 30;
 
@@ -49,12 +52,14 @@ encoded! {
         Status = 9,
         /// Lists the entries from a key on.
         List(from: Bytes) = 10,
-        /// Removes some expired answers, and some of what a restore has left behind or has not finished.
+        /// Removes some expired answers, and some of what a restore or an upload has left behind or has not finished.
         Tidy = 11,
         /// Adds a part of a saved state beside the current one.
         Stage(part: Staged) = 12,
         /// Replaces the state by the staged one.
         Switch(switch: Switch) = 13,
+        /// Adds a part of a module that is too large for one operation.
+        Upload(part: ModulePart) = 14,
     }
 }
 
@@ -145,6 +150,8 @@ encoded! {
         pub version: u32,
         /// What it executes.
         pub code: Code,
+        /// The number of its rule for fuel.
+        pub rule: u8,
         /// For how many seconds answers are kept.
         pub keep_s: u64,
         /// The most bytes of kept answers.
@@ -157,7 +164,7 @@ encoded! {
     pub struct Install {
         /// The version.
         pub release: Release,
-        /// Its module.
+        /// Its module; empty if that was [uploaded](Order::Upload).
         pub module: Bytes,
         /// Its environment variables, encrypted with the key of the replicas.
         pub variables: Bytes,
@@ -165,6 +172,18 @@ encoded! {
         pub is_forced: bool,
         /// Whether the group has a predecessor. If it has no state yet, it executes no call until one is restored.
         pub is_successor: bool,
+    }
+}
+
+encoded! {
+    /// A part of a module.
+    pub struct ModulePart {
+        /// The SHA-256 of the whole module.
+        pub module: [u8; 32],
+        /// The place of the part.
+        pub index: u32,
+        /// The part.
+        pub bytes: Bytes,
     }
 }
 

@@ -430,6 +430,9 @@ pub struct FunctionVersion {
     /// What each call may use.
     #[serde(default)]
     pub limits: FunctionLimits,
+    /// The number of the rule by which its calls count fuel: the newest one when it was deployed.
+    #[serde(default = "quorate_records::deployed::first_rule")]
+    pub rule: u8,
     /// Its environment variables, without their values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment: Option<FunctionEnvironment>,

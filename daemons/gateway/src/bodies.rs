@@ -25,8 +25,9 @@ use tokio::{
 /// The size limit for bodies other than submissions.
 const SMALL_BODY_BYTES: usize = 4096;
 
-/// Time limit for receiving a body.
+/// Time limit for receiving a body. A large one has as long as it takes at the least rate.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+const BYTES_PER_SECOND_MIN: usize = 256 << 10;
 
 /// How long the rest of a body that nobody reads is received and discarded, and how long the client may send
 /// nothing meanwhile.
@@ -68,12 +69,12 @@ impl Bodies {
             true => Err(BODY_TOO_LARGE.with(format!("the body is over {limit} ({bytes_max})"))),
             false => Ok(()),
         };
-        let declared =
-            headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-        fits(declared.unwrap_or(0))?;
-        timeout(BODY_TIMEOUT, self.receive(body, fits))
+        let declared = declared_bytes(headers).unwrap_or(0);
+        fits(declared)?;
+        let limit = BODY_TIMEOUT.max(Duration::from_secs((declared / BYTES_PER_SECOND_MIN) as u64));
+        timeout(limit, self.receive(body, fits))
             .await
-            .map_err(|_| SLOW_BODY.with(format!("the body did not arrive within {BODY_TIMEOUT:?}")))?
+            .map_err(|_| SLOW_BODY.with(format!("the body did not arrive within {limit:?}")))?
     }
 
     /// Reads a body that has only a few short fields.
@@ -112,6 +113,11 @@ impl Bodies {
         }
         Ok(arrived.into())
     }
+}
+
+/// The length that a request states for its body.
+pub(super) fn declared_bytes(headers: &HeaderMap) -> Option<usize> {
+    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
 fn kibibytes(bytes: usize) -> u32 {

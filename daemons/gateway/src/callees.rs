@@ -99,6 +99,7 @@ mod tests {
         let store = engine.store();
         let deploy = async |module: &'static [u8]| {
             let new = NewVersion {
+                rule: 2,
                 function: ExportedFunction::default(),
                 functions: Vec::new(),
                 settings: Default::default(),

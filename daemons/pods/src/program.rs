@@ -19,7 +19,7 @@ use quorate_transport::{
     pod::{ModuleFile, PodSpec, SpecError},
     proto,
 };
-use quorate_wasm::{ENGINE, Module, Surroundings, World};
+use quorate_wasm::{Module, Rule, Surroundings, World};
 use sha2::{Digest as _, Sha256};
 use std::{ops::RangeInclusive, sync::Arc, time::SystemTime};
 
@@ -63,8 +63,8 @@ impl Program {
             return Ok(Self { function, code: Code::BuiltIn(built_in) });
         }
         let unusable = |reason| unusable(spec, reason);
-        let (file, bytes) = module_of(spec)?;
-        let module = Module::new(&bytes).map_err(|error| unusable(error.to_string()))?;
+        let (file, bytes, rule) = module_of(spec)?;
+        let module = Module::with_rule(&bytes, rule).map_err(|error| unusable(error.to_string()))?;
         if function.keeps_state() {
             let code = Code::State(Arc::new(StateModule::new(spec.set.clone(), module, file.key.as_ref())));
             return Ok(Self { function, code });
@@ -178,14 +178,14 @@ fn unusable(spec: &PodSpec, reason: String) -> SpecError {
     SpecError::Module { pod: spec.pod.clone(), function: spec.function.clone(), reason }
 }
 
-/// The module of a specification with its bytes.
-pub(crate) fn module_of(spec: &PodSpec) -> Result<(&ModuleFile, Bytes), SpecError> {
+/// The module of a specification with its bytes and its rule for fuel.
+pub(crate) fn module_of(spec: &PodSpec) -> Result<(&ModuleFile, Bytes, Rule), SpecError> {
     let unusable = |reason| unusable(spec, reason);
     let file = spec.module.as_ref().ok_or_else(|| unusable("it is told of none".into()))?;
-    // It would count fuel in its own way, and be taken for a liar.
-    if file.engine != ENGINE {
-        return Err(unusable(format!("its set runs it with {}, not with {ENGINE}", file.engine)));
-    }
+    // With another one, it would be taken for a liar.
+    let rule = Rule::named(&file.engine);
+    let rule = rule
+        .ok_or_else(|| unusable(format!("its set runs it with {}, which this build lacks", file.engine)))?;
     let bytes = match (&file.received, &file.path) {
         (Some(received), _) => received.clone(),
         (None, Some(path)) => std::fs::read(path).map_err(|error| unusable(error.to_string()))?.into(),
@@ -195,7 +195,7 @@ pub(crate) fn module_of(spec: &PodSpec) -> Result<(&ModuleFile, Bytes), SpecErro
     if sha256 != file.sha256 {
         return Err(unusable(format!("its file has the digest {sha256}, not {}", file.sha256)));
     }
-    Ok((file, bytes))
+    Ok((file, bytes, rule))
 }
 
 fn operation_of(asked: &proto::Operation, function: BuiltIn) -> Option<Operation<'_>> {
@@ -323,7 +323,7 @@ mod tests {
                 sha256: hex::encode(&Sha256::digest(&module)),
                 received: Some(module.clone().into()),
                 export: "_start".into(),
-                engine: ENGINE.into(),
+                engine: quorate_wasm::ENGINE.into(),
                 environment: Some(mine.digest()),
                 variables,
                 ..ModuleFile::default()

@@ -1,12 +1,13 @@
 //! The service around a module with state. It alone decides whether a call happened and which version runs.
 //!
-//! `calls` executes each call once, `releases` changes the version, and `restore` replaces the state by a saved one. `books`
-//! says where everything is in the pages. The module is a part of the state, so a replica that restarts executes each
+//! `calls` executes each call once, `releases` changes the version, and `restore` replaces the state by a saved one. `modules`
+//! loads the code, and `books` says where everything is in the pages. The module is a part of the state, so a replica that restarts executes each
 //! operation with the module that was current then, and with the version of this service that was: `first` has version 0.
 
 mod books;
 mod calls;
 mod first;
+mod modules;
 mod releases;
 mod restore;
 #[cfg(test)]
@@ -15,13 +16,12 @@ mod tests;
 pub use restore::Saved;
 
 use crate::room::Room;
-use books::{Books, CODE, MODULE, VARIABLES};
+use books::Books;
 use bytes::Bytes;
 use first::First;
 use quorate_formats::{
     encoding::Encoded,
     environment::{EnvironmentKey, StateKey},
-    hex,
     state::{Order, Reply, Status},
 };
 use quorate_pbft::{Context, Sequence, State};
@@ -86,6 +86,7 @@ impl StateModule {
             Order::Tidy => (restore::tidy(&mut books, state), Bytes::new()),
             Order::Stage(part) => (restore::stage(part, &mut books, state), Bytes::new()),
             Order::Switch(switch) => (self.switch(context, &switch, &mut books, state), Bytes::new()),
+            Order::Upload(part) => (modules::upload(&part, &books, state), Bytes::new()),
             Order::Try(_) | Order::Status | Order::List(_) => self.look(context, &order, &books, state),
         };
         books.write(state);
@@ -114,7 +115,9 @@ impl StateModule {
             Order::Status => Reply::Done(books.status()),
             Order::List(_) if books.is_waiting => Reply::Closed,
             Order::List(from) => Reply::Entries(books.live.list(state, from)),
-            Order::Install(_) | Order::Tidy | Order::Stage(_) | Order::Switch(_) => Reply::NeedsOrder(false),
+            Order::Install(_) | Order::Tidy | Order::Stage(_) | Order::Switch(_) | Order::Upload(_) => {
+                Reply::NeedsOrder(false)
+            }
         };
         (reply, Bytes::new())
     }
@@ -122,26 +125,5 @@ impl StateModule {
     /// Changes a state of version 0 into one of version 1.
     pub(crate) fn migrate(state: &mut State) {
         Books::of_first(state).write(state);
-    }
-
-    /// The module in a state, which is compiled again only after a change.
-    fn module(&self, digest: [u8; 32], variables: Variables, state: &State) -> Option<Arc<Module>> {
-        let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
-        if (compiled.0, compiled.1.digest()) != (variables, digest) {
-            let sealed = CODE.get(state, VARIABLES).unwrap_or_default();
-            *compiled = (variables, Arc::new(self.compile(&CODE.get(state, MODULE)?, variables, &sealed)?));
-        }
-        Some(Arc::clone(&compiled.1))
-    }
-
-    fn compile(&self, module: &[u8], variables: Variables, sealed: &[u8]) -> Option<Module> {
-        let module = Module::new(module).ok()?;
-        let Some(digest) = variables else { return Some(module) };
-        let environment = self.key.as_ref()?.open(&hex::encode(&digest), sealed).ok()?;
-        Some(module.with_variables(environment.variables()))
-    }
-
-    fn keep_compiled(&self, variables: Variables, module: Module) {
-        *self.compiled.lock().unwrap_or_else(PoisonError::into_inner) = (variables, Arc::new(module));
     }
 }

@@ -30,6 +30,7 @@ use quorate_transport::{
     tls::Role,
     witness,
 };
+use quorate_wasm::MODULE_BYTES_MAX;
 use replicated::{Connect, Replicas};
 use state::{Keepers, StatesService};
 use std::sync::Arc;
@@ -108,7 +109,8 @@ async fn serve_with(
     }
     if let Some(keepers) = executor.keepers() {
         let states = StatesServer::new(StatesService(Arc::clone(keepers)));
-        routes = routes.add_service(states.max_decoding_message_size(MESSAGE_BYTES_MAX));
+        // A dry run brings its module.
+        routes = routes.add_service(states.max_decoding_message_size(MODULE_BYTES_MAX + MESSAGE_BYTES_MAX));
     }
     let server = network.listen(listener, "worker", &[Role::Control])?.serve(routes, None);
     let reporting = async {

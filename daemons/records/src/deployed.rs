@@ -1,6 +1,6 @@
 //! Deployed functions in the store: a record for each name, and the modules.
 //!
-//! A function keeps its versions until they are removed. New requests call the current version, and a request
+//! A function keeps its versions until they are removed, or its newer modules need their room. New requests call the current version, and a request
 //! keeps the version that was current when it was accepted. Modules are stored under their digests, so that
 //! versions with the same module share it, and in parts, because etcd limits values to 1.5 MiB. So are the encrypted
 //! environment variables of a version.
@@ -14,8 +14,8 @@
 mod record;
 
 pub use record::{
-    ExportedFunction, FunctionRecord, NewEnvironment, NewVersion, NotSwitched, RefusedVersion,
-    StoredEnvironment, Version,
+    ExportedFunction, FunctionRecord, KEPT_BYTES_MAX, NewEnvironment, NewVersion, NotSwitched,
+    RefusedVersion, StoredEnvironment, Version, first_rule,
 };
 
 use bytes::Bytes;
@@ -226,7 +226,8 @@ pub async fn deploy(
             .find(|version| {
                 (&version.sha256, &version.function) == (&sha256, &new.function)
                     && (&version.functions, version.state) == (&new.functions, state)
-                    && (&version.settings, version.limits) == (&new.settings, new.limits)
+                    && (&version.settings, version.limits, version.rule)
+                        == (&new.settings, new.limits, new.rule)
                     && version.environment == environment
             })
             .cloned();
@@ -240,6 +241,7 @@ pub async fn deploy(
                 functions: new.functions.clone(),
                 settings: new.settings.clone(),
                 limits: new.limits,
+                rule: new.rule,
                 environment: environment.clone(),
                 sha256: sha256.clone(),
                 bytes: new.module.len(),
@@ -248,11 +250,13 @@ pub async fn deploy(
             deployed.versions.push(version.clone());
             version
         });
+        let former = deployed.current;
         deployed.make_current(&version, new.switch);
-        (Some(deployed.clone()), Some(deployed))
+        let gone = deployed.make_room(former);
+        (Some(deployed.clone()), Some((deployed, gone)))
     })
     .await?;
-    let Some(deployed) = deployed else {
+    let Some((deployed, gone)) = deployed else {
         for (sha256, bytes) in contents {
             remove_unused(store, sha256, bytes.len()).await?;
         }
@@ -262,6 +266,10 @@ pub async fn deploy(
     for (sha256, bytes) in contents {
         put_missing(store, sha256, bytes).await?;
     }
+    for Version { version, .. } in &gone {
+        tracing::warn!(function = %name, version, "removed a version to make room for newer ones");
+    }
+    remove_contents(store, &gone).await?;
     Ok(deployed)
 }
 
@@ -399,10 +407,15 @@ pub async fn remove(store: &dyn Store, name: &str, version: Option<u32>) -> Resu
         (Some(deployed), (Removal::Gone, vec![version]))
     })
     .await?;
+    remove_contents(store, &gone).await?;
+    Ok(removed)
+}
+
+async fn remove_contents(store: &dyn Store, gone: &[Version]) -> Result<(), StoreError> {
     for (sha256, bytes) in gone.iter().flat_map(Version::contents) {
         remove_unused(store, sha256, bytes).await?;
     }
-    Ok(removed)
+    Ok(())
 }
 
 /// Removes a module or encrypted variables, unless a version has them.

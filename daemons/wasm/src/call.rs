@@ -2,9 +2,8 @@
 
 use crate::{
     entries::{Changes, Overlay, Surroundings},
-    error::{CallError, Trap},
-    host::{Ended, Given, Host, LOG_BYTES_MAX, no_memory_left},
-    instance::Running,
+    error::CallError,
+    host::{Host, LOG_BYTES_MAX, Stop},
     limits::CallLimits,
     module::Module,
     signature::{Signature, Type, number},
@@ -12,7 +11,22 @@ use crate::{
     world::World,
 };
 use quorate_dag::Value;
-use wasmi::{Error, TrapCode, Val};
+use wasmi::Val;
+
+/// The function that initialises a module. It runs before each call, or once before the snapshot.
+pub(crate) const INITIALIZE: &str = "_initialize";
+
+/// What an engine is asked to run.
+pub(crate) struct Entry<'a> {
+    /// Whether `_initialize` runs first.
+    pub(crate) initializes: bool,
+    pub(crate) export: &'a str,
+    pub(crate) operands: &'a [Val],
+    pub(crate) returns_number: bool,
+}
+
+/// What an engine has found: the number that the function returned, if any.
+pub(crate) type Outcome = Result<Option<Val>, Stop>;
 
 /// The number of characters of an operand in an error.
 const SHOWN: usize = 40;
@@ -58,7 +72,8 @@ pub struct Call {
 }
 
 impl Module {
-    /// Calls an exported function, which finds nothing of earlier calls.
+    /// Calls an exported function, which finds nothing of earlier calls. With the feature `compiler`, the thread needs 1 MiB of
+    /// free stack.
     ///
     /// # Aborts
     /// If the machine has no memory left although the function is within its limit. Other replicas may have
@@ -87,48 +102,65 @@ impl Module {
             }
         };
         let returns_number = !matches!(self.exports().get(export), Some(Signature::Bytes));
-        let (variables, bytes, output_max) = match input {
+        let (lines, bytes, output) = match input {
             Input::Numbers(_) => (&[][..], &[][..], 0),
             Input::Bytes(bytes) => (&[][..], bytes, limits.output),
             Input::Request { variables, body } => (variables, body, limits.output),
         };
-        let given = Given { input: bytes, variables, is_program: export == START };
-        let mut running = Running::of(&self.compiled, limits, || {
-            let mut host = Host::new(given, output_max, limits.memory, *world);
-            host.variables.extend_from_slice(&self.variables);
-            host.state = Overlay::new(around);
-            host
-        });
-        let mut result = [Val::I32(0)];
-        let results = if returns_number { &mut result[..] } else { &mut [] };
-        let outcome = running.call(&self.compiled, export, &operands, results);
-        let left = running.store.get_fuel().expect("the engine counts fuel");
-        let mut log = std::mem::take(&mut running.store.data_mut().log);
-        log.drain(..log.len().saturating_sub(LOG_BYTES_MAX));
-        let has_ended = |error: &Error| error.i32_exit_status() == Some(0) && !returns_number;
-        let host = running.store.data_mut();
-        let (mut changes, saw_time) = (std::mem::take(&mut host.state.changes), host.saw_time);
-        let outcome = match outcome {
-            Err(error) if !has_ended(&error) => Err(reason(error, running.store.data(), limits)),
-            _ => {
-                let output = std::mem::take(&mut running.store.data_mut().output);
-                running.keep(&self.compiled);
-                if returns_number {
-                    number(&result[0]).map(Output::Number).ok_or(CallError::NotFinite)
-                } else {
-                    Ok(Output::Bytes(output))
-                }
+        let host = |around| {
+            let mut host = Host::new(self.rule, CallLimits { output, ..*limits }, *world);
+            for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+                host.variables.extend_from_slice(line);
+                host.variables.push(0);
             }
+            host.variables.extend_from_slice(&self.variables);
+            (host.input, host.is_program, host.state) =
+                (bytes.to_vec(), export == START, Overlay::new(around));
+            host
         };
-        let fuel = if matches!(outcome, Err(CallError::OutOfFuel { .. })) {
-            limits.fuel
-        } else {
-            limits.fuel - left
+        let entry = Entry { initializes: self.initializes, export, operands: &operands, returns_number };
+        let (outcome, mut host) = self.run(&entry, around, host);
+        let outcome = match outcome {
+            // The function can end between two checks.
+            _ if host.fuel < 0 => Err(reason(Stop::OutOfFuel, &host)),
+            Ok(Some(result)) => number(&result).map(Output::Number).ok_or(CallError::NotFinite),
+            Ok(None) | Err(Stop::Exit(0)) if !returns_number => {
+                Ok(Output::Bytes(std::mem::take(&mut host.output)))
+            }
+            Ok(None) => unreachable!("the function has a result"),
+            Err(stop) => Err(reason(stop, &host)),
         };
-        if outcome.is_err() {
-            changes.clear();
-        }
+        let fuel =
+            if matches!(outcome, Err(CallError::OutOfFuel { .. })) { limits.fuel } else { host.used() };
+        let Host { mut log, state, saw_time, .. } = host;
+        log.drain(..log.len().saturating_sub(LOG_BYTES_MAX));
+        let changes = if outcome.is_ok() { state.changes } else { Changes::new() };
         Call { outcome, fuel, log, changes, saw_time }
+    }
+
+    /// Runs a call as machine code if that is ready and decides it, and otherwise in the interpreter.
+    fn run(
+        &self,
+        entry: &Entry<'_>,
+        around: Surroundings,
+        new_host: impl Fn(Surroundings) -> Host,
+    ) -> (Outcome, Host) {
+        let mut host = new_host(around);
+        #[cfg(feature = "compiler")]
+        if let Some(compiler) = &self.compiler {
+            let renew = |used: &mut Host| *used = new_host(std::mem::take(&mut used.state.around));
+            if let Some(outcome) = compiler.run(&mut host, entry, renew) {
+                return (outcome, host);
+            }
+        }
+        let outcome = if self.has_state {
+            self.interpreter.run_new(&mut host, entry).0
+        } else {
+            self.interpreter.run_again(&mut host, entry)
+        };
+        #[cfg(feature = "compiler")]
+        self.compiler.iter().for_each(|compiler| compiler.note(&host));
+        (outcome, host)
     }
 }
 
@@ -174,27 +206,14 @@ fn shortened(value: &Value) -> String {
     }
 }
 
-/// The reason why a call ended early.
+/// The error of a call that has ended early.
 #[cold]
-fn reason(error: Error, host: &Host, limits: &CallLimits) -> CallError {
-    if host.memory.exceeded {
-        return CallError::OutOfMemory { limit: limits.memory as u64 };
-    }
-    if let Some(status) = error.i32_exit_status() {
-        return CallError::Failed(format!("it ended with exit status {status}"));
-    }
-    match error.as_trap_code() {
-        Some(TrapCode::OutOfFuel) => return CallError::OutOfFuel { limit: limits.fuel },
-        Some(TrapCode::OutOfSystemMemory) => no_memory_left(),
-        Some(code) => {
-            return CallError::Trap(Trap::of(code).expect("growth is limited by the allowance alone"));
-        }
-        None => {}
-    }
-    match error.downcast::<Ended>() {
-        Some(Ended(error)) => error,
-        // The module was validated before. The only remaining error is a table that is too small for its
-        // elements.
-        None => CallError::Trap(Trap::TableOutOfBounds),
+pub(crate) fn reason(stop: Stop, host: &Host) -> CallError {
+    match stop {
+        _ if host.fuel < 0 => CallError::OutOfFuel { limit: host.limits.fuel },
+        Stop::OutOfFuel => CallError::OutOfFuel { limit: host.limits.fuel },
+        Stop::OutOfMemory => CallError::OutOfMemory { limit: host.limits.memory as u64 },
+        Stop::Exit(status) => CallError::Failed(format!("it ended with exit status {status}")),
+        Stop::Error(error) => error,
     }
 }

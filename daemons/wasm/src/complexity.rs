@@ -17,14 +17,13 @@ const FUNCTION_BYTES_MIN: u32 = 40;
 /// A smaller code section may have smaller functions.
 const CODE_BYTES_MIN: u32 = 1_000;
 
-/// Checks a valid module.
+/// Checks a module as far as it can be read. Its validation reports the rest.
 pub(crate) fn check(bytes: &[u8]) -> Result<(), ModuleError> {
     let too_complex = |detail: String| Err(ModuleError::TooComplex { detail });
-    for part in Parser::new(0).parse_all(bytes) {
-        let (count, limit, what) = match part.map_err(invalid)? {
+    for part in Parser::new(0).parse_all(bytes).map_while(Result::ok) {
+        let (count, limit, what) = match part {
             Payload::TypeSection(types) => {
-                for ty in types.into_iter_err_on_gc_types() {
-                    let ty = ty.map_err(invalid)?;
+                for ty in types.into_iter_err_on_gc_types().map_while(Result::ok) {
                     if ty.params().len().max(ty.results().len()) > VALUES_MAX {
                         return too_complex(format!(
                             "a function has more than {VALUES_MAX} parameters or results"
@@ -52,8 +51,4 @@ pub(crate) fn check(bytes: &[u8]) -> Result<(), ModuleError> {
         }
     }
     Ok(())
-}
-
-fn invalid(error: wasmparser::BinaryReaderError) -> ModuleError {
-    ModuleError::Invalid { detail: error.to_string() }
 }

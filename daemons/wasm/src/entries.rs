@@ -1,6 +1,11 @@
 //! State that outlives calls: a sorted map of bytes, and the changes that a call makes to it.
 
-use std::{borrow::Cow, collections::BTreeMap, fmt, ops::Bound};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    ops::Bound,
+};
 
 /// The longest key of an entry.
 pub const KEY_BYTES_MAX: usize = 1024;
@@ -49,6 +54,10 @@ pub(crate) struct Overlay {
     pub(crate) changes: Changes,
     /// The length of everything that the call has set.
     pub(crate) bytes: usize,
+    /// The keys to which `changes` gives a value.
+    written: BTreeSet<Vec<u8>>,
+    /// For some former entries that were changed, a later one up to which all were.
+    jumps: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl Overlay {
@@ -63,8 +72,34 @@ impl Overlay {
         }
     }
 
-    /// The first key after this one, and how many entries were looked at.
-    pub(crate) fn next(&self, key: &[u8]) -> (Option<Vec<u8>>, u64) {
+    pub(crate) fn change(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        if value.is_some() {
+            self.written.insert(key.clone())
+        } else {
+            self.written.remove(&key)
+        };
+        self.changes.insert(key, value);
+    }
+
+    /// The first key after this one, and how many lookups that took. It jumps over changed entries that it has passed
+    /// before, so a call can take and delete the first entry again and again.
+    pub(crate) fn next(&mut self, key: &[u8]) -> (Option<Vec<u8>>, u64) {
+        let after = |key: &[u8]| Some(self.around.entries.as_ref()?.next(key)?.into_owned());
+        let (mut kept, mut passed) = (after(key), Vec::new());
+        while let Some(changed) = kept.take_if(|kept| self.changes.contains_key(kept)) {
+            kept = self.jumps.get(&changed).cloned().or_else(|| after(&changed));
+            passed.push(changed);
+        }
+        let lookups = 1 + passed.len() as u64;
+        if let Some(last) = passed.pop() {
+            self.jumps.extend(passed.into_iter().map(|changed| (changed, last.clone())));
+        }
+        let new = self.written.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next().cloned();
+        (kept.into_iter().chain(new).min(), lookups)
+    }
+
+    /// Like [`next`](Self::next), with the lookups that the first rule charges.
+    pub(crate) fn next_by_steps(&self, key: &[u8]) -> (Option<Vec<u8>>, u64) {
         let mut looked_at = 1;
         let (mut from, mut kept) = (Cow::Borrowed(key), None);
         while let Some(next) = self.around.entries.as_ref().and_then(|entries| entries.next(&from)) {

@@ -14,7 +14,10 @@ pub enum ModuleError {
         found: &'static str,
     },
     /// The module has more than [`MODULE_BYTES_MAX`] bytes.
-    #[error("the module is larger than {MODULE_BYTES_MAX} bytes")]
+    #[error(
+        "the module is larger than {MODULE_BYTES_MAX} bytes; build it for release and without debug information (Rust: \
+         `--release` and `strip = true`; Go: `-ldflags='-s -w'`)"
+    )]
     TooLarge,
     /// The module is damaged, truncated or otherwise invalid.
     #[error("the module is invalid: {detail}")]
@@ -71,6 +74,12 @@ pub enum ModuleError {
         /// The exceeded limit.
         detail: String,
     },
+    /// The module exports `_snapshot`, but can't be initialised with it.
+    #[error("the module's snapshot can't be taken: {detail}")]
+    Snapshot {
+        /// The reason.
+        detail: String,
+    },
 }
 
 impl ModuleError {
@@ -87,6 +96,7 @@ impl ModuleError {
             Self::NoMemory => "no-memory",
             Self::NoFunction { .. } => "no-function",
             Self::TooComplex { .. } => "module-too-complex",
+            Self::Snapshot { .. } => "no-snapshot",
         }
     }
 }

@@ -1,15 +1,14 @@
-//! The environment of a running function: its input and output, and the limit for its memory.
+//! The environment of a running function: its input and output, its fuel, and the limit for its memory.
 
 use crate::{
     entries::Overlay,
-    error::CallError,
+    error::{CallError, Trap},
+    imports::Parameters,
+    limits::CallLimits,
+    rule::{Rule, Work},
     world::{Random, World},
 };
-use std::{alloc::Layout, fmt};
-use wasmi::{
-    Caller, Error, Memory, ResourceLimiter, TrapCode,
-    errors::{HostError, LimiterError, MemoryError, TableError},
-};
+use std::ops::Range;
 
 /// The name of the module in imports.
 pub(crate) const MODULE: &str = "quorate";
@@ -19,13 +18,8 @@ pub(crate) const MEMORY: &str = "memory";
 /// The largest size of a function's error message; the rest is cut off.
 const MESSAGE_BYTES_MAX: usize = 1024;
 
-/// The fuel for calling an import: about as much as instructions would use in the same time.
-const FUEL_OF_CALL: u64 = 32;
-/// The number of copied bytes for one unit of fuel, as for `memory.copy`.
-const BYTES_OF_FUEL: u64 = 64;
-
 /// The memory for one element of a table.
-const ELEMENT_BYTES: usize = 4;
+pub(crate) const ELEMENT_BYTES: usize = 4;
 
 /// The most bytes that are kept of what a call writes to its log; older ones are discarded.
 pub(crate) const LOG_BYTES_MAX: usize = 1 << 14;
@@ -33,31 +27,28 @@ pub(crate) const LOG_BYTES_MAX: usize = 1 << 14;
 /// The state of one call.
 #[derive(Debug)]
 pub(crate) struct Host {
-    input: Vec<u8>,
+    pub(crate) rule: Rule,
+    pub(crate) limits: CallLimits,
+    /// What is left of the fuel while an import runs, and after the call. It is negative if the call needed more.
+    pub(crate) fuel: i64,
+    /// What is left of the memory, including tables.
+    pub(crate) memory: usize,
+    pub(crate) input: Vec<u8>,
     /// The environment variables, each with a zero at its end.
     pub(crate) variables: Vec<u8>,
     /// The length of the input that was read from standard input.
     read: usize,
     pub(crate) output: Vec<u8>,
-    output_max: usize,
     /// Whether standard output is the output of the call. Otherwise, it belongs to the log, like standard error.
-    is_program: bool,
+    pub(crate) is_program: bool,
     pub(crate) log: Vec<u8>,
     pub(crate) world: World,
+    /// For how many nanoseconds it has slept.
+    pub(crate) slept: u64,
     /// Whether it has read a clock.
     pub(crate) saw_time: bool,
     pub(crate) random: Random,
-    pub(crate) memory: Allowance,
     pub(crate) state: Overlay,
-}
-
-/// What a call is given.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Given<'a> {
-    pub(crate) input: &'a [u8],
-    /// A line for each environment variable.
-    pub(crate) variables: &'a [u8],
-    pub(crate) is_program: bool,
 }
 
 /// A stream that a function can write to.
@@ -67,46 +58,78 @@ pub(crate) enum Stream {
     Error,
 }
 
-/// The error of an import that ends the call.
+/// Why a function has not returned.
 #[derive(Debug)]
-pub(crate) struct Ended(pub(crate) CallError);
+pub(crate) enum Stop {
+    /// It has exited with this status.
+    Exit(i32),
+    OutOfFuel,
+    OutOfMemory,
+    Error(CallError),
+}
 
-impl fmt::Display for Ended {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+impl From<CallError> for Stop {
+    fn from(error: CallError) -> Self {
+        Self::Error(error)
     }
 }
 
-impl HostError for Ended {}
+impl From<Trap> for Stop {
+    fn from(trap: Trap) -> Self {
+        Self::Error(CallError::Trap(trap))
+    }
+}
+
+impl Default for Host {
+    /// The state of an instance in which nothing is called.
+    fn default() -> Self {
+        Self::new(Rule::NEWEST, CallLimits::default(), World::default())
+    }
+}
 
 impl Host {
-    pub(crate) fn new(given: Given<'_>, output_max: usize, memory_max: usize, world: World) -> Self {
-        let Given { input, variables, is_program } = given;
-        let lines = variables.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    /// The state of a call without input, variables and entries.
+    pub(crate) fn new(rule: Rule, limits: CallLimits, world: World) -> Self {
         Self {
-            input: input.to_vec(),
-            variables: lines.flat_map(|line| [line, b"\0"]).flatten().copied().collect(),
+            rule,
+            limits,
+            fuel: i64::try_from(limits.fuel).unwrap_or(i64::MAX),
+            memory: limits.memory,
+            input: Vec::new(),
+            variables: Vec::new(),
             read: 0,
             output: Vec::new(),
-            output_max,
-            is_program,
+            is_program: false,
             log: Vec::new(),
             world,
+            slept: 0,
             saw_time: false,
             random: Random::new(&world),
-            memory: Allowance { left: memory_max, exceeded: false },
             state: Overlay::default(),
         }
     }
 
-    /// The state of a store in which nothing is called.
-    pub(crate) fn idle() -> Self {
-        Self::new(Given { input: &[], variables: &[], is_program: false }, 0, 0, World::default())
+    /// The fuel that the call has used.
+    pub(crate) fn used(&self) -> u64 {
+        let left = u64::try_from(self.fuel);
+        left.map_or(self.limits.fuel, |left| self.limits.fuel.min(i64::MAX.cast_unsigned()) - left)
+    }
+
+    /// Uses the fuel for some work.
+    pub(crate) fn charge(&mut self, work: Work) -> Result<(), Stop> {
+        self.fuel = self.fuel.saturating_sub_unsigned(self.rule.price(work));
+        if self.fuel < 0 { Err(Stop::OutOfFuel) } else { Ok(()) }
+    }
+
+    /// Takes memory for this many items, unless that exceeds the limit.
+    pub(crate) fn allocate(&mut self, items: usize, item_bytes: usize) -> bool {
+        let left = items.checked_mul(item_bytes).and_then(|more| self.memory.checked_sub(more));
+        left.inspect(|left| self.memory = *left).is_some()
     }
 
     /// The length of the input that standard input still has.
-    pub(crate) fn unread(&self) -> usize {
-        self.input.len() - self.read
+    pub(crate) fn unread(&self) -> u64 {
+        (self.input.len() - self.read) as u64
     }
 
     /// Reads from standard input, which has this much.
@@ -115,9 +138,9 @@ impl Host {
         self.read += to.len();
     }
 
-    pub(crate) fn write(&mut self, stream: Stream, bytes: &[u8]) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, stream: Stream, bytes: &[u8]) -> Result<(), Stop> {
         if stream == Stream::Output && self.is_program {
-            self.check_room(bytes.len())?;
+            self.check_room(bytes.len() as u64)?;
             self.output.extend_from_slice(bytes);
             return Ok(());
         }
@@ -129,153 +152,69 @@ impl Host {
     }
 
     /// Whether this much more fits into the output.
-    fn check_room(&self, length: usize) -> Result<(), Error> {
-        if length > self.output_max - self.output.len() {
-            return Err(Error::host(Ended(CallError::OutputTooLarge { limit: self.output_max as u64 })));
+    fn check_room(&self, length: u64) -> Result<(), Stop> {
+        let limit = self.limits.output as u64;
+        if length > limit - self.output.len() as u64 {
+            return Err(CallError::OutputTooLarge { limit }.into());
         }
         Ok(())
     }
 }
 
-// Pointers and lengths are unsigned in WebAssembly, even though the types of parameters are signed.
-
-pub(crate) fn input(mut caller: Caller<'_, Host>, to: u32, capacity: u32) -> Result<u32, Error> {
-    let whole = caller.data().input.len();
-    let length = whole.min(capacity as usize);
-    charge(&mut caller, length)?;
-    let (memory, host) = memory(&caller).data_and_store_mut(&mut caller);
-    let to = to as usize;
-    let place = memory.get_mut(to..to + length).ok_or(TrapCode::MemoryOutOfBounds)?;
-    place.copy_from_slice(&host.input[..length]);
-    Ok(u32::try_from(whole).expect("an input is shorter than 4 GiB"))
+/// What an import works on.
+pub(crate) struct Guest<'a> {
+    pub(crate) memory: GuestMemory<'a>,
+    pub(crate) host: &'a mut Host,
 }
 
-pub(crate) fn output(mut caller: Caller<'_, Host>, from: u32, length: u32) -> Result<(), Error> {
-    caller.data().check_room(length as usize)?;
-    charge(&mut caller, length as usize)?;
-    let (memory, host) = memory(&caller).data_and_store_mut(&mut caller);
-    host.output.extend_from_slice(span(memory, from, length)?);
-    Ok(())
+/// The memory of a function.
+pub(crate) struct GuestMemory<'a>(pub(crate) &'a mut [u8]);
+
+impl GuestMemory<'_> {
+    pub(crate) fn at(&mut self, address: u64, length: u64) -> Result<&mut [u8], Trap> {
+        let range = || -> Option<Range<usize>> {
+            Some(address.try_into().ok()?..(address + length).try_into().ok()?)
+        };
+        range().and_then(|range| self.0.get_mut(range)).ok_or(Trap::MemoryOutOfBounds)
+    }
+
+    pub(crate) fn put(&mut self, address: u64, bytes: &[u8]) -> Result<(), Trap> {
+        self.at(address, bytes.len() as u64).map(|place| place.copy_from_slice(bytes))
+    }
+
+    /// Copies as much as fits, and returns the whole length.
+    pub(crate) fn put_some(&mut self, address: u64, capacity: u64, bytes: &[u8]) -> Result<i32, Trap> {
+        let place = self.at(address, capacity.min(bytes.len() as u64))?;
+        place.copy_from_slice(&bytes[..place.len()]);
+        Ok(u32::try_from(bytes.len()).expect("an input is shorter than 4 GiB").cast_signed())
+    }
 }
 
-pub(crate) fn fail(mut caller: Caller<'_, Host>, from: u32, length: u32) -> Result<(), Error> {
-    let (memory, _) = memory(&caller).data_and_store_mut(&mut caller);
-    let message = span(memory, from, length)?;
-    let mut message = String::from_utf8_lossy(&message[..message.len().min(MESSAGE_BYTES_MAX)]).into_owned();
-    if length as usize > MESSAGE_BYTES_MAX {
+pub(crate) fn input(
+    Guest { memory, host }: &mut Guest<'_>,
+    [to, capacity, ..]: Parameters,
+) -> Result<i32, Stop> {
+    host.charge(Work::Copy(capacity.min(host.input.len() as u64)))?;
+    Ok(memory.put_some(to, capacity, &host.input)?)
+}
+
+pub(crate) fn output(
+    Guest { memory, host }: &mut Guest<'_>,
+    [from, length, ..]: Parameters,
+) -> Result<i32, Stop> {
+    host.check_room(length)?;
+    host.charge(Work::Copy(length))?;
+    host.output.extend_from_slice(memory.at(from, length)?);
+    Ok(0)
+}
+
+pub(crate) fn fail(guest: &mut Guest<'_>, [from, length, ..]: Parameters) -> Result<i32, Stop> {
+    let whole = guest.memory.at(from, length)?;
+    let mut message = String::from_utf8_lossy(&whole[..whole.len().min(MESSAGE_BYTES_MAX)]).into_owned();
+    if whole.len() > MESSAGE_BYTES_MAX {
         // The limit may have cut the last character in the middle.
         message.truncate(message.trim_end_matches(char::REPLACEMENT_CHARACTER).len());
         message.push('…');
     }
-    Err(Error::host(Ended(CallError::Failed(message))))
-}
-
-pub(crate) fn memory(caller: &Caller<'_, Host>) -> Memory {
-    caller
-        .get_export(MEMORY)
-        .and_then(wasmi::Extern::into_memory)
-        .expect("modules without it are refused when they have imports")
-}
-
-pub(crate) fn span(memory: &[u8], from: u32, length: u32) -> Result<&[u8], TrapCode> {
-    let from = from as usize;
-    memory.get(from..from + length as usize).ok_or(TrapCode::MemoryOutOfBounds)
-}
-
-/// Uses the fuel for copying this number of bytes.
-pub(crate) fn charge(caller: &mut Caller<'_, Host>, bytes: usize) -> Result<(), Error> {
-    charge_more(caller, 0, bytes)
-}
-
-/// Uses the fuel for copying this number of bytes, and for other work.
-pub(crate) fn charge_more(caller: &mut Caller<'_, Host>, work: u64, bytes: usize) -> Result<(), Error> {
-    let cost = (FUEL_OF_CALL + bytes as u64 / BYTES_OF_FUEL).saturating_add(work);
-    let left = caller.get_fuel()?.checked_sub(cost).ok_or(TrapCode::OutOfFuel)?;
-    caller.set_fuel(left)
-}
-
-/// The memory that a call may still allocate, including tables.
-#[derive(Debug)]
-pub(crate) struct Allowance {
-    left: usize,
-    /// Whether the function exceeded the limit, which ends it.
-    pub(crate) exceeded: bool,
-}
-
-impl Allowance {
-    /// If the module exceeds its own declared maximum, only the growth fails, as specified. If it exceeds our
-    /// limit, the call ends with an error. Otherwise, the function would handle the failed growth in its own
-    /// way and hide the cause.
-    fn take(
-        &mut self,
-        size: usize,
-        grown: usize,
-        maximum: Option<usize>,
-        unit: usize,
-    ) -> Result<bool, LimiterError> {
-        if maximum.is_some_and(|maximum| grown > maximum) {
-            return Ok(false);
-        }
-        match (grown - size).checked_mul(unit).and_then(|more| self.left.checked_sub(more)) {
-            Some(left) => {
-                self.left = left;
-                Ok(true)
-            }
-            None => {
-                self.exceeded = true;
-                Err(LimiterError::ResourceLimiterDeniedAllocation)
-            }
-        }
-    }
-}
-
-impl ResourceLimiter for Allowance {
-    fn memory_growing(
-        &mut self,
-        size: usize,
-        grown: usize,
-        maximum: Option<usize>,
-    ) -> Result<bool, LimiterError> {
-        self.take(size, grown, maximum, 1)
-    }
-
-    fn table_growing(
-        &mut self,
-        size: usize,
-        grown: usize,
-        maximum: Option<usize>,
-    ) -> Result<bool, LimiterError> {
-        self.take(size, grown, maximum, ELEMENT_BYTES)
-    }
-
-    fn memory_grow_failed(&mut self, error: &MemoryError) -> Result<(), LimiterError> {
-        match error {
-            MemoryError::OutOfSystemMemory => no_memory_left(),
-            _ => Ok(()),
-        }
-    }
-
-    fn table_grow_failed(&mut self, error: &TableError) -> Result<(), LimiterError> {
-        match error {
-            TableError::OutOfSystemMemory => no_memory_left(),
-            _ => Ok(()),
-        }
-    }
-
-    fn instances(&self) -> usize {
-        1
-    }
-
-    fn tables(&self) -> usize {
-        usize::MAX
-    }
-
-    fn memories(&self) -> usize {
-        1
-    }
-}
-
-/// Ends the process, as for every other failed allocation.
-pub(crate) fn no_memory_left() -> ! {
-    std::alloc::handle_alloc_error(Layout::new::<[u8; 1 << 16]>())
+    Err(CallError::Failed(message).into())
 }

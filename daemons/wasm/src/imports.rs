@@ -1,48 +1,74 @@
-//! The functions that a module can import from `quorate`.
+//! The functions that a module can import, in a form that every engine can call.
 
 use crate::{
-    host::{self, Host, MODULE},
-    state,
+    host::{self, Guest, Stop},
+    rule::Work,
+    state, wasi,
 };
-use wasmi::{Func, FuncType, Linker, Store};
+use wasmi::{FuncType, ValType};
 
-/// One of them.
-pub(crate) struct Import {
-    pub(crate) name: &'static str,
-    /// Whether a module that imports it keeps state.
-    pub(crate) is_of_state: bool,
-    pub(crate) link: fn(&mut Linker<Host>),
-    function: fn(&mut Store<Host>) -> Func,
-}
+/// The parameters of an import. They are unsigned, and those that it does not have are 0.
+pub(crate) type Parameters = [u64; 9];
 
-macro_rules! imports {
-    ($($module:ident::$name:ident,)*) => {
-        &[$(Import {
-            name: stringify!($name),
-            is_of_state: matches!(stringify!($module).as_bytes(), b"state"),
-            link: |linker| {
-                linker.func_wrap(MODULE, stringify!($name), $module::$name).expect("each name is defined once");
-            },
-            function: |store| Func::wrap(store, $module::$name),
-        }),*]
-    };
-}
+/// A name, a type and what it does. In the type, `i` stands for i32 and `I` for i64, and a result follows a colon.
+pub(crate) type Definition =
+    (&'static str, &'static str, fn(&mut Guest<'_>, Parameters) -> Result<i32, Stop>);
 
-/// All of them. Each has the name and the type of the function that implements it.
-pub(crate) const IMPORTS: &[Import] = imports![
-    host::input,
-    host::output,
-    host::fail,
-    state::get,
-    state::set,
-    state::delete,
-    state::next,
-    state::caller,
-    state::request,
+const OF_BYTES: &[Definition] =
+    &[("input", "ii:i", host::input), ("output", "ii", host::output), ("fail", "ii", host::fail)];
+
+/// A module that imports one of these keeps state.
+const OF_STATE: &[Definition] = &[
+    ("get", "iiii:i", state::get),
+    ("set", "iiii", state::set),
+    ("delete", "ii:i", state::delete),
+    ("next", "iiii:i", state::next),
+    ("caller", "ii:i", state::caller),
+    ("request", "ii:i", state::request),
 ];
 
-/// Their names with their types.
-pub(crate) fn types() -> Vec<(&'static str, FuncType)> {
-    let mut store = Store::new(&wasmi::Engine::default(), Host::idle());
-    IMPORTS.iter().map(|import| (import.name, (import.function)(&mut store).ty(&store))).collect()
+/// A function that a module can import.
+#[derive(Clone, Copy)]
+pub(crate) struct Import {
+    pub(crate) module: &'static str,
+    definition: &'static Definition,
+}
+
+impl Import {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let of = |module, all: &'static [Definition]| {
+            all.iter().map(move |definition| Self { module, definition })
+        };
+        of(host::MODULE, OF_BYTES).chain(of(host::MODULE, OF_STATE)).chain(of(wasi::MODULE, wasi::IMPORTS))
+    }
+
+    pub(crate) fn find(module: &str, name: &str) -> Option<Self> {
+        Self::all().find(|import| (import.module, import.name()) == (module, name))
+    }
+
+    pub(crate) const fn name(self) -> &'static str {
+        self.definition.0
+    }
+
+    pub(crate) fn ty(self) -> FuncType {
+        let (parameters, result) = self.definition.1.split_once(':').unwrap_or((self.definition.1, ""));
+        let types = |letters: &'static str| {
+            letters.bytes().map(|ty| if ty == b'i' { ValType::I32 } else { ValType::I64 })
+        };
+        FuncType::new(types(parameters), types(result))
+    }
+
+    pub(crate) fn is_of_state(self) -> bool {
+        self.module == host::MODULE && OF_STATE.iter().any(|(name, ..)| *name == self.name())
+    }
+
+    /// Calls it. The result means nothing if its type has none.
+    pub(crate) fn call(self, guest: &mut Guest<'_>, given: impl Iterator<Item = u64>) -> Result<i32, Stop> {
+        let mut parameters = Parameters::default();
+        parameters.iter_mut().zip(given).for_each(|(parameter, given)| *parameter = given);
+        if self.module == wasi::MODULE {
+            guest.host.charge(Work::Copy(0))?;
+        }
+        self.definition.2(guest, parameters)
+    }
 }

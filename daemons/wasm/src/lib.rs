@@ -1,4 +1,4 @@
-//! User functions: WebAssembly modules that are checked and compiled once, and come to the same result on every
+//! User functions: WebAssembly modules that are checked and loaded once, and come to the same result on every
 //! replica.
 //!
 //! ```
@@ -43,17 +43,30 @@
 //! nothing is left of earlier calls besides state. Fuel, memory and recursion are counted in the same way on every
 //! machine, so a call that reaches a limit does so on all replicas. Only a machine that has no memory left behaves
 //! differently from the others: the process aborts instead of answering.
+//!
+//! A module that exports `_snapshot` is initialised once, when it is loaded, and each call begins where that has ended.
+//!
+//! An interpreter answers the first calls. With the feature `compiler`, machine code takes over when a module is used much.
+//! The module [counts its own fuel](Rule::Second), so both have the same outcomes.
 
 mod call;
+#[cfg(feature = "compiler")]
+mod compiler;
 mod complexity;
+mod data;
 mod entries;
 mod error;
+mod features;
 mod host;
 mod imports;
-mod instance;
+mod interpreter;
 mod limits;
+mod meter;
 mod module;
+mod rule;
+mod sections;
 mod signature;
+mod snapshot;
 mod state;
 mod wasi;
 mod world;
@@ -62,13 +75,11 @@ pub use call::{Call, Input, Output};
 pub use entries::{CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundings, VALUE_BYTES_MAX};
 pub use error::{CallError, ModuleError, Trap};
 pub use limits::{CallLimits, MODULE_BYTES_MAX};
-pub use module::Module;
+pub use module::{Module, check_file};
+pub use rule::Rule;
 pub use signature::{OPERANDS_MAX, Signature, Type};
 pub use world::World;
 
-/// The engine that executes modules. Replicas agree on the used fuel and on the calls that reach a limit only
-/// if all of them have the same engine.
-///
-/// The number after `+` increases with every change of this crate's additions to the engine: the fuel for
-/// imports, and the limits for recursion and the stack.
-pub const ENGINE: &str = "wasmi 2.0.6+1";
+/// The name of the rule of [`Module::new`]. Replicas agree on the used fuel, and on the calls that reach a limit, only if they
+/// have the same [`Rule`].
+pub const ENGINE: &str = Rule::NEWEST.name();

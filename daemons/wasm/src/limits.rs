@@ -1,12 +1,12 @@
 //! The limits of modules and calls that users know.
 
 /// The largest size of a module.
-pub const MODULE_BYTES_MAX: usize = 8 << 20;
+pub const MODULE_BYTES_MAX: usize = 32 << 20;
 
 /// The limits of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallLimits {
-    /// Units of fuel. Most instructions use one unit, and copies use one for 64 bytes.
+    /// Units of fuel. Most instructions use one unit, and the module's [`Rule`](crate::Rule) has the other prices.
     pub fuel: u64,
     /// The size of the memory in bytes, including tables.
     pub memory: usize,

@@ -1,31 +1,37 @@
-//! Validates and compiles modules.
+//! Validates and loads modules.
 
+#[cfg(feature = "compiler")]
+use crate::compiler::Compiler;
 use crate::{
+    call::INITIALIZE,
     complexity,
     error::ModuleError,
-    host,
-    imports::{self, IMPORTS},
-    instance::{Compiled, INITIALIZE},
+    features, host,
+    imports::Import,
+    interpreter::{Interpreter, has_state},
     limits::MODULE_BYTES_MAX,
+    meter::meter,
+    rule::Rule,
     signature::Signature,
+    snapshot::{self, SNAPSHOT},
     wasi,
 };
 use quorate_dag::normal_name;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use wasmi::{CompilationMode, Config, Engine, ExternType, Linker, errors::ErrorKind};
-use wasmparser::{Parser, Payload, Validator, WasmFeatures};
+use wasmi::ExternType;
 
-/// The deepest recursion. The interpreter has its own stack, so a deep recursion needs memory but can't
-/// overflow the thread's stack.
-const RECURSION_MAX: usize = 10_000;
-/// The size of that stack.
-const STACK_BYTES_MAX: usize = 1 << 20;
-
-/// A module that has been checked and compiled. [`Module::call`] can run on several threads at once.
+/// A module that has been checked and loaded. [`Module::call`] can run on several threads at once.
 #[derive(Debug)]
 pub struct Module {
-    pub(crate) compiled: Compiled,
+    pub(crate) rule: Rule,
+    pub(crate) interpreter: Interpreter,
+    #[cfg(feature = "compiler")]
+    pub(crate) compiler: Option<std::sync::Arc<Compiler>>,
+    /// Whether a call could change its instance.
+    pub(crate) has_state: bool,
+    /// Whether each call begins with `_initialize`.
+    pub(crate) initializes: bool,
     exports: BTreeMap<String, Signature>,
     digest: [u8; 32],
     /// Its environment variables, each with a zero at its end.
@@ -33,38 +39,54 @@ pub struct Module {
 }
 
 impl Module {
-    /// Validates and compiles a module in WebAssembly's binary format.
+    /// Validates and loads a module in WebAssembly's binary format, with the [newest rule](Rule::NEWEST). If it exports
+    /// `_snapshot`, this runs that.
     ///
     /// # Errors
     /// When the module can't be used. The [`ModuleError`] describes the necessary change.
     pub fn new(bytes: &[u8]) -> Result<Self, ModuleError> {
-        if bytes.len() > MODULE_BYTES_MAX {
-            return Err(ModuleError::TooLarge);
-        }
-        if !bytes.starts_with(b"\0asm\x01\0\0\0") {
-            return Err(ModuleError::NotWebAssembly { found: describe(bytes) });
-        }
-        // An engine never releases compiled code, so each module has its own engine.
-        let engine = Engine::new(&config());
-        // The compiler checks each instruction just before it translates it, and panics on some that follow the
-        // end of a function. So the whole module is checked first.
-        wasmi::Module::validate(&engine, bytes).map_err(|error| refusal(bytes, &error))?;
-        complexity::check(bytes)?;
-        let module = wasmi::Module::new(&engine, bytes).map_err(|error| refusal(bytes, &error))?;
-        check_imports(&module)?;
-        let (exports, initializes) = exports(&module)?;
-        let mut linker = Linker::new(&engine);
-        IMPORTS.iter().for_each(|import| (import.link)(&mut linker));
-        if is_for_wasi(&module) {
-            wasi::link(&mut linker);
-        }
+        Self::with_rule(bytes, Rule::NEWEST)
+    }
 
+    /// Like [`new`](Self::new), with a rule that replicas have agreed on.
+    ///
+    /// # Errors
+    /// When the module can't be used with that rule.
+    pub fn with_rule(bytes: &[u8], rule: Rule) -> Result<Self, ModuleError> {
+        check_file(bytes, bytes.len() as u64)?;
+        complexity::check(bytes)?;
+        let mut metered = match rule {
+            Rule::First => features::validate(bytes).map(|()| None)?,
+            Rule::Second => Some(meter(bytes)?),
+        };
+        let mut interpreter =
+            Interpreter::new(metered.as_ref().map_or(bytes, |metered| &metered.bytes), rule)?;
+        check_imports(&interpreter.module)?;
+        let exports = exports(&interpreter.module)?;
+        let has =
+            |name| matches!(interpreter.module.get_export(name), Some(ExternType::Func(ty)) if is_bare(&ty));
+        let mut initializes = has(INITIALIZE) && !exports.contains_key(wasi::START);
+        if let Some(metered) = metered.as_mut().filter(|_| has(SNAPSHOT)) {
+            metered.bytes = snapshot::take(metered, has(INITIALIZE))?;
+            (interpreter, initializes) = (Interpreter::new(&metered.bytes, rule)?, false);
+        }
         Ok(Self {
-            compiled: Compiled::new(bytes, module, linker, initializes),
+            rule,
+            interpreter,
+            #[cfg(feature = "compiler")]
+            compiler: metered.and_then(Compiler::new),
+            has_state: has_state(bytes),
+            initializes,
             exports,
             digest: Sha256::digest(bytes).into(),
             variables: Vec::new(),
         })
+    }
+
+    /// The rule by which its calls count fuel.
+    #[must_use]
+    pub const fn rule(&self) -> Rule {
+        self.rule
     }
 
     /// The module with environment variables for all calls: `NAME=value` and a zero for each. Only modules that import
@@ -103,7 +125,7 @@ impl Module {
     /// Whether its functions use state that outlives calls, or ask who called them.
     #[must_use]
     pub fn keeps_state(&self) -> bool {
-        keeps_state(&self.compiled.module)
+        keeps_state(&self.interpreter.module)
     }
 
     /// Whether its functions may read environment variables.
@@ -114,24 +136,51 @@ impl Module {
 
     /// Whether it imports one of these functions of WASI.
     fn imports(&self, is_one: impl Fn(&str) -> bool) -> bool {
-        self.compiled.module.imports().any(|import| import.module() == wasi::MODULE && is_one(import.name()))
+        self.interpreter
+            .module
+            .imports()
+            .any(|import| import.module() == wasi::MODULE && is_one(import.name()))
     }
 }
 
-/// The engine's configuration, which is the same on every replica.
-fn config() -> Config {
-    let mut config = Config::default();
-    config
-        // Lazy compilation would charge the first call of a function for its compilation.
-        .compilation_mode(CompilationMode::Eager)
-        .consume_fuel(true)
-        .ignore_custom_sections(true)
-        .allow_start_fn(false)
-        .wasm_multi_memory(false)
-        .wasm_tail_call(false)
-        .set_max_recursion_depth(RECURSION_MAX)
-        .set_max_stack_height(STACK_BYTES_MAX);
-    config
+#[cfg(feature = "compiler")]
+impl Module {
+    /// Compiles the module to machine code now, and returns whether that has worked. Without this, a thread in the background
+    /// does it as soon as it pays. Modules with the first rule, and those with outsized functions, are only interpreted.
+    pub fn compile(&self) -> bool {
+        self.compiler.as_ref().is_some_and(|compiler| compiler.compile())
+    }
+
+    /// The module without its compiler, so that all calls are interpreted.
+    #[must_use]
+    pub fn interpreted(self) -> Self {
+        Self { compiler: None, ..self }
+    }
+
+    /// How many calls its machine code has answered.
+    #[must_use]
+    pub fn compiled_calls(&self) -> u64 {
+        self.compiler.as_ref().map_or(0, |compiler| compiler.calls())
+    }
+}
+
+/// Refuses a file by its first eight bytes and its size, so that the rest need not be read.
+///
+/// # Errors
+/// When it is no module, or too large.
+pub fn check_file(beginning: &[u8], bytes: u64) -> Result<(), ModuleError> {
+    if bytes > MODULE_BYTES_MAX as u64 && !is_component(beginning) {
+        Err(ModuleError::TooLarge)
+    } else if beginning.starts_with(b"\0asm\x01\0\0\0") {
+        Ok(())
+    } else {
+        Err(ModuleError::NotWebAssembly { found: describe(beginning) })
+    }
+}
+
+/// The version in the header of a component is followed by the number of its layer.
+fn is_component(bytes: &[u8]) -> bool {
+    matches!(bytes, [0, b'a', b's', b'm', _, _, 1, 0, ..])
 }
 
 /// Describes a file that is not a WebAssembly module.
@@ -139,8 +188,8 @@ fn describe(bytes: &[u8]) -> &'static str {
     let text = bytes.trim_ascii_start();
     if bytes.is_empty() {
         "empty"
-    } else if bytes.starts_with(b"\0asm") {
-        "a component, or of another version; functions are core modules"
+    } else if is_component(bytes) {
+        "a component; compile it to a core module, for wasm32-wasip1 and not wasm32-wasip2"
     } else if text.starts_with(b"(") || text.starts_with(b";;") {
         "its text format; translate it with `wat2wasm` or `wasm-tools parse`"
     } else {
@@ -148,71 +197,14 @@ fn describe(bytes: &[u8]) -> &'static str {
     }
 }
 
-const SIMD: &str = "SIMD (simd128)";
-const MEMORIES: &str = "several memories (multimemory)";
-
-/// The features of WebAssembly that are not available to functions, with their names in compilers.
-const FORBIDDEN: [(WasmFeatures, &str); 13] = [
-    (WasmFeatures::SIMD, SIMD),
-    (WasmFeatures::RELAXED_SIMD, "relaxed SIMD (relaxed-simd)"),
-    (WasmFeatures::THREADS, "threads (atomics)"),
-    (WasmFeatures::SHARED_EVERYTHING_THREADS, "shared-everything threads"),
-    (WasmFeatures::TAIL_CALL, "tail calls (tail-call)"),
-    (WasmFeatures::MULTI_MEMORY, MEMORIES),
-    (WasmFeatures::EXCEPTIONS.union(WasmFeatures::LEGACY_EXCEPTIONS), "exceptions (exception-handling)"),
-    (WasmFeatures::MEMORY64, "64-bit memories (memory64)"),
-    (WasmFeatures::FUNCTION_REFERENCES, "typed function references"),
-    (WasmFeatures::GC, "garbage-collected types (gc)"),
-    (WasmFeatures::CUSTOM_PAGE_SIZES, "custom page sizes"),
-    (WasmFeatures::STACK_SWITCHING, "stack switching"),
-    (WasmFeatures::WIDE_ARITHMETIC, "wide arithmetic (wide-arithmetic)"),
-];
-
-/// The reason why the engine did not compile a module.
-#[cold]
-fn refusal(bytes: &[u8], error: &wasmi::Error) -> ModuleError {
-    match error.kind() {
-        ErrorKind::Wasm(_) => invalid(bytes, error),
-        ErrorKind::Translation(_) if has_start(bytes) => ModuleError::Start,
-        _ => ModuleError::TooComplex { detail: error.to_string() },
-    }
-}
-
-/// Distinguishes modules that need an unavailable feature from damaged ones.
-fn invalid(bytes: &[u8], error: &wasmi::Error) -> ModuleError {
-    let valid_with = |features| Validator::new_with_features(features).validate_all(bytes);
-    match valid_with(WasmFeatures::all()) {
-        // The parser is built without these instructions.
-        Err(error) if error.message().starts_with("unexpected SIMD opcode") => {
-            return ModuleError::Feature { features: vec![SIMD] };
-        }
-        Err(error) => return ModuleError::Invalid { detail: error.to_string() },
-        Ok(_) => {}
-    }
-    let is_used = |feature| valid_with(WasmFeatures::all().difference(feature)).is_err();
-    let features: Vec<_> =
-        FORBIDDEN.into_iter().filter(|(feature, _)| is_used(*feature)).map(|(_, name)| name).collect();
-    if features.is_empty() {
-        return ModuleError::Invalid { detail: error.to_string() };
-    }
-    ModuleError::Feature { features }
-}
-
-fn has_start(bytes: &[u8]) -> bool {
-    Parser::new(0).parse_all(bytes).any(|part| matches!(part, Ok(Payload::StartSection { .. })))
-}
-
 fn check_imports(module: &wasmi::Module) -> Result<(), ModuleError> {
-    let of_wasi = || wasi::imports().map(|(name, ty)| (wasi::MODULE, name, ty));
-    let available: Vec<_> = imports::types().into_iter().map(|(name, ty)| (host::MODULE, name, ty)).collect();
     let name = |module: &str, name: &str, ty: &ExternType| match ty {
         ExternType::Func(ty) => format!("`{module}.{name}{}`", described(ty)),
         _ => format!("`{module}.{name}`"),
     };
     let known = |import: &wasmi::ImportType<'_>| {
-        available.iter().cloned().chain(of_wasi()).any(|(module, name, ty)| {
-            (module, name) == (import.module(), import.name()) && import.ty().func() == Some(&ty)
-        })
+        Import::find(import.module(), import.name())
+            .is_some_and(|known| import.ty().func() == Some(&known.ty()))
     };
     let unknown: Vec<_> = module
         .imports()
@@ -225,11 +217,11 @@ fn check_imports(module: &wasmi::Module) -> Result<(), ModuleError> {
             let mut imports = module.imports();
             imports.any(|import| (import.module(), import.name()) == (host::MODULE, name) && !known(&import))
         };
-        let available = available
-            .iter()
-            .map(|(module, import, ty)| {
-                let ty = if is_wrong(import) { described(ty) } else { String::new() };
-                format!("`{module}.{import}{ty}`")
+        let available = Import::all()
+            .filter(|import| import.module == host::MODULE)
+            .map(|import| {
+                let ty = if is_wrong(import.name()) { described(&import.ty()) } else { String::new() };
+                format!("`{}.{}{ty}`", import.module, import.name())
             })
             .chain([format!("the functions of `{}`", wasi::MODULE)])
             .collect();
@@ -247,36 +239,40 @@ fn is_for_wasi(module: &wasmi::Module) -> bool {
 }
 
 fn keeps_state(module: &wasmi::Module) -> bool {
-    let is_of_state = |name| IMPORTS.iter().any(|known| known.is_of_state && known.name == name);
-    module.imports().any(|import| import.module() == host::MODULE && is_of_state(import.name()))
+    module
+        .imports()
+        .filter_map(|import| Import::find(import.module(), import.name()))
+        .any(Import::is_of_state)
 }
 
-/// The functions that can be called, and whether the module must be initialised first.
-fn exports(module: &wasmi::Module) -> Result<(BTreeMap<String, Signature>, bool), ModuleError> {
+fn is_bare(ty: &wasmi::FuncType) -> bool {
+    ty.params().is_empty() && ty.results().is_empty()
+}
+
+/// The functions that can be called.
+fn exports(module: &wasmi::Module) -> Result<BTreeMap<String, Signature>, ModuleError> {
     let mut exports = BTreeMap::new();
     let mut others = Vec::new();
-    let mut initializes = false;
     let input = |import: wasmi::ImportType<'_>| (import.module(), import.name()) == (host::MODULE, "input");
     // The result of such a function can change although it has no operands.
     let is_measure = keeps_state(module) || module.imports().any(input);
     for export in module.exports() {
         let ExternType::Func(ty) = export.ty() else { continue };
-        let signature = Signature::of(ty, is_measure);
-        if export.name() == wasi::START && signature == Some(Signature::Bytes) && is_for_wasi(module) {
+        if export.name() == wasi::START && is_bare(ty) && is_for_wasi(module) {
             // A program ends with its only function, so nothing else in it can be called.
-            return Ok((BTreeMap::from([(export.name().to_owned(), Signature::Bytes)]), false));
-        } else if export.name() == INITIALIZE && signature == Some(Signature::Bytes) {
-            initializes = true;
-        } else if let Some(signature) = signature.filter(|_| !export.name().starts_with('_')) {
+            return Ok(BTreeMap::from([(export.name().to_owned(), Signature::Bytes)]));
+        } else if let Some(signature) =
+            Signature::of(ty, is_measure).filter(|_| !export.name().starts_with('_'))
+        {
             exports.insert(export.name().to_owned(), signature);
-        } else {
+        } else if !(is_bare(ty) && [INITIALIZE, SNAPSHOT].contains(&export.name())) {
             others.push(format!("`{}{}`", export.name(), described(ty)));
         }
     }
     if exports.is_empty() {
         return Err(ModuleError::NoFunction { found: others });
     }
-    Ok((exports, initializes))
+    Ok(exports)
 }
 
 /// Formats a type: `(i32, i32) -> i32`, or `(i32)` without a result.

@@ -2,7 +2,7 @@
 
 use quorate_dag::Value;
 use quorate_wasm::{
-    Call, CallError, CallLimits, ENGINE, Input, MODULE_BYTES_MAX, Module, ModuleError, Output, Trap,
+    Call, CallError, CallLimits, Input, MODULE_BYTES_MAX, Module, ModuleError, Output, Rule, Trap,
 };
 
 fn module(text: &str) -> Module {
@@ -322,8 +322,7 @@ fn copying_costs_fuel() {
             copying.call("f", Input::Bytes(&[0; 64_000]), &CallLimits { fuel, ..CallLimits::default() });
         assert_eq!(call.outcome, Err(CallError::OutOfFuel { limit: fuel }));
     };
-    // A copy of 64,000 bytes uses 1,000 units, so the fuel suffices for fewer than 100 copies and not for
-    // millions.
+    // A copy of 64,000 bytes uses 32,000 units, so the fuel suffices for a few copies and not for millions.
     copied(100_000);
 }
 
@@ -448,25 +447,32 @@ fn equal_modules_have_equal_digests() {
     assert_ne!(digest, module("(module (func (export \"g\")))").digest());
 }
 
-/// The engine consists of several crates, and each can change the use of fuel.
+/// The interpreter consists of several crates, and each can change the fuel of that rule.
 #[test]
-fn the_engine_s_name_contains_the_built_version() {
+fn the_name_of_the_first_rule_contains_the_built_version() {
     let lock = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../Cargo.lock")).unwrap();
     let mut crates = 0;
     for package in lock.split("[[package]]\n").filter(|package| package.starts_with("name = \"wasmi")) {
         let version =
             package.lines().find_map(|line| line.strip_prefix("version = ")).unwrap().trim_matches('"');
-        assert!(ENGINE.starts_with(&format!("wasmi {version}+")), "{version}");
+        assert!(Rule::First.name().starts_with(&format!("wasmi {version}+")), "{version}");
         crates += 1;
     }
     assert_eq!(crates, 4);
 }
 
-/// If this changes, the engine's name has to change, too.
+/// Journals of released versions are replayed with these numbers.
 #[test]
-fn fuel_and_recursion_are_frozen_for_an_engine() {
-    assert_eq!(ENGINE, "wasmi 2.0.6+1");
-    let echo = bytes("", "(call $output (i32.const 0) (call $input (i32.const 0) (i32.const 65536)))");
+fn fuel_and_recursion_are_frozen_for_the_first_rule() {
+    assert_eq!(Rule::First.name(), "wasmi 2.0.6+1");
+    let module = |text: &str| {
+        Module::with_rule(&wat::parse_str(text).expect("it is a module"), Rule::First)
+            .expect("it is accepted")
+    };
+    let echo = module(&format!(
+        r#"(module {IMPORTS} (memory (export "memory") 1)
+            (func (export "f") (call $output (i32.const 0) (call $input (i32.const 0) (i32.const 65536)))))"#
+    ));
     let fuel = |length| echo.call("f", Input::Bytes(&vec![0; length]), &CallLimits::default()).fuel;
     assert_eq!((fuel(0), fuel(6_400)), (70, 270));
     let deep = module(

@@ -82,19 +82,19 @@ async fn every_separate_daemon_can_be_killed_under_load_without_losing_requests(
     fleet.stop().await;
 }
 
-/// Writes a module of nearly 8 MiB, the largest size. Its functions return parts of its data, which ends with
+/// Writes a module of nearly so many MiB. Its functions return parts of its data, which ends with
 /// `end`.
-pub(crate) fn large_module(data: &Data, name: &str, end: &str) -> String {
-    /// The size of the data, which begins in the second page of the memory.
-    const BYTES: usize = (8 << 20) - 1024;
+pub(crate) fn large_module(data: &Data, name: &str, mib: usize, end: &str) -> String {
+    // The size of the data, which begins in the second page of the memory.
+    let (bytes, pages) = ((mib << 20) - 1024, 16 * mib + 1);
     const PAGE: usize = 1 << 16;
-    let filler: String = ('a'..='w').cycle().take(BYTES - end.len()).collect();
-    let end_at = PAGE + BYTES - end.len();
+    let filler: String = ('a'..='w').cycle().take(bytes - end.len()).collect();
+    let end_at = PAGE + bytes - end.len();
     let text = format!(
         r#"(module
         (import "quorate" "input" (func $input (param i32 i32) (result i32)))
         (import "quorate" "output" (func $output (param i32 i32)))
-        (memory (export "memory") 129)
+        (memory (export "memory") {pages})
         (data (i32.const {PAGE}) "{filler}{end}")
         (func (export "sign")
             (call $output (i32.const 0) (call $input (i32.const 0) (i32.const {PAGE})))
@@ -106,7 +106,7 @@ pub(crate) fn large_module(data: &Data, name: &str, end: &str) -> String {
         end.len()
     );
     let module = wat::parse_str(text).expect("a module");
-    assert!(((8 << 20) - 1024..=8 << 20).contains(&module.len()), "{}", module.len());
+    assert!((bytes..=mib << 20).contains(&module.len()), "{}", module.len());
     let path = data.place(name);
     fs::write(&path, module).expect("written");
     path
@@ -118,7 +118,7 @@ async fn the_largest_modules_are_deployed_called_rolled_back_and_removed() {
     let platform = Platform::up_on(Cloud::data(), &cloud.config(BYZANTINE)).await;
     let data = &platform.data;
     let deploy = async |name, end| {
-        let module = large_module(data, name, end);
+        let module = large_module(data, name, 32, end);
         data.answer(&["deploy", &module, "--export", "sign", "--content-type", "text/plain"]).await
     };
     let sign = async |input: &'static [u8]| {
@@ -155,7 +155,7 @@ async fn the_largest_modules_are_deployed_called_rolled_back_and_removed() {
 async fn inputs_and_outputs_that_do_not_fit_into_dynamo_are_refused_with_the_limit() {
     let cloud = Cloud::start(1);
     let platform = Platform::up_on(Cloud::data(), &cloud.config(NONE)).await;
-    let module = large_module(&platform.data, "copy.wasm", "");
+    let module = large_module(&platform.data, "copy.wasm", 8, "");
     platform.data.answer(&["deploy", &module, "--export", "copy"]).await;
     let copy = async |kib: usize| platform.post("/v1/functions/copy?wait=60", &"7".repeat(kib << 10)).await;
     assert_eq!(copy(120).await.text.len(), 240 << 10);
@@ -174,7 +174,7 @@ async fn calls_with_long_inputs_wait_in_sqs() {
     let cloud = Cloud::start(1);
     let config = format!("{NONE}slots = 1\nsets_max = 1\n");
     let platform = Platform::up_on(Cloud::data(), &cloud.config(&config)).await;
-    let module = large_module(&platform.data, "sign.wasm", "!");
+    let module = large_module(&platform.data, "sign.wasm", 8, "!");
     platform.data.answer(&["deploy", &module, "--export", "sign"]).await;
     let call = async |number: usize| {
         let input = number.to_string().repeat(30_000);

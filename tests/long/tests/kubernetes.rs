@@ -189,7 +189,7 @@ async fn replicas_in_kubernetes_agree_on_functions_with_the_largest_module_and_m
          [functions.sign]\nreplication = { f = 1 }\n[functions.hoard]\nreplication = { f = 1 }\n";
     let platform = Deployed::start(CONFIG, None).await;
     let data = Data::empty();
-    let module = large_module(&data, "sign.wasm", ", signed");
+    let module = large_module(&data, "sign.wasm", 32, ", signed");
     let arguments = ["deploy", &module, "--export", "sign", "--content-type", "text/plain"];
     let said = data.answer(&[&arguments[..], &["--url", GATEWAY]].concat()).await;
     assert!(said.contains("version 1"), "{said}");

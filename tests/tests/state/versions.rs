@@ -1,7 +1,7 @@
 //! A command that changes the version ends when the replicas have switched or refused.
 
 use super::counter::{self, deploy};
-use quorate_tests::NONE;
+use quorate_tests::{NONE, Platform};
 
 const COUNTS: Option<&str> = Some("(drop (call $add))");
 const FAILS: Option<&str> = Some("(drop (call $refuse))");
@@ -44,5 +44,21 @@ async fn variables_belong_to_the_version_and_are_not_saved_in_the_clear() {
     let file = platform.data.place("counter.state");
     platform.data.answer(&["functions", "save", "counter", &file]).await;
     assert!(!String::from_utf8_lossy(&std::fs::read(file).expect("was written")).contains("the-1st-one"));
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_module_that_is_larger_than_an_operation_is_tried_installed_and_loaded_again() {
+    let platform = counter::up(NONE, &["counter"]).await;
+    let module = counter::module(&platform.data, Some("(drop (call $add))"));
+    // A comment of 17 MiB, which is more than an operation and an entry can have.
+    let comment = [&[0, 0x80, 0x80, 0xc0, 0x08][..], &vec![0; 17 << 20]].concat();
+    std::fs::write(&module, [std::fs::read(&module).expect("is there"), comment].concat())
+        .expect("is written");
+    platform.data.answer(&["deploy", &module, "--name", "counter", "--dry-run"]).await;
+    assert_eq!(platform.result("counter.value(0)").await, "1");
+    platform.data.answer(&["deploy", &module, "--name", "counter"]).await;
+    let platform = Platform::up_on(platform.stop().await, NONE).await;
+    assert_eq!(platform.result("counter.add(0)").await, "3");
     platform.stop().await;
 }

@@ -6,6 +6,7 @@ use quorate_config::Replication;
 use quorate_engines::store::StoreError;
 use quorate_formats::{
     backup, environment::ENVIRONMENT_BYTES_MAX, function::Function, group::set_number, hex,
+    state::MODULE_PART_BYTES_MAX,
 };
 use quorate_pbft::{Configuration, GroupId, Limits};
 use quorate_records::{
@@ -17,7 +18,6 @@ use quorate_transport::{
     identity::{self, IdentityError, SetKeys},
     pod::{ModuleFile, PodSpec, StateSettings},
 };
-use quorate_wasm::MODULE_BYTES_MAX;
 use std::{
     path::PathBuf,
     sync::Arc,
@@ -326,7 +326,7 @@ impl Cluster {
 }
 
 /// The limits of a set's group: an operation has room for the longest input, and a reply for the longest output. A group
-/// that keeps state has the same limits for ever, so it has room for those of all later versions, and for a module.
+/// that keeps state has the same limits for ever, so it has room for those of all later versions, and for a part of a module.
 fn limits(version: Option<&Version>) -> Limits {
     /// What an operation or a reply has beside its text.
     const FRAME: u32 = 1 << 10;
@@ -334,8 +334,8 @@ fn limits(version: Option<&Version>) -> Limits {
     let FunctionLimits { input, output, .. } = match version {
         Some(version) if version.state.is_some() => {
             let most = FunctionLimits::MOST;
-            let module =
-                u32::try_from(MODULE_BYTES_MAX + 2 * ENVIRONMENT_BYTES_MAX).expect("a module is far smaller");
+            let module = u32::try_from(MODULE_PART_BYTES_MAX + 2 * ENVIRONMENT_BYTES_MAX)
+                .expect("a part is far smaller");
             FunctionLimits { input: most.input.max(module), ..most }
         }
         Some(version) if version.function.shape.is_text => version.limits,

@@ -10,11 +10,14 @@ use quorate_records::{
     set::{Code, SetRecord},
 };
 use quorate_transport::pod::Switch;
-use quorate_wasm::ENGINE;
+use quorate_wasm::Rule;
 
 /// What members execute that start now.
 pub(super) fn code(version: Version, switch: Option<Switch>) -> Code {
-    Code { version, engine: ENGINE.into(), rules: RULES, switch }
+    // Pods refuse a rule that a later release has deployed.
+    let engine =
+        Rule::of(version.rule).map_or_else(|| format!("rule {}", version.rule), |rule| rule.name().into());
+    Code { version, engine, rules: RULES, switch }
 }
 
 impl Cluster {
@@ -79,10 +82,10 @@ impl Cluster {
         }
     }
 
-    /// Lets the members of sets that keep state use the engine and the service of this program, and returns those that have
-    /// to start again for that. Other sets are replaced.
+    /// Lets the members of sets that keep state use the service of this program, and returns those that have to start again
+    /// for that.
     pub(super) async fn update_rules(&mut self) -> Result<Vec<(String, u64)>, ClusterError> {
-        let is_old = |code: &Code| code.engine != ENGINE || code.rules != RULES;
+        let is_old = |code: &Code| code.rules != RULES;
         let old = self
             .sets
             .values()

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 fn samples() -> (Vec<Order>, Vec<Reply>) {
     let limits = FunctionLimits { fuel: 1, memory: 2, input: 3, output: 4 };
     let code = Code { module: [5; 32], environment: Some([6; 32]), limits };
-    let release = Release { version: 7, code, keep_s: 8, answer_bytes_max: 9 };
+    let release = Release { version: 7, code, rule: 2, keep_s: 8, answer_bytes_max: 9 };
     let (caller, export, operands) = ("ada".into(), "f".into(), vec!["x".into()]);
     let content = Content { caller, export, digits_max: 10, input: InputKind::Bytes, operands };
     let (id, head) =
@@ -44,6 +44,7 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         Order::Tidy,
         Order::Stage(Staged { upload: 26, entries: entries.clone(), answers: vec![(id, kept)] }),
         Order::Switch(Switch { upload: 27, origin: Some(origin), is_forced: false }),
+        Order::Upload(ModulePart { module: [31; 32], index: 32, bytes: "p".into() }),
     ];
     let replies = vec![
         Reply::Answered(Answered { fate, head: Some(head), answer: answer.clone() }),

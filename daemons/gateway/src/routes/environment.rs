@@ -3,19 +3,20 @@
 
 use crate::api::Problem;
 use crate::{
+    bodies::declared_bytes,
     gateway::Gateway,
     problem::{MALFORMED_BODY, NOT_DEPLOYABLE, UNAVAILABLE},
 };
 use axum::{
     body::{Body, Bytes},
-    http::{HeaderMap, header},
+    http::{HeaderMap, StatusCode, header},
 };
 use futures::stream;
 use quorate_dag::normal_name;
 use quorate_formats::environment::{SealedEnvironment, VariableChanges};
 use quorate_records::deployed::{self, NewEnvironment, StoredEnvironment};
 use quorate_transport::proto::{SealRequest, SealResponse, VariableChange};
-use quorate_wasm::MODULE_BYTES_MAX;
+use quorate_wasm::{MODULE_BYTES_MAX, ModuleError};
 use std::{convert::Infallible, time::Duration};
 use tonic::Code;
 
@@ -32,14 +33,22 @@ pub(super) async fn read_deployment(
     body: Body,
 ) -> Result<(Bytes, VariableChanges), Problem> {
     let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let Some(boundary) = content_type.and_then(|value| multer::parse_boundary(value).ok()) else {
-        let body = gateway.bodies.read(headers, body, (MODULE_BYTES_MAX, "what a module may have")).await?;
-        return Ok((body, VariableChanges::default()));
+    let boundary = content_type.and_then(|value| multer::parse_boundary(value).ok());
+    let limit = match boundary {
+        None => (MODULE_BYTES_MAX, "what a module may have"),
+        Some(_) => (MODULE_BYTES_MAX + FORM_BYTES, "what a module and its environment variables may have"),
     };
-    let bytes_max = MODULE_BYTES_MAX + FORM_BYTES;
-    let limit = "what a module and its environment variables may have";
-    let body = gateway.bodies.read(headers, body, (bytes_max, limit)).await?;
-    parse(body, boundary).await
+    let body = gateway.bodies.read(headers, body, limit).await.map_err(|problem| {
+        if problem.status != StatusCode::PAYLOAD_TOO_LARGE {
+            return problem;
+        }
+        let size = declared_bytes(headers).map(|bytes| format!(" with {bytes} bytes")).unwrap_or_default();
+        Problem { detail: format!("{}{size}: {}", problem.detail, ModuleError::TooLarge), ..problem }
+    })?;
+    match boundary {
+        None => Ok((body, VariableChanges::default())),
+        Some(boundary) => parse(body, boundary).await,
+    }
 }
 
 async fn parse(form: Bytes, boundary: String) -> Result<(Bytes, VariableChanges), Problem> {

@@ -25,7 +25,7 @@ use quorate_records::{
 };
 use quorate_request::Shape;
 use quorate_transport::pod::Switch;
-use quorate_wasm::{Module, Signature};
+use quorate_wasm::{Module, Rule, Signature};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -46,6 +46,7 @@ impl From<Version> for FunctionVersion {
             settings: version.settings,
             untried: false,
             limits: version.limits,
+            rule: version.rule,
             environment: version.environment.map(|environment| FunctionEnvironment {
                 variables: environment.variables,
                 digest: environment.digest,
@@ -85,7 +86,7 @@ fn changed(status: StatusCode, deployed: FunctionRecord) -> (StatusCode, Json<De
 #[utoipa::path(
     post, path = "/v1/functions", security(("token" = ["deploy"])), tag = "functions", params(Deployment, Settings),
     request_body(
-        description = "The module, up to 4 MiB; in a form, it can have environment variables",
+        description = "The module, up to 32 MiB; in a form, it can have environment variables",
         content((inline(crate::api::Binary) = "application/octet-stream"), (DeploymentForm = "multipart/form-data")),
     ),
     responses(
@@ -121,6 +122,7 @@ pub(super) async fn deploy(
         settings,
         switch,
         limits,
+        rule: Rule::NEWEST.number(),
         environment: NewEnvironment::default(),
         module: &module,
     };

@@ -174,7 +174,7 @@ impl Gateway {
             Code { module, environment: None, limits: new.limits },
         );
         let install = Install {
-            release: Release { version, code, keep_s: 0, answer_bytes_max: 0 },
+            release: Release { version, code, rule: new.rule, keep_s: 0, answer_bytes_max: 0 },
             module: new.module.clone(),
             variables: Bytes::new(),
             is_forced: new.switch.is_forced,

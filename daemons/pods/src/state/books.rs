@@ -16,7 +16,7 @@ use quorate_formats::{
 };
 use quorate_pbft::{Context, Limits, SortedMap, State};
 use quorate_request::Settings;
-use quorate_wasm::{Changes, Entries};
+use quorate_wasm::{Changes, Entries, Rule};
 use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
 
@@ -30,6 +30,8 @@ pub(super) const VARIABLES: &[u8] = b"variables";
 pub(super) const PAST: SortedMap = SortedMap::new(1 << 29..(1 << 29) + (1 << 20));
 /// The functions of the current module that have changed the state or seen the time.
 pub(super) const WRITERS: SortedMap = SortedMap::new((1 << 29) + (1 << 20)..(1 << 29) + (2 << 20));
+/// The parts of modules that were uploaded, by digest and place.
+pub(super) const PARTS: SortedMap = SortedMap::new((1 << 29) + (2 << 20)..(1 << 29) + (3 << 20));
 
 /// The maps of a side.
 #[derive(Clone, Copy)]
@@ -137,7 +139,8 @@ impl Books {
         let (version, keep_s) = (installed.version, installed.keep_s.into());
         let code = Code { module: installed.module, environment: None, limits: installed.limits };
         let answer_bytes_max = Settings::default().answer_bytes_max();
-        (books.release, books.position) = (Some(Release { version, code, keep_s, answer_bytes_max }), None);
+        (books.release, books.position) =
+            (Some(Release { version, code, rule: Rule::First.number(), keep_s, answer_bytes_max }), None);
         (books.live.entries, books.live.bytes) = (totals.entries, totals.bytes);
         (books.time_ms, books.changed_ms) = (totals.time / 1_000_000, totals.time / 1_000_000);
         while let Some((id, answer)) = first::take_answer(state) {

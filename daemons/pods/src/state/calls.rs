@@ -101,10 +101,12 @@ impl StateModule {
         books: &Books,
         state: &State,
     ) -> Executed {
-        let Some(Release { code: Code { module, environment, limits }, .. }) = books.release else {
+        let Some(Release { code: Code { module, environment, limits }, rule, .. }) = books.release else {
             return Executed::invalid();
         };
-        let Some(compiled) = self.module(module, environment, state) else { return Executed::invalid() };
+        let Some(compiled) = self.module(module, rule, environment, state) else {
+            return Executed::invalid();
+        };
         let seed = Sha256::new().chain_update(&self.set).chain_update(context.time.to_be_bytes());
         let world =
             World { time: context.time, seed: seed.chain_update(call.id.to_bytes()).finalize().into() };

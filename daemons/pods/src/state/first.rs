@@ -14,7 +14,7 @@ use quorate_formats::function::{
 };
 use quorate_formats::{encoding::Encoded, state::STATE_BYTES_MAX};
 use quorate_pbft::{Context, SortedMap, State};
-use quorate_wasm::{CallError, Changes, Entries, Input, Module, Signature, Surroundings, World};
+use quorate_wasm::{CallError, Changes, Entries, Input, Module, Rule, Signature, Surroundings, World};
 use sha2::{Digest as _, Sha256};
 
 /// The page with the numbers about the state.
@@ -170,7 +170,9 @@ impl First<'_> {
             let answer = list(state, call.operands.first().copied().unwrap_or_default());
             return Executed { answer, ..invalid() };
         }
-        let Some(module) = self.0.module(code.module, None, state) else { return invalid() };
+        let Some(module) = self.0.module(code.module, Rule::First.number(), None, state) else {
+            return invalid();
+        };
         let seed = Sha256::new().chain_update(&self.0.set).chain_update(context.time.to_be_bytes());
         let seed = seed.chain_update(asked.id.to_bytes()).finalize().into();
         let around = Surroundings {
@@ -189,7 +191,9 @@ impl First<'_> {
             return Answer::Value(code.to_bytes());
         }
         let is_whole = Sha256::digest(module)[..] == code.module;
-        let Some(new) = Some(module).filter(|_| is_whole).and_then(|module| Module::new(module).ok()) else {
+        let Some(new) =
+            Some(module).filter(|_| is_whole).and_then(|module| Module::with_rule(module, Rule::First).ok())
+        else {
             return Answer::Invalid;
         };
         let mut changes = Changes::new();

@@ -6,6 +6,7 @@
 use super::{
     StateModule,
     books::{Books, CODE, MODULE, PAST, Side, VARIABLES, WRITERS, name_of},
+    modules::bytes_of,
 };
 use crate::call::limits_of;
 use quorate_formats::{
@@ -44,8 +45,8 @@ impl StateModule {
         books: &mut Books,
         state: &mut State,
     ) -> Reply {
-        let Release { version, code, .. } = install.release;
-        if books.release.map(|former| former.code) != Some(code) {
+        let Release { version, code, rule, .. } = install.release;
+        if books.release.map(|former| (former.code, former.rule)) != Some((code, rule)) {
             let (module, changes) = match self.prepare(context, install, books, state) {
                 Ok(prepared) => prepared,
                 Err(refusal) => return Reply::Refused((books.status(), refusal)),
@@ -98,9 +99,10 @@ impl StateModule {
         books: &Books,
         state: &State,
     ) -> Result<(Module, Changes), Refusal> {
-        let Release { version, code, .. } = install.release;
-        let is_whole = Sha256::digest(&install.module)[..] == code.module;
-        let module = is_whole.then(|| self.compile(&install.module, code.environment, &install.variables));
+        let Release { version, code, rule, .. } = install.release;
+        let bytes = bytes_of(&code.module, &install.module, state);
+        let is_whole = Sha256::digest(&bytes)[..] == code.module;
+        let module = is_whole.then(|| self.compile(&bytes, rule, code.environment, &install.variables));
         let module = module.flatten().ok_or(Refusal::Unusable)?;
         let former = books.release.filter(|former| former.code.module != code.module && !books.is_waiting);
         let Some(former) = former else { return Ok((module, Changes::new())) };
@@ -112,7 +114,9 @@ impl StateModule {
         // Version 0 did not note whether a migration has changed something.
         let may_have_migrated = || {
             ran(&former.code.module).is_none()
-                && self.module(former.code.module, None, state).is_some_and(|former| migrates(&former))
+                && self
+                    .module(former.code.module, former.rule, None, state)
+                    .is_some_and(|former| migrates(&former))
         };
         let crossed = match ran(&code.module) {
             Some(migrations) => (migrations < books.migrations).then_some(books.migrated),

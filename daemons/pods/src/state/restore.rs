@@ -6,6 +6,7 @@
 use super::{
     StateModule,
     books::Books,
+    modules,
     releases::{migrates, migration},
 };
 use bytes::Bytes;
@@ -77,6 +78,7 @@ impl Saved {
 pub(super) fn tidy(books: &mut Books, state: &mut State) -> Reply {
     books.upload = 0;
     books.spare.clear_some(state);
+    modules::tidy(books, state);
     let has_expired = books.expire(REMOVALS, state);
     let status = books.status();
     Reply::Done(Status { is_untidy: status.is_untidy || has_expired, ..status })
@@ -122,7 +124,8 @@ impl StateModule {
         let current = books.release.filter(|_| books.upload == switch.upload).ok_or(Refusal::Interrupted)?;
         let code = current.code;
         if let Some(origin) = switch.origin.filter(|origin| origin.release.code.module != code.module) {
-            let module = self.module(code.module, code.environment, state).ok_or(Refusal::Unusable)?;
+            let module =
+                self.module(code.module, current.rule, code.environment, state).ok_or(Refusal::Unusable)?;
             if migrates(&module) {
                 let changes =
                     migration(context, (&module, &code), origin.release.version, &books.spare, state)?;

@@ -5,13 +5,15 @@ use quorate_dag::{Limits, Value};
 use quorate_formats::{
     environment::VariableChanges,
     function::{self, Answer, state as former},
+    hex,
     state::{
-        Attempt, Call, CallId, Code, Content, Fate, Install, Origin, Refusal, Release, Staged, Switch,
-        refusal,
+        Attempt, Call, CallId, Code, Content, Fate, Install, ModulePart, Origin, Refusal, Release, Staged,
+        Switch, refusal,
     },
 };
 use quorate_pbft::ClientId;
 use quorate_request::{FunctionLimits, InputKind};
+use quorate_wasm::Rule;
 use sha2::{Digest as _, Sha256};
 
 const KEEP_S: u64 = 600;
@@ -64,7 +66,13 @@ impl Replica {
         let module =
             StateModule::new("counter-s1-0".into(), Module::new(&counter("")).expect("valid"), Some(&key));
         let code = Code { module: [0; 32], environment: None, limits: FunctionLimits::default() };
-        let release = Release { version: 0, code, keep_s: KEEP_S, answer_bytes_max: 1 << 20 };
+        let release = Release {
+            version: 0,
+            code,
+            rule: Rule::NEWEST.number(),
+            keep_s: KEEP_S,
+            answer_bytes_max: 1 << 20,
+        };
         let context = Context { client: ClientId(0), time: SECOND_NS, sequence: Sequence(0), version: 1 };
         Self { module, state: State::default(), release, context }
     }
@@ -340,8 +348,53 @@ fn a_state_of_version_0_goes_on_with_its_entries_and_answers() {
 }
 
 #[test]
-fn another_engine_needs_another_version_of_the_service() {
-    // Replicas execute operations in their journals again. If a new engine counts fuel differently, `Service::versions`
-    // has to make all replicas of a group change to it at the same batch.
-    assert_eq!(quorate_wasm::ENGINE, "wasmi 2.0.6+1");
+fn another_rule_for_fuel_needs_another_version_of_the_service() {
+    // A replica that lacks a rule refuses what the others install. So `Service::versions` has to make all replicas of a
+    // group accept a new one from the same batch on.
+    assert_eq!((quorate_formats::state::RULES, Rule::NEWEST), (1, Rule::Second));
+}
+
+#[test]
+fn a_version_keeps_its_rule_for_fuel_also_in_a_replica_that_starts_again() {
+    // The first rule charges the loop for the branch that is never taken.
+    let skipped = "(drop (call $get (i32.const 0) (i32.const 1) (i32.const 1) (i32.const 1)))".repeat(200);
+    let module = counter(&format!(
+        "(local i32) (loop (block (br_if 0 (i32.add (local.get 0) (i32.const 1))) {skipped}) \
+         (br_if 0 (i32.lt_u (local.tee 0 (i32.add (local.get 0) (i32.const 1))) (i32.const 1000)))) \
+         (call $output (i32.const 0) (i32.const 1))"
+    ));
+    let mut replica = Replica::empty();
+    replica.release.code.limits.fuel = 600_000;
+    for (node, (rule, fate)) in
+        (0..).zip([(Rule::First, Fate::Refused), (Rule::Second, Fate::Read), (Rule::First, Fate::Refused)])
+    {
+        replica.release.rule = rule.number();
+        assert_eq!(replica.install(node + 1, &module, false), None);
+        assert_eq!(replica.call(2 * node, "migrate").0, fate);
+        replica.module = Replica::empty().module;
+        assert_eq!(replica.call(2 * node + 1, "migrate").0, fate);
+    }
+    replica.release.rule = 3;
+    assert_eq!(replica.install(9, &module, false), Some(Refusal::Unusable));
+}
+
+#[test]
+fn a_module_is_installed_from_its_parts_and_only_the_current_ones_stay() {
+    let mut replica = Replica::new(&counter(""));
+    let upload = |replica: &mut Replica, module: &[u8], skipped: usize| {
+        let install = replica.installing(2, module, false);
+        for (index, part) in (0..).zip(module.chunks(50)).skip(skipped) {
+            let (module, bytes) = (install.release.code.module, Bytes::copy_from_slice(part));
+            replica.execute(&Order::Upload(ModulePart { module, index, bytes }));
+        }
+        refused(replica.execute(&Order::Install(Install { module: Bytes::new(), ..install })))
+    };
+    let module = counter("(call $add (i32.const 10))");
+    assert_eq!(upload(&mut replica, &module, 1), Some(Refusal::Unusable));
+    assert_eq!(upload(&mut replica, &module, 0), None);
+    assert!(matches!(upload(&mut replica, &counter("unreachable"), 0), Some(Refusal::Migration(_))));
+    replica.execute(&Order::Tidy);
+    assert_eq!(books::PARTS.range(&replica.state, ..).count(), module.len().div_ceil(50));
+    replica.module = Replica::empty().module;
+    assert_eq!(replica.call(0, "count"), (Fate::Changed, Some(11)));
 }

@@ -17,8 +17,8 @@ use quorate_formats::{
     group::set_number,
     hex,
     state::{
-        Answered, Attempt, Code, Fate, Install, Order, Refusal, Release, Reply, STATE_BYTES_MAX, Signed,
-        Status,
+        Answered, Attempt, Code, Fate, Install, MODULE_PART_BYTES_MAX, ModulePart, Order, Refusal, Release,
+        Reply, STATE_BYTES_MAX, Signed, Status,
     },
 };
 use quorate_pbft::Options;
@@ -44,6 +44,9 @@ const AGAIN: Duration = Duration::from_millis(20);
 /// can give to a new group.
 const UPKEEP: Duration = Duration::from_secs(15);
 
+/// The size of a part of a large module. Calls wait for one part at most.
+const UPLOAD_BYTES: usize = 1 << 20;
+
 /// The replicas of a module with state.
 pub(super) struct Keepers {
     pub(super) replicas: Replicas,
@@ -54,7 +57,7 @@ pub(super) struct Keepers {
     writers: Mutex<BTreeSet<String>>,
     /// Shared by the ordered calls in flight, and taken by a backup.
     calls: Arc<RwLock<()>>,
-    /// Taken by a restore, and by what would remove its parts.
+    /// Taken by a restore or the upload of a module, and by what would remove their parts.
     spare_side: tokio::sync::Mutex<()>,
     restored: Notify,
 }
@@ -63,7 +66,7 @@ type Failed = (Kind, String);
 
 impl Keepers {
     pub(super) fn new(replicas: Replicas, spec: &PodSpec) -> Result<Self, SpecError> {
-        let (file, module) = module_of(spec)?;
+        let (file, module, rule) = module_of(spec)?;
         let digest = |text: &String| hex::decode(text).and_then(|digest| digest.try_into().ok());
         let environment = file.environment.as_ref().and_then(digest);
         let code = Code {
@@ -75,7 +78,7 @@ impl Keepers {
         let (keep_s, answer_bytes_max) = (settings.keep_s, settings.answer_bytes_max);
         let variables = file.key.as_ref().zip(file.variables.as_ref());
         let install = Install {
-            release: Release { version: file.version, code, keep_s, answer_bytes_max },
+            release: Release { version: file.version, code, rule: rule.number(), keep_s, answer_bytes_max },
             module,
             variables: variables.map(|(key, variables)| key.cipher().encrypt(variables)).unwrap_or_default(),
             is_forced: settings.switch.is_some_and(|switch| switch.is_forced),
@@ -120,6 +123,21 @@ impl Keepers {
         }
     }
 
+    /// Gives an order with a module. If that is too large for one operation, its parts are uploaded first.
+    async fn with_module<T>(&self, mut install: Install, order: impl AsyncFnOnce(Install) -> T) -> T {
+        if install.module.len() <= MODULE_PART_BYTES_MAX {
+            return order(install).await;
+        }
+        let _parts = self.spare_side.lock().await;
+        let (module, whole) = (install.release.code.module, std::mem::take(&mut install.module));
+        for (index, part) in (0..).zip(whole.chunks(UPLOAD_BYTES)) {
+            self.insist(&Order::Upload(ModulePart { module, index, bytes: whole.slice_ref(part) })).await;
+        }
+        let reply = order(install).await;
+        self.tidy().await;
+        reply
+    }
+
     /// Installs this worker's version if that is wanted, reports which one runs, and returns when calls can be executed.
     pub(super) async fn open(&self, send: impl Fn(&FromPod)) {
         let (mut refused, mut is_asked) = (None, false);
@@ -129,7 +147,13 @@ impl Keepers {
             // The settings of the same version can have changed in the configuration.
             let is_due = |runs: Release| self.switches || (runs.version, runs.code) == (version, code);
             if !is_asked && status.release.is_none_or(|runs| runs != self.install.release && is_due(runs)) {
-                (refused, is_asked) = (self.insist(&Order::Install(self.install.clone())).await.1, true);
+                (refused, is_asked) = (
+                    self.with_module(self.install.clone(), async |install| {
+                        self.insist(&Order::Install(install)).await.1
+                    })
+                    .await,
+                    true,
+                );
                 continue;
             }
             let version = status.release.map_or(0, |runs| runs.version);

@@ -2,14 +2,13 @@
 
 use super::{
     failure::Failure,
-    input::size,
+    input::{read_module, size},
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::{Platform, progress},
     saved::{Recover, Restore, Save},
     table::table,
     variables::{Variables, warn_unless_read},
-    verify::read,
 };
 use clap::{Args, Subcommand};
 use quorate_gateway::{
@@ -17,7 +16,7 @@ use quorate_gateway::{
     client::Client,
 };
 use quorate_records::deployed::NotSwitched;
-use quorate_wasm::Module;
+use quorate_wasm::{Module, Rule};
 use std::{
     path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
@@ -88,7 +87,7 @@ pub(crate) struct Deploy {
 
 impl Deploy {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let bytes = read(&self.file)?;
+        let bytes = read_module(&self.file)?;
         let mut platform = Platform::find(&self.at).await?;
         let mut variables = self.variables.read(false)?;
         let module = Module::new(&bytes).ok();
@@ -337,8 +336,12 @@ fn show(function: &DeployedFunction, global: &GlobalOptions) -> Result<(), Failu
     let variables = function.versions.iter().filter_map(|version| {
         Some(format!("version {} has the variables {}\n", version.version, variables(version)?))
     });
+    let is_former = |version: &&FunctionVersion| version.rule < Rule::NEWEST.number();
+    let rule = current(function).filter(is_former).map(|FunctionVersion { version, .. }| {
+        format!("version {version} has a former rule for fuel, and is not compiled; deploy its module again to change that\n")
+    });
     let stopped = function.stopped.iter().map(|why| format!("{why}\n"));
-    print(&(table(head, &rows) + &variables.chain(stopped).collect::<String>()))
+    print(&(table(head, &rows) + &variables.chain(rule).chain(stopped).collect::<String>()))
 }
 
 /// `64Mi` for 64 times 2^20 bytes.

@@ -96,6 +96,8 @@ pub(crate) enum Failure {
         None => "the receipt proves a result, not a refusal".to_owned(),
     })]
     OtherEnding { refusal: Option<String> },
+    #[error("{} has {bytes} bytes: {error}", path.display())]
+    LargeFile { path: PathBuf, bytes: u64, error: quorate_wasm::ModuleError },
     #[error(transparent)]
     NotSwitched(#[from] NotSwitched),
     #[error("version {version} is not installed yet, and will be when the replicas answer again: {why}")]
@@ -209,7 +211,10 @@ impl Failure {
             | Self::Audit(_)
             | Self::Fault(_) => Exit::Expression,
             Self::Stopped { .. } | Self::Incomplete { .. } => Exit::Unavailable,
-            Self::NotSwitched(_) | Self::NotStopped { .. } | Self::NothingToRecover(_) => Exit::Usage,
+            Self::NotSwitched(_)
+            | Self::LargeFile { .. }
+            | Self::NotStopped { .. }
+            | Self::NothingToRecover(_) => Exit::Usage,
             Self::Client(ClientError::TimedOut { .. } | ClientError::Unknown { .. }) | Self::Interrupted => {
                 Exit::TimedOut
             }
@@ -275,6 +280,7 @@ impl Failure {
                 "unproven-receipt"
             }
             Self::Fault(_) => "unproven-fault",
+            Self::LargeFile { error, .. } => error.as_str(),
             Self::NotSwitched(_) => "not-deployable",
             Self::Client(ClientError::Unknown { .. }) => "not-yet-known",
             _ => match self.exit() {

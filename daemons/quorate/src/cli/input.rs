@@ -4,6 +4,7 @@ use super::failure::Failure;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use quorate_config::{parse_time, quantity};
 use quorate_formats::text::{bare, utf8};
+use quorate_wasm::{MODULE_BYTES_MAX, check_file};
 use std::{
     fs::File,
     io::{self, Read},
@@ -32,6 +33,18 @@ pub(super) fn read_at_most(path: &Path, bytes_max: u64) -> Result<Vec<u8>, Failu
         .and_then(|file| file.take(bytes_max).read_to_end(&mut bytes))
         .map_err(|source| Failure::Read { path: path.to_owned(), source })?;
     Ok(bytes)
+}
+
+/// Reads a WebAssembly module. A file that is too large is refused before that.
+pub(super) fn read_module(path: &Path) -> Result<Vec<u8>, Failure> {
+    let bytes = path.metadata().map_or(0, |about| about.len());
+    if bytes > MODULE_BYTES_MAX as u64
+        && let Err(error) = check_file(&read_at_most(path, 8)?, bytes)
+    {
+        return Err(Failure::LargeFile { path: path.to_owned(), bytes, error });
+    }
+    // A pipe tells no size. One byte more than the limit is enough to refuse its module.
+    read_at_most(path, MODULE_BYTES_MAX as u64 + 1)
 }
 
 /// The path of a file. The environment variable that has it may contain quotes or a line end, too.

@@ -2,7 +2,7 @@
 
 use super::{
     failure::Failure,
-    input::{read_at_most, size},
+    input::{read_module, size},
     options::GlobalOptions,
     output::{print, print_json},
     state,
@@ -12,9 +12,7 @@ use clap::Args;
 use quorate_dag::{Limits as Digits, Value};
 use quorate_formats::hex;
 use quorate_pods::program::here_and_now;
-use quorate_wasm::{
-    Call, CallLimits, Changes, Input, MODULE_BYTES_MAX, Module, Output, Signature, Surroundings,
-};
+use quorate_wasm::{Call, CallLimits, Changes, Input, Module, Output, Signature, Surroundings};
 use std::{
     collections::BTreeMap,
     io::{IsTerminal, Read, Write},
@@ -76,8 +74,10 @@ impl Run {
             input: bytes(self.input),
             output: bytes(self.output),
         };
-        // One byte more than the limit is enough to refuse a module.
-        let bytes = read_at_most(&self.module, MODULE_BYTES_MAX as u64 + 1)?;
+        let bytes = read_module(&self.module).map_err(|failed| match &failed {
+            Failure::LargeFile { error, .. } => failure(error.as_str(), failed.to_string()),
+            _ => failed,
+        })?;
         let module = Module::new(&bytes)
             .map_err(|error| failure(error.as_str(), format!("{}: {error}", self.module.display())))?;
         let program = module.exports().keys().find(|name| *name == "_start");

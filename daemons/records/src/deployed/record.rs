@@ -11,6 +11,9 @@ use quorate_transport::pod::Switch;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+/// The most bytes of modules that a function keeps. etcd has room for 2 GiB by default.
+pub const KEPT_BYTES_MAX: usize = 128 << 20;
+
 /// A deployed function.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FunctionRecord {
@@ -109,6 +112,9 @@ pub struct Version {
     /// What each call may use.
     #[serde(default)]
     pub limits: FunctionLimits,
+    /// The number of the rule by which its calls count fuel: the newest one when it was deployed.
+    #[serde(default = "first_rule")]
+    pub rule: u8,
     /// The environment variables that its calls see.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment: Option<StoredEnvironment>,
@@ -118,6 +124,12 @@ pub struct Version {
     pub bytes: usize,
     /// When it was deployed, in milliseconds since the Unix epoch.
     pub deployed_ms: u64,
+}
+
+/// The rule for fuel of a version that names none.
+#[must_use]
+pub const fn first_rule() -> u8 {
+    1
 }
 
 /// A function that a module exports.
@@ -154,6 +166,8 @@ pub struct NewVersion<'a> {
     pub settings: Settings,
     /// See [`Version::limits`].
     pub limits: FunctionLimits,
+    /// See [`Version::rule`].
+    pub rule: u8,
     /// See [`Version::environment`].
     pub environment: NewEnvironment,
     /// The module.
@@ -250,6 +264,25 @@ impl FunctionRecord {
             (self.current, self.next) = (version.version, None);
             self.untried.remove(&version.version);
         }
+    }
+
+    /// Removes the earliest versions if the modules exceed [`KEPT_BYTES_MAX`], and returns them. The current and the next
+    /// version stay, and so does `former`.
+    pub(super) fn make_room(&mut self, former: u32) -> Vec<Version> {
+        let is_needed =
+            |version: &Version| [former, self.current, self.next.unwrap_or(0)].contains(&version.version);
+        let needed = self.versions.iter().filter(|version| is_needed(version));
+        let (mut kept, mut bytes) = (BTreeSet::new(), 0);
+        for version in needed.chain(self.versions.iter().rev()) {
+            bytes += if kept.contains(&version.sha256) { 0 } else { version.bytes };
+            if bytes > KEPT_BYTES_MAX {
+                break;
+            }
+            kept.insert(version.sha256.clone());
+        }
+        let gone: Vec<_> = self.versions.extract_if(.., |version| !kept.contains(&version.sha256)).collect();
+        gone.iter().for_each(|version| _ = self.untried.remove(&version.version));
+        gone
     }
 
     /// The environment variables of the current version.

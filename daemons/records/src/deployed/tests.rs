@@ -21,6 +21,7 @@ fn new(module: &Bytes) -> NewVersion<'_> {
         settings: Settings::default(),
         switch: Switch::default(),
         limits: FunctionLimits::default(),
+        rule: 2,
         environment: NewEnvironment::default(),
         module,
     }
@@ -203,4 +204,32 @@ async fn another_version_of_a_module_with_state_is_current_when_its_replicas_hav
     assert_eq!(current().await, (2, Some(2), None), "the replicas may be switching");
     settle(1, Some((1, None))).await;
     assert_eq!(current().await, (1, Some(2), None), "the record follows them");
+}
+
+#[tokio::test]
+async fn the_same_module_is_a_new_version_with_a_new_rule_for_fuel() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let module = Bytes::from("module");
+    for rule in [1, 2] {
+        let version =
+            deploy(engine.store(), "f", &NewVersion { rule, ..new(&module) }).await.expect("deployed");
+        assert_eq!((version.version, version.rule), (rule.into(), rule));
+    }
+}
+
+#[tokio::test]
+async fn the_earliest_versions_make_room_for_large_modules_unless_they_have_just_run() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let store = engine.store();
+    let deploy = async |fill| {
+        deploy(store, "f", &new(&vec![fill; KEPT_BYTES_MAX / 4].into())).await.expect("deployed")
+    };
+    let versions = [deploy(1).await, deploy(2).await, deploy(3).await, deploy(4).await];
+    choose(store, "f", 1, Switch::default()).await.expect("a store");
+    deploy(5).await;
+    let kept = find(store, "f").await.expect("a store").expect("there").versions;
+    assert_eq!(kept.iter().map(|version| version.version).collect::<Vec<_>>(), [1, 3, 4, 5]);
+    assert_eq!(store.get(&part_key(&versions[1].sha256, 0)).await.expect("a store"), None);
 }

@@ -34,11 +34,16 @@ impl States for StatesService {
     }
 
     async fn ask(&self, request: Request<StateOrder>) -> Result<Response<StateReply>, Status> {
-        let order = Order::from_bytes(request.into_inner().bytes);
-        let order = order.filter(|order| matches!(order, Order::Try(_) | Order::Status | Order::List(_)));
-        let order = order.ok_or_else(|| Status::invalid_argument("this order would change the state"))?;
-        // A migration may see the time, which is only fresh in an ordered operation.
-        let reply = self.0.order(&order, !matches!(order, Order::Try(_))).await;
+        let reply = match Order::from_bytes(request.into_inner().bytes) {
+            // A migration may see the time, which is only fresh in an ordered operation.
+            Some(Order::Try(install)) => {
+                self.0
+                    .with_module(install, async |install| self.0.order(&Order::Try(install), false).await)
+                    .await
+            }
+            Some(order @ (Order::Status | Order::List(_))) => self.0.order(&order, true).await,
+            _ => return Err(Status::invalid_argument("this order would change the state")),
+        };
         reply.map(|reply| told(&reply)).map_err(|(_, detail)| Status::unavailable(detail))
     }
 

@@ -1,0 +1,122 @@
+//! Decides whether and when a module is compiled to machine code.
+//!
+//! Outcomes don't depend on it, so each process decides for itself. It compiles a module when the interpreter has spent about
+//! half as long on it as compiling will take. Nothing can interrupt the compiler, so it gets only modules whose size bounds its
+//! time and memory, and one at a time.
+
+mod code;
+
+use crate::{
+    call::{Entry, Outcome},
+    host::Host,
+    meter::{Facts, Metered},
+};
+use code::Code;
+use std::{
+    fmt,
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    thread,
+};
+
+/// The most code that is compiled, and the largest function. The compiler needs up to a kilobyte for each byte of that.
+const CODE_BYTES_MAX: usize = 16 << 20;
+const FUNCTION_BYTES_MAX: usize = 256 << 10;
+/// The most loops inside one another. The time grows with more than the square of their number.
+const LOOPS_MAX: usize = 32;
+/// The most pairs of basic blocks for a byte of code, and what a small module may have beyond that. A pair takes up to a
+/// thirtieth of the time of an ordinary byte, and a value in a block as much as ten pairs.
+const PAIRS_OF_BYTE_MAX: u64 = 200;
+const PAIRS_ALLOWANCE: u64 = 32 << 20;
+
+/// The fuel that is interpreted in half of the time for compiling a byte.
+const FUEL_OF_BYTE: u64 = 1_000;
+/// The fuel that is interpreted in the time for starting the compiler.
+const FUEL_OF_START: u64 = 5_000_000;
+/// The interpreter sets up this much memory in the time of a unit of fuel.
+const MEMORY_OF_UNIT: usize = 16;
+
+/// Held while the compiler works.
+static TURN: Mutex<()> = Mutex::new(());
+
+/// A module that may be compiled.
+pub(crate) struct Compiler {
+    /// The metered module, until it is compiled.
+    module: Mutex<Vec<u8>>,
+    /// The fuel that has been interpreted, and at how much the module is compiled.
+    interpreted: AtomicU64,
+    pays_at: u64,
+    code: OnceLock<Option<Code>>,
+    calls: AtomicU64,
+}
+
+impl fmt::Debug for Compiler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Compiler").field("calls", &self.calls).finish_non_exhaustive()
+    }
+}
+
+impl Compiler {
+    /// `None` if compiling the module could take too long.
+    pub(crate) fn new(Metered { bytes, facts }: Metered) -> Option<Arc<Self>> {
+        let Facts { code_bytes, function_bytes_max, loops_max, blocks_by_blocks, blocks_by_values, .. } =
+            facts;
+        let is_bounded = code_bytes <= CODE_BYTES_MAX
+            && function_bytes_max <= FUNCTION_BYTES_MAX
+            && loops_max <= LOOPS_MAX
+            && blocks_by_blocks + 10 * blocks_by_values
+                <= PAIRS_OF_BYTE_MAX * code_bytes as u64 + PAIRS_ALLOWANCE;
+        is_bounded.then(|| {
+            Arc::new(Self {
+                module: Mutex::new(bytes),
+                interpreted: AtomicU64::new(0),
+                pays_at: FUEL_OF_START + FUEL_OF_BYTE * code_bytes as u64,
+                code: OnceLock::new(),
+                calls: AtomicU64::new(0),
+            })
+        })
+    }
+
+    /// Compiles the module, or waits for the thread that does. Returns whether there is machine code.
+    pub(crate) fn compile(&self) -> bool {
+        let compile = || {
+            let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+            Code::new(&std::mem::take(&mut *self.module.lock().unwrap_or_else(PoisonError::into_inner)))
+        };
+        self.code.get_or_init(compile).is_some()
+    }
+
+    /// Notes a call that the interpreter has run, and starts the compiler in the background if that pays.
+    pub(crate) fn note(self: &Arc<Self>, host: &Host) {
+        let fuel =
+            host.used().min(self.pays_at) + ((host.limits.memory - host.memory) / MEMORY_OF_UNIT) as u64;
+        let before = self.interpreted.fetch_add(fuel, Relaxed);
+        if before < self.pays_at && self.pays_at <= before + fuel {
+            let compiler = Arc::clone(self);
+            // Without a thread, the interpreter goes on.
+            let _ = thread::Builder::new().name("compiler".into()).spawn(move || compiler.compile());
+        }
+    }
+
+    /// Runs a call as machine code. `None` leaves it to the interpreter, which needs a new host if this one was used.
+    pub(crate) fn run(
+        &self,
+        host: &mut Host,
+        entry: &Entry<'_>,
+        renew: impl FnOnce(&mut Host),
+    ) -> Option<Outcome> {
+        let outcome = self.code.get()?.as_ref()?.run(host, entry);
+        match outcome {
+            Some(_) => _ = self.calls.fetch_add(1, Relaxed),
+            None => renew(host),
+        }
+        outcome
+    }
+
+    /// How many calls the machine code has answered.
+    pub(crate) fn calls(&self) -> u64 {
+        self.calls.load(Relaxed)
+    }
+}
