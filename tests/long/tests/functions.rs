@@ -4,6 +4,7 @@
 #![cfg(feature = "functions")]
 
 use quorate_tests::{BYZANTINE, NONE, Platform};
+use std::time::UNIX_EPOCH;
 
 const MODULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/functions/wasm32-wasip1/release");
 
@@ -124,11 +125,33 @@ async fn the_documented_migration_keeps_the_accounts() {
     platform.stop().await;
 }
 
+/// Checks that tickets have the variable of the deployment, the time of their call, and random numbers of their own.
+async fn assert_own_world(ticket: impl AsyncFn() -> String) {
+    let before = UNIX_EPOCH.elapsed().expect("it is later").as_secs();
+    let tickets = [ticket().await, ticket().await];
+    let [first, second] = tickets.each_ref().map(|ticket| ticket.split_whitespace().collect::<Vec<_>>());
+    assert!(first[0] == "Ada's" && first[2] != second[2], "{tickets:?}");
+    assert!(first[1].parse().is_ok_and(|time: u64| time.abs_diff(before) < 600), "{tickets:?}");
+}
+
+#[tokio::test]
+async fn javascript_sees_the_world_of_its_call_after_the_snapshot() {
+    let platform = Platform::up(BYZANTINE).await;
+    platform.data.answer(&["deploy", &format!("{MODULES}/greet.wasm"), "--env", "SHOP=Ada's"]).await;
+    assert_own_world(async || {
+        let answer = platform.post("/v1/functions/greet?wait=60", r#"{"name": "Ada", "ticket": true}"#).await;
+        answer.json()["ticket"].as_str().expect("it has one").to_owned()
+    })
+    .await;
+    platform.stop().await;
+}
+
 #[tokio::test]
 async fn replicas_agree_on_a_handler_in_go() {
     let platform = Platform::up(BYZANTINE).await;
     let built = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/functions/go/hello.wasm");
-    platform.data.answer(&["deploy", built]).await;
+    platform.data.answer(&["deploy", built, "--env", "SHOP=Ada's"]).await;
+    assert_own_world(async || platform.post("/f/hello/ticket", "").await.text).await;
     let answer = platform.get("/f/hello/Ada").await;
     assert_eq!((answer.status, &*answer.text), (200, "Hello, Ada!\n"), "{answer:?}");
     assert_eq!(platform.get("/f/hello/Ada/Lovelace").await.status, 404);
