@@ -32,11 +32,14 @@ const PAIRS_OF_BYTE_MAX: u64 = 200;
 const PAIRS_ALLOWANCE: u64 = 32 << 20;
 
 /// The fuel that is interpreted in half of the time for compiling a byte.
-const FUEL_OF_BYTE: u64 = 1_000;
+const FUEL_OF_BYTE: u64 = 400;
 /// The fuel that is interpreted in the time for starting the compiler.
 const FUEL_OF_START: u64 = 5_000_000;
 /// The interpreter sets up this much memory in the time of a unit of fuel.
 const MEMORY_OF_UNIT: usize = 16;
+
+/// The compiler's own stack. An overflow would end the process, and pages that it does not reach take no memory.
+const STACK_BYTES: usize = 64 << 20;
 
 /// Held while the compiler works.
 static TURN: Mutex<()> = Mutex::new(());
@@ -96,7 +99,10 @@ impl Compiler {
         if before < self.pays_at && self.pays_at <= before + fuel {
             let compiler = Arc::clone(self);
             // Without a thread, the interpreter goes on.
-            let _ = thread::Builder::new().name("compiler".into()).spawn(move || compiler.compile());
+            let _ = thread::Builder::new()
+                .name("compiler".into())
+                .stack_size(STACK_BYTES)
+                .spawn(move || compiler.compile());
         }
     }
 

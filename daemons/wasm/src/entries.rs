@@ -56,8 +56,8 @@ pub(crate) struct Overlay {
     pub(crate) bytes: usize,
     /// The keys to which `changes` gives a value.
     written: BTreeSet<Vec<u8>>,
-    /// For some former entries that were changed, a later one up to which all were.
-    jumps: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// For some former entries that were changed, the next one that had not been changed when `next` passed them.
+    jumps: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
 impl Overlay {
@@ -87,13 +87,11 @@ impl Overlay {
         let after = |key: &[u8]| Some(self.around.entries.as_ref()?.next(key)?.into_owned());
         let (mut kept, mut passed) = (after(key), Vec::new());
         while let Some(changed) = kept.take_if(|kept| self.changes.contains_key(kept)) {
-            kept = self.jumps.get(&changed).cloned().or_else(|| after(&changed));
+            kept = self.jumps.get(&changed).cloned().unwrap_or_else(|| after(&changed));
             passed.push(changed);
         }
         let lookups = 1 + passed.len() as u64;
-        if let Some(last) = passed.pop() {
-            self.jumps.extend(passed.into_iter().map(|changed| (changed, last.clone())));
-        }
+        self.jumps.extend(passed.into_iter().map(|changed| (changed, kept.clone())));
         let new = self.written.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next().cloned();
         (kept.into_iter().chain(new).min(), lookups)
     }

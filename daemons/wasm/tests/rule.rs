@@ -128,7 +128,7 @@ fn taking_and_deleting_the_first_entry_costs_the_same_each_time() {
                 (then (drop (call $delete (i32.const 100) (local.get $length))) (br 1))))",
     );
     let [few, more, most] = [1_000, 2_000, 3_000].map(|entries| fuel_on(&empties, entries, 1));
-    assert_eq!(most - more, more - few);
+    assert_eq!([more - few, most - more], [50_079_000; 2]);
 }
 
 #[test]
