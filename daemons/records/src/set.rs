@@ -204,7 +204,7 @@ impl SetRecord {
             ));
         }
         self.is_waiting.then(|| {
-            format!("the replicas of `{name}` wait for its state; give it to them with `quorate functions recover {name} [FILE]`")
+            format!("the replicas of `{name}` wait for its state, which `quorate functions recover {name} [FILE]` gives them")
         })
     }
 

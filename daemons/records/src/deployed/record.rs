@@ -266,14 +266,17 @@ impl FunctionRecord {
         }
     }
 
-    /// Removes the earliest versions if the modules exceed [`KEPT_BYTES_MAX`], and returns them. The current and the next
-    /// version stay, and so does `former`.
+    /// Removes versions if the modules exceed [`KEPT_BYTES_MAX`], and returns them: those that never ran, and then the
+    /// earliest. The current and the next version stay, and so does `former`.
     pub(super) fn make_room(&mut self, former: u32) -> Vec<Version> {
         let is_needed =
             |version: &Version| [former, self.current, self.next.unwrap_or(0)].contains(&version.version);
-        let needed = self.versions.iter().filter(|version| is_needed(version));
+        let mut by_worth: Vec<_> = self.versions.iter().collect();
+        by_worth.sort_by_key(|version| {
+            (is_needed(version), !self.untried.contains(&version.version), version.version)
+        });
         let (mut kept, mut bytes) = (BTreeSet::new(), 0);
-        for version in needed.chain(self.versions.iter().rev()) {
+        for version in by_worth.into_iter().rev() {
             bytes += if kept.contains(&version.sha256) { 0 } else { version.bytes };
             if bytes > KEPT_BYTES_MAX {
                 break;

@@ -233,3 +233,19 @@ async fn the_earliest_versions_make_room_for_large_modules_unless_they_have_just
     assert_eq!(kept.iter().map(|version| version.version).collect::<Vec<_>>(), [1, 3, 4, 5]);
     assert_eq!(store.get(&part_key(&versions[1].sha256, 0)).await.expect("a store"), None);
 }
+
+#[test]
+fn versions_that_never_ran_make_room_before_one_that_a_roll_back_could_choose() {
+    let version = |version: u32| {
+        let stored = serde_json::json!({
+            "version": version, "export": "f", "signature": "", "operands": 1,
+            "sha256": version.to_string(), "bytes": KEPT_BYTES_MAX / 4, "deployed_ms": 0,
+        });
+        serde_json::from_value(stored).expect("it is a version")
+    };
+    let (versions, untried) = ((1..=5).map(version).collect(), [3, 4, 5].into());
+    let mut record =
+        FunctionRecord { current: 2, next: Some(5), versions, untried, ..FunctionRecord::default() };
+    assert_eq!(record.make_room(2), [version(3)]);
+    assert_eq!(record.untried, [4, 5].into());
+}
