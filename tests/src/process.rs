@@ -46,6 +46,26 @@ fn command_line(pid: u32) -> String {
     String::from_utf8_lossy(&bytes).replace('\0', " ").trim_end().to_owned()
 }
 
+/// The processor time of a process so far, including threads that have ended.
+///
+/// # Panics
+/// When it has ended.
+#[must_use]
+pub fn cpu(pid: u32) -> std::time::Duration {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process runs");
+    // User and system time are the 12th and 13th field after the name, in hundredths of a second: proc(5).
+    let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields).split(' ');
+    std::time::Duration::from_millis(10 * fields.skip(11).take(2).flat_map(str::parse::<u64>).sum::<u64>())
+}
+
+/// Whether a process has a thread with this name.
+#[must_use]
+pub fn has_thread(pid: u32, name: &str) -> bool {
+    let mut threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads
+        .any(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|own| own.trim_end() == name))
+}
+
 /// The state of a process: `R`, `S`, `T` for stopped, or `Z` for ended and not reaped.
 #[must_use]
 pub fn state(pid: u32) -> Option<char> {

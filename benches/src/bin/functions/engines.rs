@@ -1,0 +1,66 @@
+//! Calls of the examples in each engine, each in a new instance, and as native code.
+
+use crate::cases::{CASES, Case, built, medians, micros, own_cpu};
+use quorate_wasm::{Call, CallLimits, Input, Module, Rule, Surroundings, World};
+use std::fs;
+
+const REQUEST: &[u8] = b"REQUEST_METHOD=GET\nSERVER_PROTOCOL=HTTP/1.1\nHTTP_HOST=localhost\nREQUEST_URI=/Ada";
+
+fn call(module: &Module, body: &[u8]) -> Call {
+    let (world, input) =
+        (World { time: 1 << 60, seed: [7; 32] }, Input::Request { variables: REQUEST, body });
+    module.call_within(&world, "_start", input, &CallLimits::default(), Surroundings::default())
+}
+
+pub(crate) fn measure(turns: usize) {
+    println!(
+        "| CPU µs for a call | native | first rule | interpreted | compiled | ÷ native | first rule ÷ compiled | fuel | ms to compile |"
+    );
+    println!("| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |");
+    for case in CASES {
+        let (bytes, input) = (fs::read(case.module()).expect("it was built"), case.input());
+        // The first rule has no snapshots, and a program in Go can't do without its own.
+        let plain =
+            if case == Case::Go { fs::read(built("go/plain")).expect("it was built") } else { bytes.clone() };
+        let load = |bytes, rule| Module::with_rule(bytes, rule).expect("it is accepted");
+        let modules =
+            [load(&plain, Rule::First), load(&bytes, Rule::Second).interpreted(), load(&bytes, Rule::Second)];
+        let start = own_cpu();
+        assert!(modules[2].compile());
+        let compiling_ms = (own_cpu() - start).as_millis();
+        let calls = modules.each_ref().map(|module| call(module, &input));
+        assert!(
+            calls.iter().all(|call| call.outcome.is_ok() && call.outcome == calls[0].outcome),
+            "{calls:?}"
+        );
+
+        let turn = |_| {
+            let native = case.native().unwrap_or(f64::NAN);
+            let [first, interpreted, compiled] =
+                modules.each_ref().map(|module| micros(400, || drop(call(module, &input))));
+            [native, first, interpreted, compiled, compiled / native, first / compiled]
+        };
+        let [native, first, interpreted, compiled, of_native, gain] =
+            medians(&(0..turns).map(turn).collect::<Vec<_>>());
+        let (name, fuel) = (case.name(), calls[2].fuel);
+        let row = format!(
+            "| {name} | {native:.0} | {first:.0} | {interpreted:.0} | {compiled:.0} | {of_native:.1} | {gain:.0} | {fuel} | {compiling_ms} |"
+        );
+        println!("{}", row.replace("NaN", "–"));
+    }
+    println!("\nA loop in JavaScript has {} rounds within the default fuel.\n", rounds());
+}
+
+/// Replaces the script in the module of JavaScript by a loop, and finds its fuel for a round.
+fn rounds() -> u64 {
+    let script = include_str!("../../../../examples/functions/javascript/src/greet.js");
+    let looping =
+        "function main(n) { n = +n; let s = 0; for (let i = 0; i < n; i++) s += i % 7; return `${s}` }";
+    let mut bytes = fs::read(Case::JavaScript.module()).expect("it was built");
+    let at =
+        bytes.windows(script.len()).position(|part| part == script.as_bytes()).expect("it has its script");
+    bytes[at..][..script.len()].copy_from_slice(format!("{looping:0$}", script.len()).as_bytes());
+    let module = Module::new(&bytes).expect("it is accepted");
+    let [none, many] = ["0", "10000"].map(|rounds| call(&module, rounds.as_bytes()).fuel);
+    (CallLimits::default().fuel - none) * 10_000 / (many - none)
+}

@@ -1,0 +1,129 @@
+//! Calls over HTTP, in the processor time of all processes of the server: Quorate with four replicas, and workerd with the same
+//! module and an instance for each request.
+
+use crate::cases::{CASES, Case, TARGET, built, medians};
+use futures::future::join_all;
+use quorate_tests::{Http, Platform, eventually, process};
+use std::{
+    collections::BTreeSet,
+    fs,
+    net::TcpListener,
+    path::Path,
+    time::{Duration, Instant},
+};
+use tokio::process::{Child, Command};
+
+const CONFIG: &str = "durability = \"disk\"\nfunctions.default.sets_max = 1\n";
+const CLIENTS: usize = 8;
+/// How long a server is measured.
+const TURN: Duration = Duration::from_secs(2);
+
+/// The mean processor time of a call in microseconds.
+async fn micros(http: &Http, url: &str, input: &[u8], processes: &BTreeSet<u32>) -> f64 {
+    let cpu = || processes.iter().copied().map(process::cpu).sum::<Duration>();
+    let (before, start) = (cpu(), Instant::now());
+    let client = async |_| {
+        let mut calls = 0;
+        while start.elapsed() < TURN {
+            assert!(call(http, url, input).await, "{url} has not answered");
+            calls += 1;
+        }
+        calls
+    };
+    let calls: u32 = join_all((0..CLIENTS).map(client)).await.into_iter().sum();
+    ((cpu() - before) / calls).as_secs_f64() * 1e6
+}
+
+async fn call(http: &Http, url: &str, input: &[u8]) -> bool {
+    let request = if input.is_empty() { http.get(url) } else { http.post(url).body(input.to_vec()) };
+    request.send().await.is_ok_and(|answer| answer.status == 200)
+}
+
+async fn processes(platform: &Platform) -> BTreeSet<u32> {
+    platform.status().await.iter().filter_map(|status| status.pid).chain([platform.supervisor()]).collect()
+}
+
+/// Starts workerd with a module, and returns it with its address.
+fn workerd(module: &Path, folder: &Path) -> (Child, String) {
+    let address =
+        TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("there is a free port");
+    let config = format!(
+        r#"using Workerd = import "/workerd/workerd.capnp";
+        const config :Workerd.Config = (
+            services = [(name = "main", worker = (compatibilityDate = "2026-01-01", modules = [
+                (name = "worker", esModule = embed "worker.mjs"), (name = "module.wasm", wasm = embed "module.wasm")]))],
+            sockets = [(name = "http", address = "{address}", http = (), service = "main")]);"#
+    );
+    let worker = include_bytes!("../../../functions/worker.mjs");
+    let module = fs::read(module).expect("it was built");
+    for (name, bytes) in
+        [("config.capnp", config.as_bytes()), ("worker.mjs", worker), ("module.wasm", &module)]
+    {
+        fs::write(folder.join(name), bytes).expect("the folder is ours");
+    }
+    let mut server = Command::new(format!("{TARGET}/tools/workerd/node_modules/workerd/bin/workerd"));
+    let server = server.arg("serve").arg(folder.join("config.capnp")).kill_on_drop(true).spawn();
+    (server.expect("`benches/functions/run` has installed it"), format!("http://{address}/Ada"))
+}
+
+pub(crate) async fn measure(turns: usize) {
+    println!("| CPU µs for a call over HTTP | four replicas | workerd | four replicas ÷ workerd |");
+    println!("| --- | ---: | ---: | ---: |");
+    for case in CASES {
+        let (platform, input) = (Platform::up(CONFIG).await, case.input());
+        platform.data.answer(&["deploy", &case.module().to_string_lossy(), "--name", "f"]).await;
+        let path = if case == Case::Go { "/f/f/Ada" } else { "/v1/functions/f?wait=45" };
+        let (http, ours) = (&platform.http, format!("{}{path}", platform.url));
+        assert!(call(http, &ours, &input).await);
+        let folder = tempfile::tempdir().expect("there is room");
+        let (server, theirs) = workerd(&case.module(), folder.path());
+        eventually("that workerd answers", || async { call(http, &theirs, &input).await.then_some(()) })
+            .await;
+        let servers = [(&ours, processes(&platform).await), (&theirs, server.id().into_iter().collect())];
+
+        // Both compile in the background. A turn in which one of ours does is not counted, and neither is the first.
+        let is_compiling = || servers[0].1.iter().any(|pid| process::has_thread(*pid, "compiler"));
+        let (mut measured, mut has_compiled) = (Vec::new(), false);
+        while !has_compiled || is_compiling() {
+            let watch = async {
+                while !is_compiling() {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            };
+            has_compiled |=
+                tokio::join!(micros(http, &ours, &input, &servers[0].1), tokio::time::timeout(TURN, watch))
+                    .1
+                    .is_ok();
+        }
+        micros(http, &theirs, &input, &servers[1].1).await;
+        for _ in 0..turns {
+            let four = micros(http, &ours, &input, &servers[0].1).await;
+            let one = micros(http, &theirs, &input, &servers[1].1).await;
+            measured.push([four, one, four / one]);
+        }
+        let [four, one, ratio] = medians(&measured);
+        println!("| {} | {four:.0} | {one:.0} | {ratio:.1} |", case.name());
+        platform.stop().await;
+    }
+    first_answer(turns).await;
+}
+
+/// From no worker set to the first answer of a large module.
+async fn first_answer(turns: usize) {
+    let (module, mut measured) = (built("go/plain"), Vec::new());
+    for _ in 0..turns {
+        let platform = Platform::up(CONFIG).await;
+        platform.data.answer(&["deploy", &module.to_string_lossy(), "--name", "f"]).await;
+        let (before, start) = (process::cpu(platform.supervisor()), Instant::now());
+        assert_eq!(platform.get("/f/f/Ada").await.status, 200);
+        let (wall, cpu) =
+            (start.elapsed(), processes(&platform).await.into_iter().map(process::cpu).sum::<Duration>());
+        measured.push([(cpu - before).as_secs_f64(), wall.as_secs_f64()]);
+        platform.stop().await;
+    }
+    let ([cpu, wall], mib) =
+        (medians(&measured), fs::metadata(module).expect("it was built").len() as f64 / 1_048_576.0);
+    println!(
+        "\nThe first answer of a program in Go with {mib:.1} MiB takes {wall:.2} s, and {cpu:.2} s of processor time."
+    );
+}

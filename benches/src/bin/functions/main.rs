@@ -1,0 +1,46 @@
+//! The processor time of functions: in the engines, for a unit of fuel, and over HTTP.
+//!
+//!     benches/functions/run [--only PART] [--turns N]
+
+mod cases;
+mod engines;
+mod fuel;
+mod http;
+
+use clap::{Parser, ValueEnum};
+
+/// The processor time of functions. `benches/functions/run` builds what this program needs.
+#[derive(Parser)]
+struct Arguments {
+    /// Measures only this part; can be repeated.
+    #[arg(long)]
+    only: Vec<Part>,
+    /// How many times each figure is measured. The tables have medians.
+    #[arg(long, default_value_t = 3)]
+    turns: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Calls of the examples, beside native code.
+    Engines,
+    /// The time of a unit of fuel in each import and bulk instruction, beside a plain loop.
+    Fuel,
+    /// Calls over HTTP with four replicas, beside workerd.
+    Http,
+}
+
+#[tokio::main]
+async fn main() {
+    let Arguments { only, turns } = Arguments::parse();
+    let is_wanted = |part| only.is_empty() || only.contains(&part);
+    if is_wanted(Part::Engines) {
+        engines::measure(turns);
+    }
+    if is_wanted(Part::Fuel) {
+        fuel::measure(turns);
+    }
+    if is_wanted(Part::Http) {
+        http::measure(turns).await;
+    }
+}
