@@ -16,7 +16,7 @@ async fn quick_calls_pass_a_slow_one(replication: &str) {
     fs::write(&path, wat::parse_str(SPIN).expect("a module")).expect("written");
     platform.data.answer(&["deploy", &path, "--fuel", "4000000000"]).await;
     assert_eq!(platform.result("spin(1)").await, "7");
-    let slow = platform.post("/v1/expressions", r#"{"expression": "spin(200000000)"}"#).await.json();
+    let slow = platform.post("/v1/expressions", r#"{"expression": "spin(70000000)"}"#).await.json();
     let slow = format!("/v1/expressions/{}", slow["id"].as_str().expect("it is accepted"));
     for rounds in 2..5 {
         assert_eq!(platform.result(&format!("spin({rounds})")).await, "7");

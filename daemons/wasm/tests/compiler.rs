@@ -3,6 +3,7 @@
 
 #![cfg(feature = "compiler")]
 
+#[path = "engines/agreement.rs"]
 mod engines;
 
 use engines::Engines;
