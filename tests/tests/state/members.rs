@@ -69,7 +69,11 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
     folders(&data)[1..].iter().for_each(|folder| fs::remove_dir_all(folder).expect("can be removed"));
 
     let platform = Platform::up_on(data, BYZANTINE).await;
-    assert!(stopped(&platform).await.contains("3 of the 4 replicas"));
+    // The journals are looked for one after another, and the function stops at the second.
+    eventually("that all losses are counted", || async {
+        stopped(&platform).await.contains("3 of the 4 replicas").then_some(())
+    })
+    .await;
     // The gateway learns it from the function's record, which follows that of the set.
     eventually("that calls are refused", || async {
         let answer = platform.post("/v1/functions/counter.value?wait=0", "[0]").await;
