@@ -134,7 +134,9 @@ pub(crate) fn meter(module: &[u8]) -> Result<Metered, ModuleError> {
     exports.export(STACK, ExportKind::Global, additions.stack());
     sections.append(&exports);
 
-    if let Some(segments) = Segments::of(&sections).filter(|_| !additions.facts.names_data) {
+    if !additions.facts.names_data
+        && let Some(segments) = Segments::of(&sections)
+    {
         segments.write(&mut sections);
     }
     Ok(Metered { bytes: sections.into_module(), facts: additions.facts })

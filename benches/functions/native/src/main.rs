@@ -1,5 +1,5 @@
-//! `native NAME FOLDER` calls a function for half a second, and prints the processor time of a call in microseconds. It
-//! writes the input to `FOLDER/NAME.in`.
+//! `native time NAME` calls a function for half a second, and prints the processor time of a call in microseconds.
+//! `native input NAME` prints its input.
 
 extern crate self as quorate_function;
 
@@ -7,7 +7,14 @@ include!(concat!(env!("OUT_DIR"), "/functions.rs"));
 
 use image::{ImageFormat, Rgb, RgbImage};
 use rustix::time::{ClockId, clock_gettime};
-use std::{env, fmt::Display, fs, hint::black_box, io::Cursor, path::Path, sync::OnceLock, time::Duration};
+use std::{
+    env,
+    fmt::Display,
+    hint::black_box,
+    io::{Cursor, Write, stdout},
+    sync::OnceLock,
+    time::Duration,
+};
 
 static INPUT: OnceLock<Vec<u8>> = OnceLock::new();
 
@@ -36,14 +43,17 @@ fn photo() -> Vec<u8> {
 }
 
 fn main() {
-    let [_, name, folder] = &env::args().collect::<Vec<_>>()[..] else { fail("usage: native NAME FOLDER") };
+    let [_, what, name] = &env::args().collect::<Vec<_>>()[..] else { fail("usage: native input|time NAME") };
     let (function, input): (fn(), _) = match &**name {
         "markdown" => (markdown::main, PARAGRAPH.repeat(20).into_bytes()),
         "redact" => (redact::main, PARAGRAPH.repeat(16).into_bytes()),
         "thumbnail" => (thumbnail::main, photo()),
         _ => fail("there is no such function"),
     };
-    fs::write(Path::new(folder).join(format!("{name}.in")), INPUT.get_or_init(|| input)).expect("the folder is there");
+    if what == "input" {
+        return stdout().write_all(&input).expect("the caller reads it");
+    }
+    INPUT.get_or_init(|| input);
     let cpu = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).expect("it is positive");
     let (start, mut calls) = (cpu(), 0);
     while cpu() - start < Duration::from_millis(500) {

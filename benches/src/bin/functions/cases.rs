@@ -1,7 +1,7 @@
 //! The functions that are measured, and how their time is taken.
 
 use rustix::time::{ClockId, clock_gettime};
-use std::{fs, path::PathBuf, process::Command, time::Duration};
+use std::{path::PathBuf, process::Command, time::Duration};
 
 pub(crate) const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target");
 
@@ -19,6 +19,12 @@ pub(crate) const CASES: [Case; 5] =
 /// A module that `tests/functions` has built.
 pub(crate) fn built(path: &str) -> PathBuf {
     format!("{TARGET}/functions/{path}.wasm").into()
+}
+
+/// What the program in `benches/functions/native/` prints about a function.
+fn native(what: &str, name: &str) -> Vec<u8> {
+    let native = Command::new(format!("{TARGET}/native/release/native")).args([what, name]).output();
+    native.expect("`benches/functions/run` has built it").stdout
 }
 
 impl Case {
@@ -41,21 +47,12 @@ impl Case {
     /// The microseconds of a call as native code.
     pub(crate) fn native(self) -> Option<f64> {
         let Self::Rust(name) = self else { return None };
-        let native = Command::new(format!("{TARGET}/native/release/native"))
-            .args([name, &format!("{TARGET}/native")])
-            .output();
-        String::from_utf8_lossy(&native.expect("`benches/functions/run` has built it").stdout)
-            .trim()
-            .parse()
-            .ok()
+        String::from_utf8_lossy(&native("time", name)).trim().parse().ok()
     }
 
     pub(crate) fn input(self) -> Vec<u8> {
         match self {
-            Self::Rust(name) => {
-                self.native();
-                fs::read(format!("{TARGET}/native/{name}.in")).expect("the native program has written it")
-            }
+            Self::Rust(name) => native("input", name),
             Self::Go => Vec::new(),
             Self::JavaScript => br#"{"name": "Ada"}"#.to_vec(),
         }
