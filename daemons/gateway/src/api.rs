@@ -339,6 +339,9 @@ pub struct DeployedFunction {
     /// After a dry run, the size that the state would have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub would_keep: Option<StateSize>,
+    /// After a deployment, the versions that it has removed, because the modules of a function have 128 MiB at most.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed: Vec<u32>,
 }
 
 /// The size of a state.

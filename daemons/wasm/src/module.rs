@@ -12,13 +12,15 @@ use crate::{
     limits::MODULE_BYTES_MAX,
     meter::meter,
     rule::Rule,
+    sections::Sections,
     signature::Signature,
-    snapshot::{self, SNAPSHOT},
+    snapshot::{self, PAGE_BYTES, SNAPSHOT},
     wasi,
 };
 use quorate_dag::normal_name;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
+use wasm_encoder::SectionId;
 use wasmi::ExternType;
 
 /// A module that has been checked and loaded. [`Module::call`] can run on several threads at once.
@@ -33,6 +35,7 @@ pub struct Module {
     /// Whether each call begins with `_initialize`.
     pub(crate) initializes: bool,
     exports: BTreeMap<String, Signature>,
+    memory_bytes: u64,
     digest: [u8; 32],
     /// Its environment variables, each with a zero at its end.
     pub(crate) variables: Vec<u8>,
@@ -70,6 +73,8 @@ impl Module {
             metered.bytes = snapshot::take(metered, has(INITIALIZE))?;
             (interpreter, initializes) = (Interpreter::new(&metered.bytes, rule)?, false);
         }
+        let sections = Sections::of(metered.as_ref().map_or(bytes, |metered| &metered.bytes));
+        let memory: Option<wasmparser::MemoryType> = sections.entries(SectionId::Memory).next();
         Ok(Self {
             rule,
             interpreter,
@@ -78,6 +83,7 @@ impl Module {
             has_state: has_state(bytes),
             initializes,
             exports,
+            memory_bytes: memory.map_or(0, |memory| memory.initial * PAGE_BYTES),
             digest: Sha256::digest(bytes).into(),
             variables: Vec::new(),
         })
@@ -108,6 +114,12 @@ impl Module {
     pub fn export(&self, name: &str) -> Option<(&String, &Signature)> {
         let same = || self.exports.iter().find(|(known, _)| normal_name(known) == normal_name(name));
         self.exports.get_key_value(name).or_else(same)
+    }
+
+    /// The size of the memory with which each call begins. Under a lower [limit](crate::CallLimits::memory), all calls fail.
+    #[must_use]
+    pub const fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
     }
 
     /// The SHA-256 digest of the module's bytes.

@@ -23,7 +23,7 @@ use wasmparser::Global;
 pub(crate) const SNAPSHOT: &str = "_snapshot";
 
 const MEMORY: &str = "quorate:memory";
-const PAGE_BYTES: u64 = 1 << 16;
+pub(crate) const PAGE_BYTES: u64 = 1 << 16;
 
 /// The runtime of Go takes the time 0 for a broken clock.
 const WORLD: World = World { time: 1_000_000_000, seed: [0; 32] };

@@ -73,6 +73,7 @@ impl From<FunctionRecord> for DeployedFunction {
             refused,
             stopped,
             would_keep: None,
+            removed: Vec::new(),
         }
     }
 }
@@ -127,7 +128,7 @@ pub(super) async fn deploy(
         module: &module,
     };
     let store = gateway.engine.store();
-    let deployed = loop {
+    let (before, deployed) = loop {
         let current = deployed::find(store, &name).await?;
         if !keeps_state && current.as_ref().is_some_and(|current| current.state().is_some()) {
             return Err(KEEPS_STATE.with(format!(
@@ -146,12 +147,15 @@ pub(super) async fn deploy(
         match deployed::deploy(store, &name, &new).await {
             // Another deployment has changed the variables meanwhile.
             Err(StoreError::Conflict { .. }) => {}
-            deployed => break deployed?,
+            deployed => break (current, deployed?),
         }
     };
     gateway.callees.forget();
     tracing::info!(function = %name, version = deployed.next.unwrap_or(deployed.current), "deployed");
-    Ok(changed(StatusCode::CREATED, gateway.settled(deployed).await?))
+    let before = before.iter().flat_map(|before| &before.versions).map(|version| version.version);
+    let removed = before.filter(|version| deployed.version(*version).is_none()).collect();
+    let (status, Json(function)) = changed(StatusCode::CREATED, gateway.settled(deployed).await?);
+    Ok((status, Json(DeployedFunction { removed, ..function })))
 }
 
 /// A module with its environment variables.
@@ -274,6 +278,13 @@ fn check(bytes: &Bytes, how: Deployment, config: &Config) -> Result<CheckedModul
         )));
     }
     let limits = limits(&how, config.call_limits(&name))?;
+    if module.memory_bytes() > limits.memory.into() {
+        return Err(NOT_DEPLOYABLE.with(format!(
+            "each call begins with {} bytes of memory, but may have only {}; `memory` (`--memory`) raises the limit",
+            module.memory_bytes(),
+            limits.memory
+        )));
+    }
     Ok(CheckedModule { name, function, functions, limits })
 }
 

@@ -105,7 +105,12 @@ impl Deploy {
             output: self.output,
         };
         let deployed = platform.client().deploy_with(bytes.into(), &how, &variables).await?;
+        let removed = deployed.removed.clone();
+        for version in &removed {
+            eprintln!("note: removed version {version} of {} to make room for this one", deployed.name);
+        }
         let deployed = if how.dry_run { deployed } else { switched(platform.client(), deployed).await? };
+        let deployed = DeployedFunction { removed, ..deployed };
         if global.json {
             return print_json(&deployed);
         }
