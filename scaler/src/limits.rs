@@ -250,21 +250,19 @@ impl<P: Policy> Limited<P> {
             return;
         }
         let leaves_at = self.memory.idle_since.map(|since| since.saturating_add(self.limits.keep_alive));
-        match leaves_at {
-            // Without a pod there is nothing to keep alive, and a policy's own minimum does not start one.
-            Some(at) if current == 0 || at <= observation.now => {
-                if after.desired == 1 {
-                    after.replace(0, Reason::ScaledToZero);
-                }
+        // Without a pod there is nothing to keep alive. A policy's own minimum starts none until a sample shows requests.
+        let stays_empty = current == 0 && (leaves_at.is_some() || !observation.valid);
+        if stays_empty || leaves_at.is_some_and(|at| at <= observation.now) {
+            if after.desired == 1 {
+                after.replace(0, Reason::ScaledToZero);
             }
-            _ => {
-                if after.desired == 0 && current > 0 {
-                    after.replace(1, Reason::KeepAlive);
-                }
-                if let Some(at) = leaves_at {
-                    after.wake_at = after.wake_at.min(at);
-                }
-            }
+            return;
+        }
+        if after.desired == 0 && current > 0 {
+            after.replace(1, Reason::KeepAlive);
+        }
+        if let Some(at) = leaves_at {
+            after.wake_at = after.wake_at.min(at);
         }
     }
 

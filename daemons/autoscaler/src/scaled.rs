@@ -380,6 +380,20 @@ mod tests {
     }
 
     #[test]
+    fn failed_samples_start_no_set_for_an_idle_function() {
+        for &policy in Name::ALL {
+            let at = |second| Observation {
+                now: Seconds::new(second),
+                valid: second % 7 > 1,
+                ..Observation::default()
+            };
+            let observations: Vec<_> = (2..100).map(at).collect();
+            let decided = decides(&FunctionConfig { policy, ..FunctionConfig::default() }, &observations);
+            assert!(decided.iter().all(|(desired, _)| *desired == 0), "{policy}: {decided:?}");
+        }
+    }
+
+    #[test]
     fn changes_flips_and_start_delays_are_reported() {
         let recorder = quorate_process::telemetry::Metrics::default();
         metrics::with_local_recorder(&recorder, || {
