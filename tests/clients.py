@@ -1,5 +1,5 @@
 """Calls every route of a gateway with the generated clients: clients.py QUORATE NGINX"""
-import importlib, io, json, pathlib, signal, socket, subprocess, sys, tempfile, uuid
+import http.client, importlib, io, json, pathlib, signal, socket, subprocess, sys, tempfile, uuid
 
 import first_client
 import second_client
@@ -8,6 +8,7 @@ from second_client.types import File
 ROOT = pathlib.Path(__file__).parent.parent
 DOCUMENT = json.loads((ROOT / "daemons/gateway/openapi.json").read_text())
 TAGS = {route["operationId"]: route["tags"][0] for path in DOCUMENT["paths"].values() for route in path.values()}
+RECIPE = (ROOT / "docs/http.md").read_text().split("```nginx")[1].split("```")[0]
 NGINX = """
 daemon off;
 pid nginx.pid;
@@ -22,10 +23,8 @@ http {{
     scgi_temp_path scgi;
     server {{
         listen 127.0.0.1:{port};
-        location /quorate/ {{
-            proxy_pass {gateway}/;
-            proxy_set_header X-Forwarded-Prefix /quorate;
-        }}
+        location /plain/ {{ proxy_pass {gateway}/; }}
+        {recipe}
     }}
 }}
 """
@@ -34,8 +33,8 @@ http {{
 class First:
     """The client of OpenAPI Generator."""
 
-    def __init__(self, url):
-        self.client = first_client.ApiClient(first_client.Configuration(host=url))
+    def __init__(self, url, token):
+        self.client = first_client.ApiClient(first_client.Configuration(host=url, access_token=token))
 
     def call(self, operation, path, body, query):
         api = getattr(first_client, TAGS[operation].capitalize() + "Api")(self.client)
@@ -51,8 +50,8 @@ class First:
 class Second:
     """The client of openapi-python-client."""
 
-    def __init__(self, url):
-        self.client = second_client.Client(base_url=url, timeout=60)
+    def __init__(self, url, token):
+        self.client = second_client.AuthenticatedClient(base_url=url, token=token, timeout=60)
 
     def call(self, operation, path, body, query):
         route = importlib.import_module(f"second_client.api.{TAGS[operation]}.{operation}")
@@ -107,6 +106,11 @@ def call_all(client):
     assert [function["name"] for function in call("functions")] == ["hello"]
     call("remove", "hello", status=204)
 
+    call("deploy", body=(ROOT / "examples/functions/rust/words.wasm").read_bytes(), name="words", status=201)
+    assert call("post_to_program", "words", body=b"a b", status=502)["kind"] == "malformed-answer"
+    assert call("get_from_program", "words", prefer="respond-async", status=202)["status"] == "accepted"
+    call("remove", "words", status=204)
+
     account = (ROOT / "examples/functions/c/account.wasm").read_bytes()
     call("deploy", body=account, name="account", status=201)
     assert call("state", "account")["count"] == 0
@@ -136,13 +140,25 @@ def main(quorate, nginx):
             free.bind(("127.0.0.1", 0))
             port = free.getsockname()[1]
             free.close()
-            pathlib.Path(folder, "nginx.conf").write_text(NGINX.format(port=port, gateway=gateway))
+            recipe = RECIPE.replace("http://127.0.0.1:7400", gateway)
+            pathlib.Path(folder, "nginx.conf").write_text(NGINX.format(port=port, gateway=gateway, recipe=recipe))
             pathlib.Path(folder).chmod(0o755)  # nginx may use another user for its requests
             proxy = subprocess.Popen([nginx, "-e", "stderr", "-p", folder, "-c", "nginx.conf"])
             while socket.socket().connect_ex(("127.0.0.1", port)) != 0:
                 assert proxy.poll() is None, "nginx has ended"
+
+            def status(path):
+                connection = http.client.HTTPConnection("127.0.0.1", port)
+                connection.request("GET", f"/{path}/v1/functions")
+                return connection.getresponse().status
+
+            assert (status("quorate"), status("plain")) == (403, 403), "a proxy opens no platform without tokens"
+            make = [quorate, "tokens", "make", "clients", "--scope", "admin", "--data", f"{folder}/data"]
+            token = subprocess.check_output(make, text=True).strip()
+            while status("quorate") != 401:
+                assert platform.poll() is None, "the platform has ended"
             for client in (First, Second):
-                call_all(client(f"http://127.0.0.1:{port}/quorate"))
+                call_all(client(f"http://127.0.0.1:{port}/quorate", token))
         finally:
             for process in filter(None, (proxy, platform)):
                 process.send_signal(signal.SIGTERM)

@@ -167,9 +167,10 @@ fn the_table_of_longer_tests_names_parts_and_files_that_exist() {
 
 #[test]
 fn every_crate_takes_the_lints_of_the_workspace() {
-    // The first two need unsafe code: a harness macro, and calls of the platform. People copy the examples, and the last two
+    // The first two need unsafe code: a harness macro, and calls of the platform. People copy the examples, and the last three
     // are outside the workspace.
-    const OTHERS: [&str; 5] = ["fuzz/", "function/", "examples/", "benches/restate/", "benches/functions/"];
+    const OTHERS: [&str; 6] =
+        ["fuzz/", "function/", "examples/", "benches/restate/", "benches/functions/", "tests/web/"];
     let is_ours =
         |path: &str| path.ends_with("/Cargo.toml") && !OTHERS.iter().any(|folder| path.starts_with(folder));
     let crates = files().into_iter().filter(|(path, _)| is_ours(path));

@@ -83,6 +83,25 @@ async fn a_function_with_replicas_has_a_log() {
 }
 
 #[tokio::test]
+async fn a_chatty_function_is_told_what_is_missing_and_others_lose_nothing() {
+    let platform = Platform::up(NONE).await;
+    let chatty = platform.data.place("chatty.wasm");
+    // It writes 16 KiB of zeros, which take six times as much in the store.
+    fs::write(&chatty, wat::parse_str(NOISY.replace(r"\11\00", r"\00\40")).expect("a module"))
+        .expect("written");
+    platform.data.answer(&["deploy", &chatty, "--export", "half", "--name", "chatty"]).await;
+    deploy(&platform.data, "half").await;
+    let calls: Vec<_> = (1..60).map(|number| format!("chatty({number})")).collect();
+    platform.result(&format!("half({})", calls.join("+"))).await;
+    assert_eq!(entries(&platform, "half", 1).await[0]["text"], "\u{1b}[31mout of luck\n");
+    let is_told = async || {
+        platform.data.answer(&["logs", "chatty"]).await.contains("(missing: the log of ").then_some(())
+    };
+    eventually("a line about the gap", is_told).await;
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn a_log_can_be_followed_and_survives_a_restart() {
     let platform = Platform::up_logging(NONE, "info").await;
     deploy(&platform.data, "half").await;

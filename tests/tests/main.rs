@@ -12,6 +12,7 @@ mod lives;
 mod logs;
 mod pages;
 mod play;
+mod programs;
 mod receipts;
 mod slow;
 mod state;

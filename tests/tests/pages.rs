@@ -175,7 +175,8 @@ fn mentioned_files_exist() {
 
 #[test]
 fn the_functions_in_the_documentation_match_the_example_files() {
-    let page = fs::read_to_string(root().join("docs/functions.md")).expect("is there");
+    let pages = ["docs/functions.md", "docs/programs.md"].map(|page| fs::read_to_string(root().join(page)));
+    let page = pages.map(|page| page.expect("is there")).concat();
     let sources = ["price.rs", "greet.rs", "words.rs", "hello.rs", "../crates/src/bin/total.rs"]
         .map(|name| root().join(FUNCTIONS).join(name));
     let sources = sources.map(|path| fs::read_to_string(path).expect("is there")).concat();

@@ -128,14 +128,7 @@ async fn request(engine: &Engine, text: &str, reply_to: &QueueName) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis();
     let now = u64::try_from(now).expect("before the year 500 million");
     let id = Uuid::now_v7();
-    let request = Request {
-        expression: text.into(),
-        parameters: Default::default(),
-        digits: None,
-        receipt: false,
-        functions: [].into(),
-        caller: String::new(),
-    };
+    let request = Request { expression: text.into(), ..Request::default() };
     let record = NewRecord { id, request, deadline_ms: now + 60_000, expires_ms: now + 600_000 };
     let inbound = engine.queue(&QueueName::inbound()).await.expect("the engine answers");
     let message = serde_json::json!({ "id": id, "reply_to": reply_to.as_str() }).to_string();

@@ -90,14 +90,7 @@ async fn request(engine: &Engine, client: u64, conclude: bool) {
     let id = uuid::Uuid::now_v7();
     let record = NewRecord {
         id,
-        request: Request {
-            expression: "((3+5)*(4/2))".into(),
-            parameters: [].into(),
-            digits: None,
-            receipt: false,
-            functions: [].into(),
-            caller: String::new(),
-        },
+        request: Request { expression: "((3+5)*(4/2))".into(), ..Request::default() },
         deadline_ms: now_ms + 60_000,
         expires_ms: now_ms + 3_600_000,
     };

@@ -43,6 +43,7 @@ keys! {
         "gateway.tls_cert" => File(gateway.tls_cert), "PEM file with the gateway's certificate and any intermediate ones; turns on [HTTPS](security.md#https)";
         "gateway.tls_key" => File(gateway.tls_key), "PEM file with that certificate's key";
         "gateway.origins" => Origins(gateway.origins), "origins of [web pages](security.md#web-pages) that may use the gateway, separated by commas";
+        "gateway.domain" => Optional(gateway.domain, DOMAIN), "a domain for programs, so that `shop` has [the host](programs.md#a-host-of-its-own) `shop.` before it";
         "gateway.linger" => Time(gateway.linger, from_ms(0, HOUR)), "how long a gateway that runs by itself goes on serving after SIGTERM, until load balancers stop sending requests to it; meanwhile `/readyz` is 503";
         "tls.inside" => Choice(tls.inside), "mutual TLS between the platform's processes: `on` or `off`";
         "tls.ca" => File(tls.ca), "PEM file with the CA's certificate; by default the platform creates its own CA";
@@ -54,8 +55,9 @@ keys! {
         "limits.nodes" => Size(limits.nodes, 1..=10_000_000), "operators in one expression";
         "limits.nesting" => Size(limits.nesting, 1..=10_000_000), "nested parentheses";
         "limits.digits" => Count(limits.digits, 1..=1_000_000), "digits in any value";
-        "limits.accepted" => Size(limits.accepted, 1..=10_000_000), "requests that are accepted and not answered yet; further ones are refused with status 503";
-        "limits.requests_per_second" => Count(limits.requests_per_second, 1..=1_000_000), "requests per second of one token; further ones are refused with status 429";
+        "limits.accepted" => Size(limits.accepted, 1..=10_000_000), "requests that are accepted and not answered yet; further ones are refused with status 503. Each function and each caller gets [a share](http.md#fair-shares)";
+        "limits.requests_per_second" => Count(limits.requests_per_second, 1..=1_000_000), "requests per second of one token, and of one address without a token at a public program; further ones are refused with status 429";
+        "limits.database_bytes" => Size(limits.database_bytes, MIB..=usize::MAX >> 1), "what the embedded database may contain; [requests are refused](data.md#when-it-is-full) as it fills up";
         "timeouts.request" => Time(timeouts.request, from_ms(1, DAY)), "from accepting a request to its answer; after that, the request has failed";
         "timeouts.wait" => Time(timeouts.wait, from_ms(1, HOUR)), "the longest time that `?wait=` can ask for; [proxies](http.md#behind-a-proxy) have to wait longer";
         "timeouts.keep" => Time(timeouts.keep, seconds(1, 365 * DAY)), "how long results and the logs of functions can be read";
@@ -288,6 +290,11 @@ const OBJECT: TextRule = TextRule {
 const LABEL: TextRule = TextRule {
     expected: "up to 63 lower-case letters, digits and `-`, or empty",
     takes: |name| name.is_empty() || is_label(name, 63),
+};
+
+const DOMAIN: TextRule = TextRule {
+    expected: "a domain in small letters without `*`, scheme and port, such as \"apps.example.com\", or empty",
+    takes: |name| name.is_empty() || name.split('.').all(|label| is_label(label, 63)),
 };
 
 const QUANTITY: TextRule = TextRule {

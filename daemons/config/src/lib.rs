@@ -164,6 +164,9 @@ pub struct GatewayConfig {
     /// Origins of web pages that may use the gateway.
     #[serde(default)]
     pub origins: Vec<String>,
+    /// The domain below which each program has a host of its own, besides `localhost`.
+    #[serde(default)]
+    pub domain: Option<String>,
     /// How long a separate gateway continues to serve after SIGTERM.
     #[serde(default)]
     pub linger: Duration,
@@ -313,8 +316,11 @@ pub struct RequestLimits {
     pub digits: u32,
     /// Unfinished requests; further ones are refused with 503.
     pub accepted: usize,
-    /// Requests per second for each token without its own limit; further ones are refused with 429.
+    /// Requests per second for each token without its own limit, and for each stranger at a public program; further ones
+    /// are refused with 429.
     pub requests_per_second: u32,
+    /// Size of the content of the embedded database in bytes, from which on requests are refused with 503.
+    pub database_bytes: usize,
     /// What one call of a deployed function may use, unless its deployment has other limits.
     #[serde(default)]
     pub call: FunctionLimits,
@@ -374,6 +380,7 @@ impl Default for RequestLimits {
             digits: 10_000,
             accepted: 10_000,
             requests_per_second: 1000,
+            database_bytes: 64_usize.saturating_mul(1 << 30),
             // Redacting a line with a regular expression, or a thumbnail of a small picture, takes 130 million.
             call: FunctionLimits { fuel: 500_000_000, ..FunctionLimits::default() },
         }

@@ -64,6 +64,7 @@ fn every_key_can_be_set_in_the_file() {
         tls_cert = "web.pem"
         tls_key = "web.key"
         origins = "https://calc.example"
+        domain = "apps.example"
         linger = "5s"
         [tls]
         inside = "on"
@@ -73,6 +74,7 @@ fn every_key_can_be_set_in_the_file() {
         key = "tls.key"
         [limits]
         requests_per_second = 14
+        database_bytes = 9_000_000_000
         body_bytes = 4_096
         expression_bytes = 2_048
         nodes = 10

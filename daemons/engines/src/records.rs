@@ -3,6 +3,7 @@
 
 #[cfg(feature = "dynamo")]
 pub mod dynamo;
+pub(crate) mod encoding;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -38,8 +39,8 @@ pub trait Records: Send + Sync + 'static {
         Ok(Some(found).filter(|found| !matches!(found, Lookup::Found(Record { outcome: None, .. }))))
     }
 
-    /// Finishes an accepted record. Only the first call has an effect. Later calls return the existing
-    /// outcome.
+    /// Finishes an accepted record, and forgets the parameters of a [visit](Request::visit). Only the first call has an
+    /// effect. Later calls return the existing outcome.
     ///
     /// # Errors
     /// When the engine can't be reached or the outcome is too large.
@@ -49,6 +50,12 @@ pub trait Records: Send + Sync + 'static {
         outcome: Outcome,
         receipt: Option<Bytes>,
     ) -> Result<Finished, RecordsError>;
+
+    /// Removes a finished record without a receipt that nobody can ask for any more. Its ID is unknown afterwards.
+    ///
+    /// # Errors
+    /// When the engine can't be reached.
+    async fn forget(&self, id: Uuid) -> Result<(), RecordsError>;
 
     /// The receipt of a finished record, if one was requested.
     ///
@@ -67,6 +74,14 @@ pub trait Records: Send + Sync + 'static {
     /// # Errors
     /// When the engine can't be reached.
     async fn accepted(&self) -> Result<u64, RecordsError>;
+
+    /// How much the database that has the records contains, in bytes; `None` if it does not run out of room.
+    ///
+    /// # Errors
+    /// When the engine can't be reached.
+    async fn bytes(&self) -> Result<Option<u64>, RecordsError> {
+        Ok(None)
+    }
 
     /// The time in milliseconds since 1970 that the deadlines and ages of records are compared with. All processes
     /// that use the records have the same. It need not be the system clock's, which people set.

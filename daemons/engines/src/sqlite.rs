@@ -13,7 +13,7 @@
 //! same process read nothing from the file (`at_hand`).
 //!
 //! # Limits
-//! SQLite itself allows values of up to 1 GB. The limits are 1 MiB for a message, as on SQS, 8 MiB each for a
+//! SQLite itself allows values of up to 1 GB. The limits are 1 MiB for a message, as on SQS, 32 MiB each for a
 //! record and its outcome (DynamoDB: 400 KB), and 64 MiB for a receipt, because a larger one would delay all
 //! other commits. The store keeps its last 1,000 changes with up to 16 MiB of large values, messages are kept for 4
 //! days, dead letters for 14 days, and the tombstones of expired records for one day. At a constant rate of requests, the file

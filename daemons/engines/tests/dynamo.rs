@@ -86,10 +86,8 @@ impl Fixture {
         let request = Request {
             expression: "a + b".into(),
             parameters: [("a".into(), "2".into())].into(),
-            digits: None,
             receipt: true,
-            functions: [].into(),
-            caller: String::new(),
+            ..Request::default()
         };
         let now_ms = self.clock.now_ms();
         let expires_ms = now_ms + u64::try_from(KEPT.as_millis()).expect("a minute");

@@ -59,14 +59,7 @@ pub(crate) async fn queue(engine: &Engine, name: &str) -> Arc<dyn Queue> {
 }
 
 pub(crate) fn record(id: Uuid) -> NewRecord {
-    let request = Request {
-        expression: "3+5".into(),
-        parameters: [].into(),
-        digits: None,
-        receipt: false,
-        functions: [].into(),
-        caller: String::new(),
-    };
+    let request = Request { expression: "3+5".into(), ..Request::default() };
     NewRecord { id, request, deadline_ms: NOW_MS + 60_000, expires_ms: NOW_MS * 2 }
 }
 
@@ -339,6 +332,30 @@ async fn a_tombstone_expires() {
     fixture.clock.advance(Duration::from_secs(2));
     engine.records().expire(10).await.unwrap();
     assert_eq!(engine.records().get(id).await.unwrap(), Lookup::Unknown);
+}
+
+#[tokio::test]
+async fn an_expired_record_takes_a_tenth_of_a_kilobyte() {
+    const RECORDS: u64 = 3000;
+    for id_of in [|_| Uuid::now_v7(), |n: u64| Uuid::from_u64_pair(n.wrapping_mul(0x9e37_79b9_7f4a_7c15), 0)]
+    {
+        let fixture = Fixture::new();
+        let engine = fixture.open();
+        let records = engine.records();
+        let bytes = async || records.bytes().await.unwrap().expect("a file has a size");
+        let (before, result) = (bytes().await, "8".repeat(500));
+        let requests = (0..RECORDS).map(async |number| {
+            let id = id_of(number);
+            records.create(NewRecord { expires_ms: NOW_MS + number, ..record(id) }).await.unwrap();
+            records.finish(id, outcome(&result), None).await.unwrap();
+        });
+        futures::future::join_all(requests).await;
+        assert!(bytes().await - before > 500 * RECORDS);
+        fixture.clock.advance(Duration::from_secs(60));
+        while records.expire(500).await.unwrap() > 0 {}
+        let each = (bytes().await - before) / RECORDS;
+        assert!(each < 150, "{each}");
+    }
 }
 
 /// Simulates an hour in which as many requests expire as arrive.

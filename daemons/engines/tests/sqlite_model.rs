@@ -255,14 +255,7 @@ async fn records_agree(orders: Vec<RecordOrder>) {
         let records = subject.engine().records();
         match order {
             RecordOrder::Create { id, keep_ms } => {
-                let request = Request {
-                    expression: format!("{id}+1"),
-                    parameters: [].into(),
-                    digits: None,
-                    receipt: false,
-                    functions: [].into(),
-                    caller: String::new(),
-                };
+                let request = Request { expression: format!("{id}+1"), ..Request::default() };
                 let expires_ms = now_ms + keep_ms;
                 let new = NewRecord { id: Uuid::from_u128(id), request, deadline_ms: 7, expires_ms };
                 let created = records.create(new).await.expect("created");

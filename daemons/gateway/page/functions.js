@@ -142,7 +142,8 @@ async function showState(name, table) {
 async function showLog(name, log) {
   try {
     const { entries } = await call(`v1/functions/${encodeURIComponent(name)}/logs`);
-    setText(log, entries.slice(-LOG_ENTRIES).map((entry) => entry.text).join("") || "It has written nothing.");
+    const shown = ({ text, left_out }) => (left_out ? `(calls whose log is missing: ${left_out})\n` : text);
+    setText(log, entries.slice(-LOG_ENTRIES).map(shown).join("") || "It has written nothing.");
   } catch (error) {
     setText(log, error.message);
   }

@@ -3,7 +3,7 @@
 use super::problem::{FORBIDDEN, RATE, UNAUTHORIZED};
 use crate::api::Problem;
 use axum::{
-    extract::{FromRequestParts, MatchedPath, Request},
+    extract::{FromRequestParts, MatchedPath},
     http::{HeaderMap, Method, header, request::Parts},
 };
 use quorate_config::{Access as Rule, Config};
@@ -11,7 +11,7 @@ use quorate_transport::token::{Scope, Token, TokenError, Tokens};
 use std::{
     collections::HashMap,
     convert::Infallible,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant, SystemTime},
@@ -66,6 +66,14 @@ pub(super) struct Access {
     /// Rate limit of tokens without their own, in requests per second.
     rate: u32,
     known: Mutex<CachedTokens>,
+    strangers: Mutex<Strangers>,
+}
+
+/// The rate limiters of callers without a token, by program and address.
+struct Strangers {
+    allowances: HashMap<(String, IpAddr), TokenBucket>,
+    /// When those that are full again were last removed.
+    swept: Instant,
 }
 
 struct CachedTokens {
@@ -109,12 +117,18 @@ impl Access {
         }
         let known = CachedTokens { tokens, version, looked: Instant::now(), allowances: HashMap::new() };
         let rate = config.limits.requests_per_second;
-        Ok(Self { rule: config.gateway.access, is_local, path, rate, known: Mutex::new(known) })
+        let strangers = Mutex::new(Strangers { allowances: HashMap::new(), swept: Instant::now() });
+        Ok(Self { rule: config.gateway.access, is_local, path, rate, known: Mutex::new(known), strangers })
     }
 
     /// Whether only processes of this machine can reach the gateway.
     pub(super) fn is_local(&self) -> bool {
         self.is_local
+    }
+
+    /// Whether the operator has said that anybody may do everything.
+    pub(super) fn is_open(&self) -> bool {
+        self.rule == Rule::Open
     }
 
     /// Whether requests need a token.
@@ -157,6 +171,22 @@ impl Access {
         }
         known.take(token, self.rate, now)?;
         Ok(Caller(token.name.clone()))
+    }
+
+    /// Checks that a caller without a token is within its rate limit at a program.
+    pub(super) fn check_stranger(&self, program: &str, from: IpAddr, now: Instant) -> Result<(), Problem> {
+        let (rate, mut strangers) =
+            (self.rate, self.strangers.lock().unwrap_or_else(PoisonError::into_inner));
+        let is_old = |at| now.saturating_duration_since(at) >= Duration::from_secs(1);
+        if is_old(strangers.swept) {
+            strangers.swept = now;
+            strangers.allowances.retain(|_, allowance| !is_old(allowance.at));
+        }
+        let full = TokenBucket { left: f64::from(rate), at: now };
+        if strangers.allowances.entry((program.to_owned(), from)).or_insert(full).take(rate, now) {
+            return Ok(());
+        }
+        Err(RATE.with(format!("the address {from} has reached its limit of {rate} requests per second")))
     }
 
     /// Whether the client that sent these headers may read the logs of functions.
@@ -262,10 +292,10 @@ impl RouteScopes {
             .filter(|scopes| !is_open && !scopes.is_empty())
     }
 
-    /// Whether a request needs no token, because its route tells nothing about anybody's data.
-    pub(super) fn is_public(&self, request: &Request) -> bool {
-        let route = request.extensions().get::<MatchedPath>();
-        route.is_some_and(|route| self.get(request.method(), route.as_str()).is_none())
+    /// Whether a request needs no token, because its route tells nothing about anybody's data, or decides that itself.
+    pub(super) fn is_public(&self, head: &Parts) -> bool {
+        let route = head.extensions.get::<MatchedPath>();
+        route.is_some_and(|route| self.get(&head.method, route.as_str()).is_none())
     }
 }
 
@@ -329,7 +359,6 @@ mod tests {
         let scopes = |method, route| all.get(method, route);
         assert_eq!(scopes(&Method::HEAD, "/v1/functions/{function}/logs"), Some(LOGS));
         assert_eq!(scopes(&Method::GET, "/v1/functions/{function}/backup"), Some(&[Scope::Admin][..]));
-        assert_eq!(scopes(&Method::PATCH, "/f/{function}"), Some(&[Scope::Submit][..]));
         assert_eq!(scopes(&Method::GET, "/healthz"), None);
         assert_eq!(scopes(&Method::POST, "/v1/expressions"), Some(&[Scope::Submit][..]));
         assert_eq!(scopes(&Method::PUT, "/v1/functions/{function}/scale"), Some(&[Scope::Admin][..]));

@@ -50,12 +50,12 @@ impl Bodies {
         Self(Semaphore::new(kibibytes(BODIES_BYTES.max(body_bytes)) as usize))
     }
 
-    /// Reads a body of a limited size.
+    /// Reads a body of a limited size that is not compressed.
     pub(super) async fn read(
         &self,
         headers: &HeaderMap,
         body: Body,
-        (bytes_max, limit): (usize, &str),
+        limit: (usize, &str),
     ) -> Result<Bytes, Problem> {
         let encodings = headers.get_all(header::CONTENT_ENCODING).iter();
         if let Some(encoding) =
@@ -65,6 +65,16 @@ impl Bodies {
             return Err(ENCODED_BODY
                 .with(format!("send it uncompressed, without `Content-Encoding: {encoding:.40}`")));
         }
+        self.read_as_sent(headers, body, limit).await
+    }
+
+    /// Reads a body of a limited size.
+    pub(super) async fn read_as_sent(
+        &self,
+        headers: &HeaderMap,
+        body: Body,
+        (bytes_max, limit): (usize, &str),
+    ) -> Result<Bytes, Problem> {
         let fits = |bytes| match bytes > bytes_max {
             true => Err(BODY_TOO_LARGE.with(format!("the body is over {limit} ({bytes_max})"))),
             false => Ok(()),

@@ -1,11 +1,11 @@
 //! The current versions of called functions, which the gateway remembers for a moment.
 
 use quorate_engines::store::{Store, StoreError};
-use quorate_records::deployed::KnownFunctions;
+use quorate_records::deployed::{FunctionRecord, KnownFunctions};
 use quorate_request::Callee;
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -23,8 +23,8 @@ pub(super) struct Callees {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// By name, with the time until which they count as current, and why their replicas can't answer.
-    current: BTreeMap<String, (Instant, Callee, Option<String>)>,
+    /// By name, with the time until which they count as current.
+    current: BTreeMap<String, (Instant, Arc<FunctionRecord>)>,
     /// How often this gateway has changed functions. What was read before a change is not remembered after it.
     changes: u64,
 }
@@ -32,44 +32,42 @@ struct Known {
 impl Callees {
     /// The version of a function that new requests call.
     pub(super) async fn find(&self, store: &dyn Store, name: &str) -> Result<Option<Callee>, StoreError> {
+        Ok(self.record(store, name).await?.and_then(|deployed| deployed.callee(name)))
+    }
+
+    /// The record of the function that a name calls.
+    pub(super) async fn record(
+        &self,
+        store: &dyn Store,
+        name: &str,
+    ) -> Result<Option<Arc<FunctionRecord>>, StoreError> {
         let now = Instant::now();
         let changes = {
             let known = self.known();
-            if let Some((until, callee, _)) = known.current.get(name)
+            if let Some((until, deployed)) = known.current.get(name)
                 && now < *until
             {
-                return Ok(Some(callee.clone()));
+                return Ok(Some(Arc::clone(deployed)));
             }
             known.changes
         };
-        let deployed = self.functions.find(store, name).await?;
-        let callee = deployed.as_ref().and_then(|deployed| deployed.callee(name));
+        let deployed =
+            self.functions.find(store, name).await?.filter(|deployed| deployed.callee(name).is_some());
         let mut known = self.known();
-        if let Some(callee) = &callee
+        if let Some(deployed) = &deployed
             && known.changes == changes
         {
             if known.current.len() >= MOST {
                 known.current.clear();
             }
-            known.current.insert(
-                name.to_owned(),
-                (now + FRESH, callee.clone(), deployed.and_then(|deployed| deployed.stopped.clone())),
-            );
+            known.current.insert(name.to_owned(), (now + FRESH, Arc::clone(deployed)));
         }
-        Ok(callee)
+        Ok(deployed)
     }
 
     /// Why one of the functions that were just found can't answer until an operator acts.
     pub(super) fn stopped<'a>(&self, mut names: impl Iterator<Item = &'a String>) -> Option<String> {
-        names.find_map(|name| self.known().current.get(name)?.2.clone())
-    }
-
-    /// Whether anyone may send requests to a program.
-    pub(super) async fn is_public(&self, store: &dyn Store, name: &str) -> Result<bool, StoreError> {
-        let deployed = self.functions.find(store, name).await?;
-        Ok(deployed
-            .and_then(|deployed| Some(deployed.version(deployed.current)?.settings.public))
-            .unwrap_or(false))
+        names.find_map(|name| self.known().current.get(name)?.1.stopped.clone())
     }
 
     /// Forgets all functions, because this gateway has changed one.

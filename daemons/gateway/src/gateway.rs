@@ -9,6 +9,8 @@ use crate::{
     history::ScalingHistory,
     metrics::Metrics,
     problem,
+    replicas::Replicas,
+    storage::Storage,
     waiters::Waiters,
 };
 use axum::http::HeaderMap;
@@ -39,7 +41,9 @@ pub(crate) struct Gateway {
     pub(crate) access: Access,
     pub(crate) scopes: RouteScopes,
     pub(crate) states: States,
-    pub(crate) admission: Admission,
+    pub(crate) replicas: Replicas,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) storage: Storage,
     pub(crate) bodies: Bodies,
     pub(crate) callees: Callees,
     pub(crate) cors: CorsLayer,

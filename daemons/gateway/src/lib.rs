@@ -16,6 +16,7 @@ pub mod client;
 mod connections;
 mod entries;
 mod extract;
+mod forwarded;
 mod gateway;
 mod guard;
 mod history;
@@ -24,8 +25,10 @@ pub mod monitor;
 pub mod openapi;
 mod origins;
 mod problem;
+mod replicas;
 mod routes;
 mod serve;
+mod storage;
 mod submission;
 mod waiters;
 
@@ -48,7 +51,9 @@ use quorate_engines::{
 use quorate_process::shutdown::{Running, Shutdown};
 use quorate_records::states::States;
 use quorate_transport::{network::Network, tls::TlsError};
+use replicas::Replicas;
 use std::sync::Arc;
+use storage::Storage;
 use tokio::net::TcpListener;
 use waiters::Waiters;
 
@@ -120,7 +125,8 @@ async fn prepare(
     let inbound = engine.queue(&QueueName::inbound()).await?;
     let outbound = QueueName::outbound(&instance);
     let hints = engine.queue(&outbound).await?;
-    let waiters = Arc::new(Waiters::default());
+    let admission = Arc::new(Admission::new(config.limits.accepted, serve::connections_max()));
+    let waiters = Arc::new(Waiters::new(Arc::clone(&admission)));
     if let Some(transactions) = &engine.transactions {
         transactions.listen(&outbound, Arc::downgrade(&waiters) as _);
     }
@@ -131,7 +137,9 @@ async fn prepare(
         access,
         scopes,
         states: States::new(network.clone()),
-        admission: Admission::new(config.limits.accepted),
+        replicas: Replicas::default(),
+        admission,
+        storage: Storage::default(),
         bodies: Bodies::new(config.limits.body_bytes),
         callees: Callees::default(),
         cors: origins::cors(&config.gateway.origins),

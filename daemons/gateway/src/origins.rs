@@ -3,14 +3,16 @@
 //! A gateway without tokens relies on being reachable from this machine only. But a browser on this machine
 //! reaches it, too, and any web page can make the browser send requests to `127.0.0.1`, or to a domain of the
 //! page's own that resolves to it (DNS rebinding). Browsers send the page's origin (`Origin`) and the
-//! requested host name (`Host`) with each request, and the gateway refuses unknown ones.
+//! requested host name (`Host`) with each request, and the gateway refuses unknown ones. A proxy on this machine passes on requests from
+//! anywhere, so the gateway refuses those, too.
 
-use super::{access::Access, problem::FOREIGN};
-use crate::api::Problem;
-use axum::{
-    extract::Request,
-    http::{HeaderName, HeaderValue, Method, header, uri::Authority},
+use super::{
+    access::Access,
+    forwarded,
+    problem::{FOREIGN, FORWARDED},
 };
+use crate::api::Problem;
+use axum::http::{HeaderName, HeaderValue, Method, header, request::Parts, uri::Authority};
 use std::{
     net::IpAddr,
     time::{Duration, Instant},
@@ -33,28 +35,56 @@ pub(super) fn cors(origins: &[String]) -> CorsLayer {
         .max_age(REMEMBER)
 }
 
-/// Refuses requests of foreign web pages when the gateway requires no tokens.
-pub(super) fn check(access: &Access, origins: &[String], request: &Request) -> Result<(), Problem> {
+/// The host that a request is for, with its port.
+pub(super) fn host(head: &Parts) -> Option<&str> {
+    head.uri.authority().map(Authority::as_str).or_else(|| text(head, header::HOST.as_str()))
+}
+
+/// The value of a header; empty if it is not ASCII.
+pub(super) fn text<'a>(head: &'a Parts, name: &str) -> Option<&'a str> {
+    head.headers.get(name).map(|value| value.to_str().unwrap_or_default())
+}
+
+/// Whether one of these origins has this host and port.
+pub(super) fn is_listed(origins: &[String], host: &str) -> bool {
+    origins
+        .iter()
+        .any(|origin| origin.split_once("://").is_some_and(|(_, own)| own.eq_ignore_ascii_case(host)))
+}
+
+/// Refuses requests of foreign web pages and of proxies when the gateway requires no tokens.
+pub(super) fn check(access: &Access, origins: &[String], head: &Parts) -> Result<(), Problem> {
     // Foreign pages have no token.
     if access.asks_for_tokens(Instant::now()) {
         return Ok(());
     }
-    let (headers, target) = (request.headers(), request.uri().authority());
-    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let host = target.map(Authority::as_str).or_else(|| text(header::HOST));
-    let is_allowed = |authority: &str| {
-        origins.iter().any(|origin| origin.split_once("://").is_some_and(|(_, own)| own == authority))
-    };
-    if let Some(host) = host.filter(|host| access.is_local() && !is_loopback(host) && !is_allowed(host)) {
+    if let Some(sign) = forwarded::sign(head).filter(|_| !access.is_open()) {
+        return Err(FORWARDED.with(format!(
+            "a proxy has passed this request on ({sign:.80}), and this gateway asks for no token; make one (quorate tokens \
+             make), or set gateway.access = \"open\" if the proxy decides who may pass"
+        )));
+    }
+    let host = host(head);
+    if let Some(host) =
+        host.filter(|host| access.is_local() && !is_loopback(host) && !is_listed(origins, host))
+    {
         return Err(FOREIGN.with(format!(
             "this gateway asks for no token, so it answers on this machine only, as localhost or 127.0.0.1, and \
              not as `{host:.200}`; name that in `gateway.origins`, or make a token (quorate tokens make)"
         )));
     }
-    let Some(origin) = text(header::ORIGIN) else { return Ok(()) };
-    let is_own = origin.split_once("://").is_some_and(|(_, page)| Some(page) == host);
+    let Some(origin) = text(head, "origin") else { return Ok(()) };
+    // A page that hides its address from others sends its forms with the origin `null`.
+    let is_own = origin.split_once("://").is_some_and(|(_, page)| Some(page) == host)
+        || origin == "null" && text(head, "sec-fetch-site") == Some("same-origin");
     if is_own || origins.iter().any(|allowed| allowed == origin) {
         return Ok(());
+    }
+    if origin == "null" {
+        return Err(FOREIGN.with(
+            "files and sandboxed pages may not use this gateway; open a program at its own host, such as \
+             http://shop.localhost:7400/ in place of /f/shop",
+        ));
     }
     Err(FOREIGN.with(format!(
         "pages of `{origin:.200}` may not use this gateway; add the origin to `gateway.origins` to allow it"

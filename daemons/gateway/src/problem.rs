@@ -38,7 +38,9 @@ kinds! {
     UNAUTHORIZED = "unauthorized", UNAUTHORIZED, "A valid token is required";
     FORBIDDEN = "forbidden", FORBIDDEN, "The token does not allow this";
     FOREIGN = "foreign-page", FORBIDDEN, "This web page may not use the gateway";
-    RATE = "too-many-requests", TOO_MANY_REQUESTS, "The token has reached its rate limit";
+    FORWARDED = "forwarded", FORBIDDEN, "A gateway without tokens serves no proxy";
+    RATE = "too-many-requests", TOO_MANY_REQUESTS, "The caller has reached its rate limit";
+    OVER_SHARE = "over-share", TOO_MANY_REQUESTS, "The caller or the function has its share of the platform";
     UNKNOWN_ID = "unknown-id", NOT_FOUND, "No request has this id";
     EXPIRED = "expired", GONE, "The request has expired";
     NO_RECEIPT = "no-receipt", NOT_FOUND, "The request has no receipt";
@@ -69,6 +71,7 @@ kinds! {
     DEADLINE = "deadline", GATEWAY_TIMEOUT, "The request was not answered by its deadline";
     NO_WORKER = "function-unavailable", GATEWAY_TIMEOUT, "No worker answered";
     OVERLOADED = "overloaded", SERVICE_UNAVAILABLE, "The platform is at its capacity";
+    DATABASE_FULL = "database-full", SERVICE_UNAVAILABLE, "The database is full";
     UNAVAILABLE = "unavailable", SERVICE_UNAVAILABLE, "The platform is not available";
     STOPPED = "stopped", SERVICE_UNAVAILABLE, "The function waits for an operator";
     NOT_RESTORABLE = "not-restorable", UNPROCESSABLE_ENTITY, "This can't become the state";

@@ -10,7 +10,7 @@ mod logs;
 mod page;
 mod platform;
 mod play;
-mod programs;
+pub(crate) mod programs;
 mod repeats;
 mod requests;
 mod scaling;
@@ -70,9 +70,10 @@ pub(crate) fn all(accepts_faults: bool) -> (Router<Arc<Gateway>>, RouteScopes) {
     let (mut router, document) = documented().split_for_parts();
     let mut scopes = RouteScopes::of(&document);
     let others = [
-        ("/f/{function}", any(programs::run), Some(Scope::Submit)),
-        ("/f/{function}/", any(programs::run), Some(Scope::Submit)),
-        ("/f/{function}/{*path}", any(programs::run), Some(Scope::Submit)),
+        // These check the token themselves, because a public program needs none.
+        (programs::ROUTE, any(programs::post_to_program), None),
+        ("/f/{function}/", any(programs::post_to_program), None),
+        ("/f/{function}/{*path}", any(programs::post_to_program), None),
         ("/openapi.json", get(openapi_json), None),
     ];
     let play = accepts_faults.then(|| ("/v1/inject", post(play::inject), Some(Scope::Admin)));

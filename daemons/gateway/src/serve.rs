@@ -4,8 +4,14 @@
 use crate::{
     bodies::ArrivingBody,
     connections::{Connection, Connections},
+    forwarded::Peer,
 };
-use axum::{Router, body::Body, extract::Request};
+use axum::{
+    Router,
+    body::Body,
+    extract::Request,
+    http::{StatusCode, header},
+};
 use http_body_util::BodyExt;
 use hyper::server::conn::http1;
 use hyper_util::{
@@ -17,10 +23,7 @@ use quorate_config::GatewayConfig;
 use quorate_process::shutdown::Shutdown;
 use quorate_transport::tls::{TlsError, public};
 use rustix::process::{Resource, getrlimit};
-use std::{
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use std::time::Duration;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpListener,
@@ -46,10 +49,6 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 
 /// Time for requests in progress when the gateway shuts down.
 const DRAIN: Duration = Duration::from_secs(5);
-
-/// The address from which a request came: that of the client, or of a proxy.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Client(pub(super) IpAddr);
 
 /// The TLS configuration, if the gateway has a certificate.
 pub(super) fn certificate(config: &GatewayConfig) -> Result<Option<public::Server>, TlsError> {
@@ -91,6 +90,7 @@ pub(crate) async fn serve(
         };
         let (tls, router, watcher) =
             (tls.as_ref().map(public::Server::acceptor), router.clone(), graceful.watcher());
+        let from = Peer { address: from, has_tls: tls.is_some() };
         tokio::spawn(async move {
             match tls {
                 None => converse(stream, from, connection, router, watcher).await,
@@ -110,14 +110,15 @@ pub(crate) async fn serve(
     }
 }
 
-fn connections_max() -> usize {
+/// The most open connections of a listener.
+pub(super) fn connections_max() -> usize {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     usize::try_from(files.saturating_sub(OTHER_FILES)).unwrap_or(usize::MAX).clamp(16, CONNECTIONS)
 }
 
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    from: SocketAddr,
+    from: Peer,
     connection: Connection,
     router: Router,
     watcher: Watcher,
@@ -126,10 +127,14 @@ async fn converse(
     let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
         let (underway, router) = (requests.begin(), router.clone());
         let (mut head, body) = request.into_parts();
-        head.extensions.insert(Client(from.ip()));
+        head.extensions.insert(from);
         let body = ArrivingBody::new(&head.headers, body, requests.clone());
         async move {
-            let response = router.oneshot(Request::from_parts(head, Body::new(body))).await?;
+            let mut response = router.oneshot(Request::from_parts(head, Body::new(body))).await?;
+            // The router gives each empty body a length, which these must not have (RFC 9110, section 8.6).
+            if matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) {
+                response.headers_mut().remove(header::CONTENT_LENGTH);
+            }
             // The request counts as in progress until the last byte of the response is sent.
             let answering = move |frame| {
                 let _ = &underway;

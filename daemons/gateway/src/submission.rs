@@ -112,7 +112,7 @@ fn check(
         digits: submission.digits,
         receipt: submission.receipt,
         functions: functions.clone(),
-        caller: String::new(),
+        ..Request::default()
     })
 }
 

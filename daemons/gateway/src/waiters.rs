@@ -1,6 +1,7 @@
 //! Wakes HTTP requests that wait for a result: by the notifications on this gateway's outbound queue, or directly with
 //! the outcome, if the scheduler is in the same process.
 
+use crate::admission::Admission;
 use quorate_engines::{Listener, queue::Queue};
 use quorate_process::shutdown::Shutdown;
 use quorate_request::Outcome;
@@ -22,9 +23,12 @@ const LONG_POLL: Duration = Duration::from_secs(10);
 /// Lease on received notifications while they are processed.
 const LEASE: Duration = Duration::from_secs(30);
 
-/// The ids that HTTP requests wait for. An entry exists as long as a [`Waiter`] for it.
-#[derive(Default)]
-pub(super) struct Waiters(Mutex<HashMap<Uuid, watch::Sender<Option<Outcome>>>>);
+/// Who is told that a request has ended.
+pub(super) struct Waiters {
+    /// The ids that HTTP requests wait for. An entry exists as long as a [`Waiter`] for it.
+    waiting: Mutex<HashMap<Uuid, watch::Sender<Option<Outcome>>>>,
+    admission: Arc<Admission>,
+}
 
 /// Waits for notifications about one id. A notification between two waits is not missed.
 pub(super) struct Waiter {
@@ -34,9 +38,13 @@ pub(super) struct Waiter {
 }
 
 impl Waiters {
+    pub(super) fn new(admission: Arc<Admission>) -> Self {
+        Self { waiting: Mutex::default(), admission }
+    }
+
     fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, watch::Sender<Option<Outcome>>>> {
         // A panic under the lock can't leave the map half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Registers a waiter for `id`.
@@ -46,6 +54,7 @@ impl Waiters {
     }
 
     fn wake(&self, id: Uuid, outcome: Option<&Outcome>) {
+        self.admission.ended(id);
         if let Some(waiting) = self.lock().get(&id) {
             waiting.send_modify(|known| *known = outcome.cloned().or(known.take()));
         }
@@ -133,7 +142,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_waiter_of_a_request_is_woken_and_the_last_clears_up() {
-        let waiters = Arc::new(Waiters::default());
+        let waiters = Arc::new(Waiters::new(Arc::new(Admission::new(1, 1))));
         let (id, other) = (Uuid::now_v7(), Uuid::now_v7());
         let (mut first, mut second) = (waiters.register(id), waiters.register(id));
         let third = waiters.register(other);
@@ -149,7 +158,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_hint_before_the_wait_is_not_missed() {
-        let waiters = Arc::new(Waiters::default());
+        let waiters = Arc::new(Waiters::new(Arc::new(Admission::new(1, 1))));
         let id = Uuid::now_v7();
         let mut waiter = waiters.register(id);
         waiters.wake(id, None);

@@ -16,7 +16,6 @@ use quorate_pbft::{
 use quorate_records::receipt::{self, ExpressionReceipt, OperationProof, ReplicaKeys};
 use quorate_request::Request;
 use std::{
-    collections::BTreeMap,
     fs,
     path::Path,
     process::{Command, Stdio},
@@ -58,14 +57,7 @@ impl Set {
             history.append(digest(Kind::Leaf, &later.to_be_bytes()));
         }
         let receipt = self.0.receipt((position, leaf), &history, Sequence(size), &signers).to_bytes();
-        let request = Request {
-            expression: format!("{left}+{right}"),
-            parameters: BTreeMap::new(),
-            digits: None,
-            receipt: true,
-            functions: [].into(),
-            caller: String::new(),
-        };
+        let request = Request { expression: format!("{left}+{right}"), receipt: true, ..Request::default() };
         let plan = Expression::parse(&request.expression).expect("an expression").plan();
         let chain = Chain::new(self.0.configuration.clone()).to_bytes();
         let evidence =

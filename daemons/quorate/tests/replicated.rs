@@ -243,14 +243,7 @@ impl Platform {
     async fn submit(&self, expression: &str, receipt: bool) -> Uuid {
         let id = Uuid::now_v7();
         let now = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
-        let request = Request {
-            expression: expression.into(),
-            parameters: BTreeMap::new(),
-            digits: None,
-            receipt,
-            functions: [].into(),
-            caller: String::new(),
-        };
+        let request = Request { expression: expression.into(), receipt, ..Request::default() };
         let record = NewRecord { id, request, deadline_ms: now + 60_000, expires_ms: now + 3_600_000 };
         let inbound = self.engine.queue(&QueueName::inbound()).await.unwrap();
         let message = serde_json::json!({ "id": id, "reply_to": format!("outbound-{id}") });

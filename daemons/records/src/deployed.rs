@@ -105,6 +105,14 @@ pub async fn find(store: &dyn Store, name: &str) -> Result<Option<FunctionRecord
     Ok(read(store, name).await?.map(|(deployed, _)| deployed).filter(FunctionRecord::is_there))
 }
 
+/// Whether a function has this name, or has had it.
+///
+/// # Errors
+/// When the store can't be reached.
+pub async fn is_known(store: &dyn Store, name: &str) -> Result<bool, StoreError> {
+    Ok(store.get(&function_key(name)).await?.is_some())
+}
+
 /// Functions that were read before. A function with thousands of versions takes long to parse, and calls need it often.
 #[derive(Debug, Default)]
 pub struct KnownFunctions(Mutex<HashMap<String, (Revision, Arc<FunctionRecord>)>>);

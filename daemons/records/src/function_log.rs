@@ -43,6 +43,14 @@ pub struct LogEntry {
     /// What it wrote.
     #[cfg_attr(feature = "openapi", schema(example = "4 different words\n"))]
     pub text: String,
+    /// If this is not 0, the entry has no text. It stands for so many calls whose logs were left out, and names the last one.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub left_out: u64,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+const fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// A part of a function's log.
@@ -240,7 +248,7 @@ mod tests {
         "signature": "(i64) -> i64", "operands": 1, "sha256": "", "bytes": 0, "deployed_ms": 0}]}"#;
 
     fn entry(text: &str) -> LogEntry {
-        LogEntry { at_ms: 1, request: Uuid::nil(), version: 1, text: text.into() }
+        LogEntry { at_ms: 1, request: Uuid::nil(), version: 1, text: text.into(), left_out: 0 }
     }
 
     fn texts(log: &LogPart) -> Vec<&str> {

@@ -11,11 +11,11 @@ use std::{collections::BTreeMap, time::Duration};
 use uuid::Uuid;
 
 /// The request's content.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     /// The expression's text.
     pub expression: String,
-    /// Parameters: each name with its number as text.
+    /// Parameters: each name with its number as text. A [`Visit`] has them only until it has ended.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parameters: BTreeMap<String, String>,
     /// The number of decimal digits, if the result should be a rounded decimal.
@@ -30,6 +30,20 @@ pub struct Request {
     /// The name of the token that it came with; empty without tokens.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub caller: String,
+    /// For an HTTP request to a program, what stays of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub visit: Option<Visit>,
+}
+
+/// An HTTP request to a program. Its headers and its body are its parameters, which are forgotten when it ends.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Visit {
+    /// What lets its caller fetch the answer without the HTTP API, if that is needed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+    /// If it has an `Idempotency-Key`, digests of the parts that have to be the same in a repeat.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub digests: Vec<String>,
 }
 
 impl Request {

@@ -4,6 +4,7 @@ use super::{
     dispatch::{Item, Tag, WorkerId},
     memory::MemoryPart,
     progress::ProgressWriter,
+    room::Seat,
     work::Work,
 };
 use bytes::Bytes;
@@ -71,8 +72,8 @@ pub(super) struct Ticket {
 /// The capacity that a run occupies, which is released when this is dropped.
 #[derive(Debug)]
 pub(super) struct Capacity {
-    pub(super) _run: OwnedSemaphorePermit,
-    pub(super) _text: OwnedSemaphorePermit,
+    pub(super) _message: OwnedSemaphorePermit,
+    pub(super) _seat: Seat,
 }
 
 /// The receiver of an operation's outcome.

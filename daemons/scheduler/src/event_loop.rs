@@ -417,7 +417,11 @@ impl EventLoop {
         let ran =
             NodeRun { node: node.get(), set: set.to_string(), start_ms: since(sent), end_ms: since(now) };
         if let Some((name, callee)) = running.work.callee(node).filter(|_| !running.work.is_done(node)) {
-            self.context.logs.add(module_of(name), callee.version, id, &outcome.log);
+            self.context.logs.add(
+                (module_of(name), callee.version),
+                (id, &running.work.request().caller),
+                &outcome.log,
+            );
         }
         if running.work.is_done(node) || outcome.result.is_none() {
             return; // the first answer counts

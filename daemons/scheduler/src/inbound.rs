@@ -10,6 +10,7 @@ use super::{
     memory::Memory,
     meters::Meters,
     progress::{self, ProgressWriter},
+    room::{Room, Seat},
     work::{Origin, Work},
 };
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use quorate_engines::{
 };
 use quorate_formats::function::Function;
 use quorate_records::deployed::KnownFunctions;
-use quorate_request::{Failure, Request};
+use quorate_request::{Failure, Record, Request};
 use quorate_transport::network::Network;
 use serde::{Deserialize, Serialize};
 use settlement::Settlement;
@@ -30,16 +31,13 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use uuid::Uuid;
 
-/// The largest number of concurrent requests.
-pub(super) const RUNS_MAX: usize = 1024;
-/// The largest total size of concurrent expressions in KiB. Their plans and values need up to a hundred times
-/// as much memory.
-const TEXT_KIB_MAX: u32 = 4 << 10;
-/// The reserved size for all expressions except long ones.
-const LONG_KIB: usize = (expression::LONG_BYTES >> 10) + 1;
+/// The most messages that a scheduler holds: those of running requests, and of those that wait for a seat.
+const MESSAGES_MAX: usize = 32 << 10;
+/// The most records that are in memory before they have a seat.
+const READING_MAX: usize = 128;
 /// The largest batch that SQS supports.
 const BATCH: usize = 10;
 /// From a database, each batch costs a transaction, so it should have all requests of a moment.
@@ -72,8 +70,9 @@ pub(super) struct Inbound {
     config: Arc<Config>,
     engine: Arc<Engine>,
     leases: Leases,
-    runs: Arc<Semaphore>,
-    text: Arc<Semaphore>,
+    messages: Arc<Semaphore>,
+    reading: Semaphore,
+    room: Arc<Room>,
     memory: Memory,
     functions: KnownFunctions,
     settlement: Settlement,
@@ -93,16 +92,33 @@ impl Inbound {
     ) -> Result<Self, QueueError> {
         let queue = engine.queue(&QueueName::inbound()).await?;
         let leases = Leases::new(queue, config.timeouts.lease);
-        let runs = Arc::new(Semaphore::new(RUNS_MAX));
-        let text = Arc::new(Semaphore::new(TEXT_KIB_MAX as usize));
+        let (messages, reading) = (Arc::new(Semaphore::new(MESSAGES_MAX)), Semaphore::new(READING_MAX));
+        let room = Room::new();
         let (memory, functions) = Default::default();
         let settlement = Settlement::new(network);
-        Ok(Self { config, engine, leases, runs, text, memory, functions, settlement, costs, meters, events })
+        Ok(Self {
+            config,
+            engine,
+            leases,
+            messages,
+            reading,
+            room,
+            memory,
+            functions,
+            settlement,
+            costs,
+            meters,
+            events,
+        })
     }
 
     /// What all running requests hold.
     pub(super) fn memory(&self) -> &Memory {
         &self.memory
+    }
+
+    pub(super) fn room(&self) -> &Room {
+        &self.room
     }
 
     pub(super) fn leases(&self) -> &Leases {
@@ -118,8 +134,9 @@ impl Inbound {
         let batch = if self.engine.transactions.is_some() { DATABASE_BATCH } else { BATCH };
         loop {
             // Nobody else takes permits, so this waits for one at most.
-            let free = u32::try_from(self.runs.available_permits().clamp(1, batch)).expect("a small number");
-            let Ok(mut room) = Arc::clone(&self.runs).acquire_many_owned(free).await else { return };
+            let free =
+                u32::try_from(self.messages.available_permits().clamp(1, batch)).expect("a small number");
+            let Ok(mut room) = Arc::clone(&self.messages).acquire_many_owned(free).await else { return };
             match self.leases.queue().receive(room.num_permits(), self.leases.lease(), POLL).await {
                 Ok(messages) if messages.is_empty() => {}
                 Ok(messages) => {
@@ -140,7 +157,7 @@ impl Inbound {
     }
 
     async fn admit(self: &Arc<Self>, batch: Vec<(Message, OwnedSemaphorePermit)>) {
-        let looks = batch.into_iter().map(|(message, run)| self.look(message, run));
+        let looks = batch.into_iter().map(|(message, held)| self.look(message, held));
         let started: Vec<PlannedRun> = futures::future::join_all(looks).await.into_iter().flatten().collect();
         if !started.is_empty() {
             // If the event loop has ended, the leases expire and another scheduler receives the requests.
@@ -148,8 +165,8 @@ impl Inbound {
         }
     }
 
-    /// Reads the record of a message and plans the request, unless it is already finished.
-    async fn look(self: &Arc<Self>, message: Message, run: OwnedSemaphorePermit) -> Option<PlannedRun> {
+    /// Reads the record of a message and plans the request, unless it is already finished or has to wait.
+    async fn look(self: &Arc<Self>, message: Message, held: OwnedSemaphorePermit) -> Option<PlannedRun> {
         let inbound: InboundMessage = match serde_json::from_slice(&message.body) {
             Ok(inbound) => inbound,
             Err(error) => {
@@ -163,64 +180,88 @@ impl Inbound {
         let is_again = message.receives > 1 || reply_to.is_none();
         let ticket = Ticket { id: inbound.id, reply_to, handle: message.handle };
         self.leases.hold(ticket.handle.clone());
-        match self.start(&ticket, is_again, run).await {
-            Ok(started) => {
-                if started.is_none() && is_again {
-                    progress::forget(self.engine.store(), ticket.id).await;
-                }
-                started
+        let reading = self.reading.acquire().await;
+        let record = self.unfinished(&ticket, is_again).await?;
+        match self.room.enter(&record.request) {
+            Ok(seat) => {
+                drop(reading);
+                self.start(&ticket, is_again, record, Capacity { _message: held, _seat: seat }).await
             }
-            Err(error) => {
-                tracing::warn!(request = %ticket.id, %error, "can't start a request; retrying when its message returns");
-                self.leases.release(&ticket.handle);
+            Err(turn) => {
+                tokio::spawn(Arc::clone(self).start_in_turn(ticket, is_again, held, turn));
                 None
             }
         }
     }
 
+    /// Starts a request when it has a seat. Until then, its record takes no memory.
+    async fn start_in_turn(
+        self: Arc<Self>,
+        ticket: Ticket,
+        is_again: bool,
+        held: OwnedSemaphorePermit,
+        turn: oneshot::Receiver<Seat>,
+    ) {
+        self.leases.hold_long(ticket.handle.clone());
+        let seat = tokio::select! {
+            biased;
+            () = self.events.closed() => return,
+            Ok(seat) = turn => seat,
+        };
+        self.leases.hold(ticket.handle.clone());
+        if let Some(record) = self.unfinished(&ticket, is_again).await
+            && let Some(run) =
+                self.start(&ticket, is_again, record, Capacity { _message: held, _seat: seat }).await
+        {
+            // See `admit`.
+            let _ = self.events.send(Event::Start(vec![run])).await;
+        }
+    }
+
+    /// The record of a request that has no outcome yet. Without one, this is done with the message.
+    async fn unfinished(&self, ticket: &Ticket, is_again: bool) -> Option<Record> {
+        let found = if is_again {
+            self.engine.records().get(ticket.id).await
+        } else {
+            self.engine.received(ticket.id).await
+        };
+        let done = match found {
+            Ok(Lookup::Found(record)) if record.outcome.is_none() => return Some(record),
+            Ok(Lookup::Found(_)) => self.announce(ticket).await,
+            Ok(Lookup::Expired | Lookup::Unknown) => self.delete(ticket).await,
+            Err(error) => Err(error.into()),
+        };
+        if let Err(error) = done {
+            tracing::warn!(request = %ticket.id, %error, "can't start a request; retrying when its message returns");
+            self.leases.release(&ticket.handle);
+        } else if is_again {
+            progress::forget(self.engine.store(), ticket.id).await;
+        }
+        None
+    }
+
+    /// Plans a request, or ends it.
     async fn start(
         self: &Arc<Self>,
         ticket: &Ticket,
         is_again: bool,
-        run: OwnedSemaphorePermit,
-    ) -> Result<Option<PlannedRun>, StepError> {
-        // The capacity is reserved before the record is read, so that waiting requests occupy no memory for
-        // their text.
-        let mut text = self.text(LONG_KIB).await;
-        let mut found = if is_again { None } else { Some(self.engine.received(ticket.id).await?) };
-        let record = loop {
-            let found = match found.take() {
-                Some(found) => found,
-                None => self.engine.records().get(ticket.id).await?,
-            };
-            let record = match found {
-                Lookup::Found(record) if record.outcome.is_none() => record,
-                Lookup::Found(_) => {
-                    self.announce(ticket).await?;
-                    return Ok(None);
-                }
-                Lookup::Expired | Lookup::Unknown => {
-                    self.delete(ticket).await?;
-                    return Ok(None);
-                }
-            };
-            // A long parameter takes a few times its size.
-            let parameters: usize = record.request.parameters.values().map(String::len).sum();
-            let needed = (record.request.expression.len() >> 10) + (parameters >> 14) + 1;
-            let needed = needed.min(TEXT_KIB_MAX as usize);
-            if let Some(rest) = text.num_permits().checked_sub(needed) {
-                drop(text.split(rest));
-                break record;
-            }
-            // Reading a long record again takes time, so this is only done if others must end first.
-            let more = u32::try_from(needed - text.num_permits()).expect("at most TEXT_KIB_MAX");
-            if let Ok(more) = Arc::clone(&self.text).try_acquire_many_owned(more) {
-                text.merge(more);
-                break record;
-            }
-            drop((record, text));
-            text = self.text(needed).await;
-        };
+        record: Record,
+        room: Capacity,
+    ) -> Option<PlannedRun> {
+        let started = self.plan_or_fail(ticket, is_again, record, room).await;
+        if started.is_none() && is_again {
+            progress::forget(self.engine.store(), ticket.id).await;
+        }
+        started
+    }
+
+    async fn plan_or_fail(
+        self: &Arc<Self>,
+        ticket: &Ticket,
+        is_again: bool,
+        record: Record,
+        room: Capacity,
+    ) -> Option<PlannedRun> {
         // If the clock was set back since the platform's former start, the request was accepted in the future.
         let now = self.engine.records().now_ms().max(record.accepted_ms);
         let elapsed = Duration::from_millis(now.saturating_sub(record.accepted_ms));
@@ -234,7 +275,7 @@ impl Inbound {
         let failure = failure.or(removed.map(|(name, version)| removed_failure(&name, version)));
         if let Some(failure) = failure.clone().filter(|_| !record.request.uses_state()) {
             self.conclude_unplanned(ticket, failure, accepted).await;
-            return Ok(None);
+            return None;
         }
         let deadline = Instant::now() + Duration::from_millis(record.deadline_ms.saturating_sub(now));
         let progress = if is_again && failure.is_none() {
@@ -249,9 +290,9 @@ impl Inbound {
             (Ok(work), None) => {
                 if let Some(failure) = self.lacks_signers(&work) {
                     self.finish(ticket, work, accepted, Err(failure)).await;
-                    return Ok(None);
+                    return None;
                 }
-                return Ok(Some(PlannedRun {
+                return Some(PlannedRun {
                     ticket: ticket.clone(),
                     work,
                     progress_writer: ProgressWriter::started(is_stored),
@@ -259,10 +300,10 @@ impl Inbound {
                     accepted,
                     deadline,
                     deadline_ms: record.deadline_ms,
-                    room: Capacity { _run: run, _text: text },
-                }));
+                    room,
+                });
             }
-            (Ok(work), Some(failure)) => self.finish_aside(ticket, work, accepted, failure, run),
+            (Ok(work), Some(failure)) => self.finish_aside(ticket, work, accepted, failure, room),
             // The limits have changed since another scheduler began it.
             (Err(cause), _) if is_again && record.request.uses_state() => {
                 self.conclude_unplanned(
@@ -274,13 +315,7 @@ impl Inbound {
             }
             (Err(failure), _) => self.conclude_unplanned(ticket, failure, accepted).await,
         }
-        Ok(None)
-    }
-
-    /// Reserves capacity for an expression of this size in KiB.
-    async fn text(&self, kib: usize) -> OwnedSemaphorePermit {
-        let kib = u32::try_from(kib).expect("at most TEXT_KIB_MAX");
-        Arc::clone(&self.text).acquire_many_owned(kib).await.expect("this semaphore is never closed")
+        None
     }
 
     /// The gateway has already planned the same text, so this only fails if the limits have changed.

@@ -2,16 +2,20 @@
 
 use quorate_engines::queue::{Handle, Queue};
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
+
+/// How many times as long the lease of a message is that waits. Thousands may, and each renewal is a write.
+const LONG: u32 = 5;
 
 /// Messages of one queue whose leases are renewed.
 pub(super) struct Leases {
     queue: Arc<dyn Queue>,
     lease: Duration,
-    held: Mutex<HashSet<Handle>>,
+    /// Each message. One that has a long lease is only renewed from this time on.
+    held: Mutex<HashMap<Handle, Option<Instant>>>,
 }
 
 impl Leases {
@@ -29,7 +33,12 @@ impl Leases {
 
     /// Starts renewing a message's lease.
     pub(super) fn hold(&self, handle: Handle) {
-        self.lock().insert(handle);
+        self.lock().insert(handle, None);
+    }
+
+    /// The same for a message that may wait long. After a crash, it takes longer to return.
+    pub(super) fn hold_long(&self, handle: Handle) {
+        self.lock().insert(handle, Some(Instant::now()));
     }
 
     /// Stops renewing a message's lease, because the message was deleted or should be redelivered.
@@ -45,34 +54,44 @@ impl Leases {
         ticks.tick().await;
         loop {
             ticks.tick().await;
-            self.extend(self.lease).await;
+            self.renew_now().await;
         }
     }
 
-    /// Renews all leases once.
+    /// Renews the leases that are due.
     pub(super) async fn renew_now(&self) {
-        self.extend(self.lease).await;
+        let (now, mut short, mut long) = (Instant::now(), Vec::new(), Vec::new());
+        for (handle, due) in &mut *self.lock() {
+            match due {
+                None => short.push(handle.clone()),
+                Some(due) if *due <= now => {
+                    *due = now + self.lease * (LONG - 2);
+                    long.push(handle.clone());
+                }
+                Some(_) => {}
+            }
+        }
+        tokio::join!(self.extend(&short, self.lease), self.extend(&long, self.lease * LONG));
     }
 
     /// Releases all messages, so that other schedulers receive them before the leases expire.
     pub(super) async fn give_back(&self) {
-        self.extend(Duration::ZERO).await;
-        self.lock().clear();
+        let held: Vec<_> = std::mem::take(&mut *self.lock()).into_keys().collect();
+        self.extend(&held, Duration::ZERO).await;
     }
 
-    async fn extend(&self, lease: Duration) {
-        let held: Vec<Handle> = self.lock().iter().cloned().collect();
+    async fn extend(&self, held: &[Handle], lease: Duration) {
         if held.is_empty() {
             return;
         }
-        if let Err(error) = self.queue.extend(&held, lease).await {
+        if let Err(error) = self.queue.extend(held, lease).await {
             // The messages are redelivered and processed twice, which is harmless.
             tracing::warn!(queue = %self.queue.name(), held = held.len(), %error, "can't renew the leases on messages");
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashSet<Handle>> {
-        // Every change is a single call on the set, so a panic can't leave it inconsistent.
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Handle, Option<Instant>>> {
+        // Every change is a single call on the map, so a panic can't leave it inconsistent.
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

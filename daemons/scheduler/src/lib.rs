@@ -30,6 +30,7 @@ mod memory;
 mod meters;
 mod progress;
 mod proof;
+mod room;
 mod scale;
 mod sets;
 mod sweep;

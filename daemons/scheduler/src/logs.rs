@@ -1,101 +1,115 @@
 //! Stores what deployed functions write to their logs.
 //!
-//! The event loop passes the log of each call on and never waits for the store. If functions write more than the store
-//! may take, the rest is left out.
+//! The event loop passes the log of each call on and never waits for the store. Each function has a share of what the store
+//! may take, for each of its callers. What it writes beyond that is left out, and its log says so.
 
 use quorate_engines::{Engine, clock};
+use quorate_process::shares::Shares;
 use quorate_records::function_log::{LogEntry, LogWriter};
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use uuid::Uuid;
 
-/// How much may wait for the store.
-const WAITING_BYTES: u32 = 1 << 20;
+/// How much may be written at once. A function that is alone gets 1 MiB of it.
+const BURST_BYTES: u64 = 5 << 18;
 /// What an entry takes besides its text.
-const ENTRY_BYTES: usize = 128;
+const ENTRY_BYTES: u64 = 128;
 /// How much a scheduler stores in a second on average. etcd keeps every value until it is compacted: with three
 /// schedulers, this is 0.25 GB in the 20 minutes for which `daemons/deploy/etcd` may keep its history.
-const BYTES_PER_SECOND: u32 = 64 << 10;
-const SECOND: Duration = Duration::from_secs(1);
-/// The shortest pause between two writes. Calls in between share a write.
+const BYTES_PER_SECOND: u128 = 64 << 10;
+/// The pause between two writes. Calls in between share a write.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The logs of functions on their way to the store.
 #[derive(Debug)]
 pub(super) struct Logs {
-    to: mpsc::UnboundedSender<Waiting>,
-    room: Arc<Semaphore>,
-    left_out: Arc<AtomicU64>,
+    waiting: Arc<Mutex<Waiting>>,
+    bell: mpsc::Sender<()>,
 }
 
-/// An entry of a function's log, with the room that it takes.
-type Waiting = (String, LogEntry, OwnedSemaphorePermit);
+#[derive(Debug)]
+struct Waiting {
+    /// By function.
+    entries: BTreeMap<String, Vec<LogEntry>>,
+    /// What each function has written lately for each caller. It only drains while the store keeps up, so it bounds the
+    /// entries, too.
+    written: Shares<(String, String)>,
+}
+
+fn locked(waiting: &Mutex<Waiting>) -> MutexGuard<'_, Waiting> {
+    waiting.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 impl Logs {
     /// Starts to store logs in `engine` for about the time `keep`. The returned future ends when this is dropped and
     /// everything is stored.
     pub(super) fn start(engine: Arc<Engine>, keep: Duration) -> (Self, impl Future<Output = ()> + Send) {
-        // Its bytes are limited by `room`.
-        let (to, waiting) = mpsc::unbounded_channel();
-        let room = Arc::new(Semaphore::new(WAITING_BYTES as usize));
-        let left_out = Arc::new(AtomicU64::new(0));
-        (Self { to, room, left_out: Arc::clone(&left_out) }, store(engine, keep, waiting, left_out))
+        let (bell, rung) = mpsc::channel(1);
+        let waiting = Arc::new(Mutex::new(Waiting { entries: BTreeMap::new(), written: Shares::new(400) }));
+        (Self { waiting: Arc::clone(&waiting), bell }, store(engine, keep, waiting, rung))
     }
 
-    /// Adds what a function wrote in a call for a request.
-    pub(super) fn add(&self, function: &str, version: u32, request: Uuid, text: &[u8]) {
+    /// Adds what a version of a function wrote in a call for a request.
+    pub(super) fn add(&self, (function, version): (&str, u32), (request, caller): (Uuid, &str), text: &[u8]) {
         if text.is_empty() {
             return;
         }
-        let bytes = u32::try_from(text.len() + ENTRY_BYTES).unwrap_or(u32::MAX);
-        let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes) else {
-            self.left_out.fetch_add(1, Ordering::Relaxed);
-            return;
-        };
         let text = String::from_utf8_lossy(text).into_owned();
-        tracing::info!(%function, version, %request, text = &*text, "a function has written to its log");
-        // The other end only closes with this one.
-        let entry = LogEntry { at_ms: clock::epoch_ms(), request, version, text };
-        let _ = self.to.send((function.to_owned(), entry, room));
+        let bytes = ENTRY_BYTES + serde_json::to_string(&text).expect("it is a text").len() as u64;
+        let mut entry = LogEntry { at_ms: clock::epoch_ms(), request, version, text, left_out: 0 };
+        let Waiting { entries, written } = &mut *locked(&self.waiting);
+        let party = (function.to_owned(), caller.to_owned());
+        let entries = entries.entry(function.to_owned()).or_default();
+        if written.allows(&party, bytes, BURST_BYTES.saturating_sub(written.used())) {
+            tracing::info!(%function, version, %request, text = entry.text, "a function has written to its log");
+            written.take(&party, bytes);
+        } else {
+            let before = entries.pop_if(|last| last.left_out > 0).map_or(0, |last| last.left_out);
+            entry = LogEntry { text: String::new(), left_out: before + 1, ..entry };
+        }
+        entries.push(entry);
+        // It may have been rung already.
+        let _ = self.bell.try_send(());
     }
 }
 
 async fn store(
     engine: Arc<Engine>,
     keep: Duration,
-    mut waiting: mpsc::UnboundedReceiver<Waiting>,
-    left_out: Arc<AtomicU64>,
+    waiting: Arc<Mutex<Waiting>>,
+    mut rung: mpsc::Receiver<()>,
 ) {
-    let (mut writer, mut batch) = (LogWriter::new(keep), Vec::new());
-    while waiting.recv_many(&mut batch, usize::MAX).await > 0 {
-        let mut logs: BTreeMap<String, Vec<LogEntry>> = BTreeMap::new();
-        let (mut rooms, mut stored) = (Vec::new(), 0);
-        for (function, entry, room) in batch.drain(..) {
-            logs.entry(function).or_default().push(entry);
-            rooms.push(room);
+    let (mut writer, mut drained) = (LogWriter::new(keep), Instant::now());
+    loop {
+        // The shares go on draining while nothing is written.
+        let is_owed = locked(&waiting).written.used() > 0 && !rung.is_closed();
+        if !is_owed {
+            if rung.recv().await.is_none() {
+                return;
+            }
+            drained = Instant::now();
         }
-        for (function, entries) in logs {
-            match writer.append(engine.store(), &function, &entries).await {
-                Ok(bytes) => stored += bytes,
-                Err(error) => tracing::warn!(%function, %error, "can't store a function's log"),
+        let entries = std::mem::take(&mut locked(&waiting).entries);
+        for (function, entries) in entries {
+            if let Err(error) = writer.append(engine.store(), &function, &entries).await {
+                tracing::warn!(%function, %error, "can't store a function's log");
+                let left_out = entries.iter().map(|entry| entry.left_out.max(1)).sum();
+                let gap =
+                    entries.into_iter().last().map(|last| LogEntry { text: String::new(), left_out, ..last });
+                locked(&waiting).entries.entry(function).or_default().splice(..0, gap);
             }
         }
-        drop(rooms);
-        let left_out = left_out.swap(0, Ordering::Relaxed);
-        if left_out > 0 {
-            tracing::warn!(calls = left_out, "functions write more to their logs than can be stored");
+        if !rung.is_closed() {
+            tokio::time::sleep(PAUSE).await;
         }
-        if !waiting.is_closed() {
-            let stored = u32::try_from(stored).expect("little waits, and JSON is at most six times as long");
-            tokio::time::sleep(PAUSE.max(SECOND * stored / BYTES_PER_SECOND)).await;
-        }
+        let passed = std::mem::replace(&mut drained, Instant::now()).elapsed();
+        locked(&waiting)
+            .written
+            .drain(u64::try_from(passed.as_millis() * BYTES_PER_SECOND / 1000).unwrap_or(u64::MAX));
     }
 }
 
@@ -105,18 +119,24 @@ mod tests {
     use quorate_engines::{Durability, sqlite};
 
     #[tokio::test]
-    async fn what_waits_for_the_store_is_bounded() {
+    async fn a_chatty_function_loses_only_its_own_lines_and_is_told_so() {
         let folder = tempfile::tempdir().expect("a folder");
         let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
         let (logs, stored) = Logs::start(engine, Duration::from_secs(3600));
-        let text = vec![b'a'; (16 << 10) - ENTRY_BYTES];
+        let text = vec![b'a'; (16 << 10) - 130];
         for _ in 0..100 {
-            logs.add("f", 1, Uuid::nil(), &text);
+            logs.add(("chatty", 1), (Uuid::nil(), ""), &text);
         }
-        assert_eq!(logs.left_out.load(Ordering::Relaxed), 100 - 64);
-        let room = Arc::clone(&logs.room);
+        logs.add(("quiet", 1), (Uuid::nil(), ""), &text);
+        logs.add(("chatty", 1), (Uuid::nil(), "ada"), &text);
+        let waiting = Arc::clone(&logs.waiting);
+        let left_out = |name: &str| -> Vec<_> {
+            locked(&waiting).entries[name].iter().map(|entry| entry.left_out).collect()
+        };
+        assert_eq!(left_out("chatty"), [vec![0; 64], vec![36, 0]].concat());
+        assert_eq!(left_out("quiet"), [0]);
         drop(logs);
         stored.await;
-        assert_eq!(room.available_permits(), WAITING_BYTES as usize);
+        assert!(locked(&waiting).entries.is_empty());
     }
 }

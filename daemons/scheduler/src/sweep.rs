@@ -44,7 +44,7 @@ pub(super) async fn run(inbound: Arc<Inbound>, timeouts: Timeouts, events: mpsc:
         }
         // They are the oldest ones, and must not hide others.
         let put_off = inbound.put_off_requests();
-        match overdue(&engine, &timeouts, OVERDUE + put_off.len()).await {
+        match overdue(&inbound, &timeouts, OVERDUE + put_off.len()).await {
             Ok(mut ids) => {
                 ids.retain(|id| !sent.contains_key(id) && !put_off.contains(id));
                 sent.extend(ids.iter().map(|id| (*id, now)));
@@ -82,17 +82,17 @@ async fn remove_expired(records: &dyn Records) -> Result<(), RecordsError> {
     Ok(())
 }
 
-/// Finds overdue requests: those that have waited longer than an expired lease would explain. While the
-/// inbound queue has waiting messages, theirs are probably among them, so only requests after their deadline
+/// Finds overdue requests: those that have waited longer than an expired lease would explain. While messages
+/// wait in the inbound queue or for a seat, theirs are probably among them, so only requests after their deadline
 /// are sent again.
 async fn overdue(
-    engine: &Engine,
+    inbound: &Inbound,
     timeouts: &Timeouts,
     most: usize,
 ) -> Result<Vec<Uuid>, quorate_engines::StepError> {
-    let waiting = engine.queue(&QueueName::inbound()).await?.depth().await?.waiting;
-    let age = if waiting == 0 { (timeouts.lease * 5).max(Duration::from_secs(10)) } else { timeouts.request };
-    Ok(engine.records().overdue(age, most).await?)
+    let is_behind = inbound.room().has_line() || inbound.leases().queue().depth().await?.waiting > 0;
+    let age = if is_behind { timeouts.request } else { (timeouts.lease * 5).max(Duration::from_secs(10)) };
+    Ok(inbound.engine().records().overdue(age, most).await?)
 }
 
 #[cfg(test)]
@@ -129,14 +129,7 @@ mod tests {
     async fn a_sweep_removes_all_expired_records() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).expect("opens");
-        let request = Request {
-            expression: "1".into(),
-            parameters: [].into(),
-            digits: None,
-            receipt: false,
-            functions: [].into(),
-            caller: String::new(),
-        };
+        let request = Request { expression: "1".into(), ..Request::default() };
         let expired = (0..2 * EXPIRED + 1).map(|_| {
             let record =
                 NewRecord { id: Uuid::now_v7(), request: request.clone(), deadline_ms: 1, expires_ms: 1 };

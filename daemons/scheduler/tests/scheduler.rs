@@ -233,14 +233,7 @@ impl Platform {
 }
 
 fn request(expression: &str) -> Request {
-    Request {
-        expression: expression.into(),
-        parameters: BTreeMap::new(),
-        digits: None,
-        receipt: false,
-        functions: [].into(),
-        caller: String::new(),
-    }
+    Request { expression: expression.into(), ..Request::default() }
 }
 
 fn sum(terms: u32) -> (String, String) {
@@ -322,6 +315,21 @@ async fn the_example_has_the_result_16() {
     sets.sort_unstable();
     assert_eq!(sets, ["add-0", "div-0"]);
     assert!(outcome.timeline.iter().all(|run| run.start_ms <= run.end_ms));
+}
+
+#[tokio::test]
+async fn a_flood_holds_up_no_other_caller_and_survives_its_scheduler() {
+    let platform = Platform::new(config(256));
+    let (_add, first) = (platform.worker(BuiltIn::Add, 1).await, platform.scheduler());
+    let flood = (0..1500)
+        .map(|_| platform.submit(Request { caller: "flood".into(), ..request("2*3") }, 9 * PATIENCE));
+    let flood = futures::future::join_all(flood).await;
+    assert_eq!(platform.eval("1+2").await.result, Ok("3".into()));
+    first.kill();
+    let (_mul, _second) = (platform.worker(BuiltIn::Mul, 1).await, platform.scheduler());
+    for id in flood.into_iter().rev().step_by(100) {
+        assert_eq!(platform.outcome(id).await.result, Ok("6".into()));
+    }
 }
 
 /// A clock that differs from the system's.

@@ -17,7 +17,7 @@ use std::{
 use zeroize::Zeroizing;
 
 /// The prefix of every token, so that tools can find leaked tokens in logs and repositories.
-const PREFIX: &str = "quorate_";
+pub const PREFIX: &str = "quorate_";
 
 /// The number of random bytes in a token.
 const SECRET_BYTES: usize = 32;

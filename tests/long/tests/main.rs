@@ -12,5 +12,6 @@ mod liars;
 mod roles;
 mod scaling;
 mod state;
+mod strangers;
 mod succession;
 mod year;

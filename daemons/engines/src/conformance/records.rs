@@ -7,7 +7,8 @@ use crate::{
     records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
 };
 use bytes::Bytes;
-use quorate_request::{Callee, Failure, FunctionLimits, NodeRun, Outcome, Record, Request, Shape};
+use quorate_dag::Value;
+use quorate_request::{Callee, Failure, FunctionLimits, NodeRun, Outcome, Record, Request, Shape, Visit};
 use std::{sync::Arc, time::Duration};
 use uuid::Uuid;
 
@@ -26,6 +27,9 @@ macro_rules! records_conformance {
             only_the_first_outcome_counts,
             a_failure_is_stored_with_its_position,
             finishing_an_unknown_record_changes_nothing,
+            long_texts_take_no_more_room_than_their_bytes,
+            a_visit_forgets_its_parameters_when_it_ends,
+            a_forgotten_record_is_unknown,
             a_receipt_is_stored_with_its_record,
             the_receipt_of_a_later_finish_is_dropped,
             only_one_of_several_concurrent_outcomes_counts,
@@ -70,6 +74,7 @@ fn request() -> Request {
         receipt: true,
         functions: [("price".into(), callee)].into(),
         caller: "ada".into(),
+        ..Request::default()
     }
 }
 
@@ -174,6 +179,37 @@ pub async fn finishing_an_unknown_record_changes_nothing(subject: &EngineUnderTe
     assert_eq!(finished, Finished::Unknown);
     assert_eq!(looked_up(subject, id).await, Lookup::Unknown);
     assert_eq!(records(subject).receipt(id).await.expect("looked up"), None);
+}
+
+pub async fn long_texts_take_no_more_room_than_their_bytes(subject: &EngineUnderTest) {
+    // In JSON, this would be too large for DynamoDB.
+    let zeros = Value::from_text(vec![0; 150 << 10]).to_string();
+    let parameters = [("a".into(), zeros.clone()), ("b".into(), Value::from_text([0xff; 999]).to_string())];
+    let new =
+        NewRecord { request: Request { parameters: parameters.into(), ..request() }, ..record(subject) };
+    records(subject).create(new.clone()).await.expect("created");
+    records(subject).finish(new.id, outcome(&zeros), None).await.expect("finished");
+    let found = found(subject, new.id).await;
+    assert!(found.request == new.request && found.outcome == Some(outcome(&zeros)));
+}
+
+pub async fn a_visit_forgets_its_parameters_when_it_ends(subject: &EngineUnderTest) {
+    let visit = Some(Visit { secret: Some("00".into()), digests: vec!["ff".into()] });
+    let new = NewRecord { request: Request { visit, ..request() }, ..record(subject) };
+    records(subject).create(new.clone()).await.expect("created");
+    assert_eq!(found(subject, new.id).await.request, new.request);
+    records(subject).finish(new.id, outcome("1"), None).await.expect("finished");
+    assert_eq!(found(subject, new.id).await.request, Request { parameters: [].into(), ..new.request });
+}
+
+pub async fn a_forgotten_record_is_unknown(subject: &EngineUnderTest) {
+    let (id, other) = (created(subject).await, created(subject).await);
+    records(subject).finish(id, outcome("1"), None).await.expect("finished");
+    records(subject).forget(id).await.expect("forgotten");
+    assert_eq!(looked_up(subject, id).await, Lookup::Unknown);
+    found(subject, other).await;
+    expire(subject).await;
+    assert_eq!(looked_up(subject, id).await, Lookup::Unknown);
 }
 
 pub async fn a_receipt_is_stored_with_its_record(subject: &EngineUnderTest) {

@@ -2,7 +2,7 @@
 //!
 //! # The table
 //! The table is billed per request, and its key is the record's ID. An item holds the request and the outcome
-//! as JSON, so that operators can read it in the console. Receipts are stored in parts in separate items
+//! as JSON, so that operators can read it in the console, or as binary data if they have long texts. Receipts are stored in parts in separate items
 //! (`receipts.rs`). Two global secondary indexes, `accepted` and `expiry`, serve the sweeps (`index.rs`). The
 //! attribute `ttl` is the table's time to live: DynamoDB removes tombstones after their retention, and
 //! orphaned parts of receipts. This may happen days late, and nothing depends on the time.
@@ -147,6 +147,10 @@ impl Records for DynamoRecords {
         self.inner.finish(id, &outcome, receipt).await
     }
 
+    async fn forget(&self, id: Uuid) -> Result<(), RecordsError> {
+        self.inner.delete(&[id.to_string()]).await
+    }
+
     async fn receipt(&self, id: Uuid) -> Result<Option<Bytes>, RecordsError> {
         self.inner.receipt(id).await
     }
@@ -268,6 +272,7 @@ impl Inner {
             .expression_attribute_names("#request", item::REQUEST)
             .expression_attribute_names("#expires", item::EXPIRES)
             .expression_attribute_names("#bytes", item::BYTES)
+            .expression_attribute_names("#input", item::INPUT)
             .expression_attribute_names("#open", index::OPEN_SHARD)
             .expression_attribute_values(":now", numeral(self.now_ms()))
             .expression_attribute_values(":room", numeral(limit.saturating_sub(added) as u64));
@@ -278,7 +283,7 @@ impl Inner {
                 .expression_attribute_names(format!("#{name}"), name)
                 .expression_attribute_values(format!(":{name}"), value);
         }
-        match update.update_expression(format!("SET {} REMOVE #open", set.join(", "))).send().await {
+        match update.update_expression(format!("SET {} REMOVE #open, #input", set.join(", "))).send().await {
             Ok(_) => return Ok(Finished::First),
             Err(error) if refused_by_condition(&error) => {}
             Err(error) => return Err(self.failed("UpdateItem", &error)),

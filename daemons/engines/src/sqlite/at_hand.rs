@@ -68,17 +68,8 @@ mod tests {
 
     #[test]
     fn the_newest_records_are_kept_and_taken_once() {
-        let (at_hand, request) = (
-            AtHand::default(),
-            Request {
-                expression: "1+2".into(),
-                parameters: std::collections::BTreeMap::new(),
-                digits: None,
-                receipt: false,
-                functions: std::collections::BTreeMap::new(),
-                caller: String::new(),
-            },
-        );
+        let (at_hand, request) =
+            (AtHand::default(), Request { expression: "1+2".into(), ..Request::default() });
         let ids: Vec<_> = (0..5 * RECORDS as u128).map(Uuid::from_u128).collect();
         for &id in &ids {
             let request = request.clone();

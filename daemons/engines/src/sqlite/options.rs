@@ -23,8 +23,7 @@ pub struct Options {
     pub max_receives: u32,
     /// The largest message.
     pub message_bytes_max: usize,
-    /// The largest record, and the largest outcome. The default has room for texts of 4 MiB, of which JSON needs up to
-    /// seven bytes for each.
+    /// The largest record, and the largest outcome.
     pub record_bytes_max: usize,
     /// The largest receipt.
     pub receipt_bytes_max: usize,

@@ -1,20 +1,23 @@
 //! The tables of records and receipts.
 
 use super::{options::ms, transaction::Tx};
-use crate::records::{Created, Finished, Lookup};
+use crate::records::{
+    Created, Finished, Lookup,
+    encoding::{Encoded, Stored, join},
+};
 use bytes::Bytes;
 use quorate_request::Record;
 use rusqlite::{
-    Connection, OptionalExtension, Row, params,
-    types::{FromSqlError, ValueRef},
+    Connection, OptionalExtension, Row, ToSql, params,
+    types::{FromSqlError, ToSqlOutput, ValueRef},
 };
-use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 /// A record that is ready to be written. Its size was checked.
 pub(super) struct PreparedRecord {
     pub(super) id: Uuid,
-    pub(super) request: String,
+    pub(super) request: Encoded,
+    pub(super) input: Option<Encoded>,
     pub(super) deadline_ms: i64,
     pub(super) expires_ms: i64,
 }
@@ -22,21 +25,30 @@ pub(super) struct PreparedRecord {
 /// An outcome that is ready to be written. Its sizes were checked.
 pub(super) struct PreparedOutcome {
     pub(super) id: Uuid,
-    pub(super) outcome: String,
+    pub(super) outcome: Encoded,
     pub(super) receipt: Option<Bytes>,
 }
 
 impl PreparedRecord {
     /// Its approximate size.
     pub(super) fn bytes(&self) -> usize {
-        self.request.len()
+        self.request.as_ref().len() + self.input.as_ref().map_or(0, |input| input.as_ref().len())
     }
 }
 
 impl PreparedOutcome {
     /// Its approximate size.
     pub(super) fn bytes(&self) -> usize {
-        self.outcome.len() + self.receipt.as_ref().map_or(0, Bytes::len)
+        self.outcome.as_ref().len() + self.receipt.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+impl ToSql for Encoded {
+    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
+        match self {
+            Self::Text(text) => text.to_sql(),
+            Self::Bytes(bytes) => bytes.to_sql(),
+        }
     }
 }
 
@@ -45,15 +57,16 @@ pub(super) fn create_record(tx: &mut Tx<'_>, record: &PreparedRecord) -> rusqlit
     let written = tx
         .connection
         .prepare_cached(
-            "INSERT INTO records (id, accepted_ms, deadline_ms, expires_ms, request)
-             VALUES (?1, ?2, ?3, ?4, ?5) ON CONFLICT DO NOTHING",
+            "INSERT INTO records (id, accepted_ms, deadline_ms, expires_ms, request, input)
+             VALUES (?1, ?2, ?3, ?4, ?5, ?6) ON CONFLICT DO NOTHING",
         )?
         .execute(params![
             record.id.as_bytes(),
             tx.now_ms,
             record.deadline_ms,
             record.expires_ms,
-            record.request
+            record.request,
+            record.input
         ])?;
     if written == 1 {
         tx.effects.accepted += 1;
@@ -70,7 +83,7 @@ pub(super) fn finish_record(tx: &mut Tx<'_>, ending: &PreparedOutcome) -> rusqli
     let finished = tx
         .connection
         .prepare_cached(
-            "UPDATE records SET outcome = ?2
+            "UPDATE records SET outcome = ?2, input = NULL
              WHERE id = ?1 AND outcome IS NULL AND request IS NOT NULL AND expires_ms >= ?3",
         )?
         .execute(params![ending.id.as_bytes(), ending.outcome, tx.now_ms])?;
@@ -89,6 +102,13 @@ pub(super) fn finish_record(tx: &mut Tx<'_>, ending: &PreparedOutcome) -> rusqli
     Ok(Finished::First)
 }
 
+/// Removes a finished record.
+pub(super) fn forget_record(tx: &Tx<'_>, id: Uuid) -> rusqlite::Result<()> {
+    let mut delete =
+        tx.connection.prepare_cached("DELETE FROM records WHERE id = ?1 AND outcome IS NOT NULL")?;
+    delete.execute([id.as_bytes()]).map(drop)
+}
+
 /// How many records are accepted and not finished.
 pub(super) fn count_accepted(connection: &Connection) -> rusqlite::Result<i64> {
     connection
@@ -97,7 +117,7 @@ pub(super) fn count_accepted(connection: &Connection) -> rusqlite::Result<i64> {
 }
 
 const SELECT_RECORD: &str =
-    "SELECT accepted_ms, deadline_ms, expires_ms, request, outcome FROM records WHERE id = ?1";
+    "SELECT accepted_ms, deadline_ms, expires_ms, request, outcome, input FROM records WHERE id = ?1";
 
 /// Reads a record. Expired records count as removed, even before the sweep.
 pub(super) fn find_record(connection: &Connection, id: Uuid, now_ms: i64) -> rusqlite::Result<Lookup> {
@@ -126,7 +146,7 @@ fn lookup(row: &Row<'_>, id: Uuid, now_ms: i64) -> rusqlite::Result<Lookup> {
     }
     Ok(Lookup::Found(Record {
         id,
-        request,
+        request: join(request, parsed(row, 5)?),
         accepted_ms: unsigned(row.get(0)?),
         deadline_ms: unsigned(row.get(1)?),
         expires_ms: unsigned(expires_ms),
@@ -140,7 +160,7 @@ const REMOVE_TOMBSTONES: &str = "DELETE FROM records WHERE id IN
 
 /// The records that expired before a time, and whether they are open. Earlier versions have left tombstones among
 /// them, which become tombstones again.
-const EXPIRED: &str = "SELECT id, outcome IS NULL AND request IS NOT NULL FROM records
+const EXPIRED: &str = "SELECT id, outcome IS NULL AND request IS NOT NULL, expires_ms FROM records
     WHERE expires_ms >= 0 AND expires_ms < ?1 ORDER BY expires_ms LIMIT ?2";
 
 /// Turns up to `max` expired records into tombstones, and removes up to as many old tombstones.
@@ -151,28 +171,32 @@ pub(super) fn expire_records(tx: &mut Tx<'_>, max: i64) -> rusqlite::Result<u64>
     let connection = tx.connection;
     let buried_before = tx.now_ms.saturating_sub(ms(tx.options.tombstone_retention));
     connection.prepare_cached(REMOVE_TOMBSTONES)?.execute([-buried_before, max])?;
-    let expired: Vec<(Uuid, bool)> = connection
+    let expired: Vec<(Uuid, bool, i64)> = connection
         .prepare_cached(EXPIRED)?
-        .query_map([tx.now_ms, max], |row| Ok((uuid(row, 0)?, row.get(1)?)))?
+        .query_map([tx.now_ms, max], |row| Ok((uuid(row, 0)?, row.get(1)?, row.get(2)?)))?
         .collect::<rusqlite::Result<_>>()?;
-    let mut bury = connection.prepare_cached(
-        "UPDATE records SET request = NULL, outcome = NULL, expires_ms = min(-expires_ms, -1) WHERE id = ?1",
-    )?;
-    let mut forget = connection.prepare_cached("DELETE FROM receipts WHERE id = ?1")?;
-    for (id, unfinished) in &expired {
-        bury.execute([id.as_bytes()])?;
-        forget.execute([id.as_bytes()])?;
+    // SQLite merges pages when rows are deleted, but not when they shrink. So all records go before their tombstones come.
+    for (id, unfinished, _) in &expired {
+        connection.prepare_cached("DELETE FROM records WHERE id = ?1")?.execute([id.as_bytes()])?;
+        connection.prepare_cached("DELETE FROM receipts WHERE id = ?1")?.execute([id.as_bytes()])?;
         tx.effects.accepted -= i64::from(*unfinished);
+    }
+    let mut bury = connection.prepare_cached(
+        "INSERT INTO records (id, accepted_ms, deadline_ms, expires_ms) VALUES (?1, 0, 0, min(-?2, -1))",
+    )?;
+    for (id, _, expires_ms) in &expired {
+        bury.execute(params![id.as_bytes(), expires_ms])?;
     }
     Ok(u64::try_from(expired.len()).unwrap_or(u64::MAX))
 }
 
-/// A column of JSON. Invalid JSON means that the file is damaged.
-pub(super) fn parsed<T: DeserializeOwned>(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<T>> {
-    let Some(text) = row.get_ref(column)?.as_str_or_null()? else { return Ok(None) };
-    serde_json::from_str(text).map(Some).map_err(|error| {
-        rusqlite::Error::FromSqlConversionFailure(column, rusqlite::types::Type::Text, Box::new(error))
-    })
+/// A column with a part of a record. If it can't be decoded, the file is damaged.
+fn parsed<T: Stored>(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<T>> {
+    let value = row.get_ref(column)?;
+    let Some(bytes) = value.as_bytes_or_null()? else { return Ok(None) };
+    let damaged =
+        || rusqlite::Error::FromSqlConversionFailure(column, value.data_type(), "a damaged record".into());
+    T::decode(bytes).map(Some).ok_or_else(damaged)
 }
 
 pub(super) fn uuid(row: &Row<'_>, column: usize) -> rusqlite::Result<Uuid> {
@@ -208,7 +232,7 @@ mod tests {
             INSERT INTO records (id, accepted_ms, deadline_ms, expires_ms)
             SELECT randomblob(16), 0, 0, iif(n % 2, 1, -1) * (?2 - n) FROM numbers";
         connection.execute(sql, [count, NOW_MS - HOUR_MS]).expect("they are new");
-        let sql = "INSERT INTO records VALUES (randomblob(16), 0, 0, ?1, '{}', NULL)";
+        let sql = "INSERT INTO records VALUES (randomblob(16), 0, 0, ?1, '{}', NULL, NULL)";
         connection.execute(sql, [NOW_MS - 1]).expect("it is new");
         connection
     }

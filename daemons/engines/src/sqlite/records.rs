@@ -6,15 +6,17 @@ use super::{
     options::ms,
     record_table::{
         PreparedOutcome, PreparedRecord, create_record, expire_records, find_ended, find_record,
-        finish_record, saturating, uuid,
+        finish_record, forget_record, saturating, unsigned, uuid,
     },
 };
-use crate::records::{Created, Finished, Lookup, NewRecord, Records, RecordsError};
+use crate::records::{
+    Created, Finished, Lookup, NewRecord, Records, RecordsError,
+    encoding::{Stored, split},
+};
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_request::{Outcome, Request};
 use rusqlite::OptionalExtension;
-use serde::Serialize;
 use std::{sync::Arc, time::Duration};
 use uuid::Uuid;
 
@@ -26,12 +28,10 @@ pub(super) struct SqliteRecords {
 impl SqliteRecords {
     /// Checks a record's size. Its request is returned, too.
     pub(super) fn prepare(&self, record: NewRecord) -> Result<(PreparedRecord, Request), RecordsError> {
-        let prepared = PreparedRecord {
-            id: record.id,
-            request: within(json(&record.request), self.core.options.record_bytes_max)?,
-            deadline_ms: saturating(record.deadline_ms),
-            expires_ms: saturating(record.expires_ms),
-        };
+        let (request, input) = split(&record.request);
+        let (deadline_ms, expires_ms) = (saturating(record.deadline_ms), saturating(record.expires_ms));
+        let prepared = PreparedRecord { id: record.id, request, input, deadline_ms, expires_ms };
+        within(prepared.bytes(), self.core.options.record_bytes_max)?;
         Ok((prepared, record.request))
     }
 
@@ -42,9 +42,9 @@ impl SqliteRecords {
         outcome: &Outcome,
         receipt: Option<Bytes>,
     ) -> Result<PreparedOutcome, RecordsError> {
-        let outcome = within(json(outcome), self.core.options.record_bytes_max)?;
-        let receipt =
-            receipt.map(|receipt| within(receipt, self.core.options.receipt_bytes_max)).transpose()?;
+        let outcome = outcome.encode();
+        within(outcome.as_ref().len(), self.core.options.record_bytes_max)?;
+        within(receipt.as_ref().map_or(0, Bytes::len), self.core.options.receipt_bytes_max)?;
         Ok(PreparedOutcome { id, outcome, receipt })
     }
 }
@@ -80,6 +80,11 @@ impl Records for SqliteRecords {
         finished.await.map_err(Unavailable::of_records)
     }
 
+    async fn forget(&self, id: Uuid) -> Result<(), RecordsError> {
+        // After a power failure, it would only stay until it expires.
+        self.core.write_as(false, 0, move |tx| forget_record(tx, id)).await.map_err(Unavailable::of_records)
+    }
+
     async fn receipt(&self, id: Uuid) -> Result<Option<Bytes>, RecordsError> {
         let receipt = self.core.read(move |connection| {
             connection
@@ -109,6 +114,14 @@ impl Records for SqliteRecords {
         Ok(self.core.accepted())
     }
 
+    async fn bytes(&self) -> Result<Option<u64>, RecordsError> {
+        let used = self.core.read(|connection| {
+            let number = |name| connection.pragma_query_value(None, name, |row| row.get::<_, i64>(0));
+            Ok((number("page_count")? - number("freelist_count")?) * number("page_size")?)
+        });
+        used.await.map(|bytes| Some(unsigned(bytes))).map_err(Unavailable::of_records)
+    }
+
     fn now_ms(&self) -> u64 {
         self.core.options.clock.now_ms()
     }
@@ -120,11 +133,6 @@ impl Records for SqliteRecords {
     }
 }
 
-fn json(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("texts, numbers and lists of them have a JSON form")
-}
-
-fn within<T: AsRef<[u8]>>(value: T, limit: usize) -> Result<T, RecordsError> {
-    let bytes = value.as_ref().len();
-    if bytes > limit { Err(RecordsError::TooLarge { bytes, limit }) } else { Ok(value) }
+fn within(bytes: usize, limit: usize) -> Result<(), RecordsError> {
+    if bytes > limit { Err(RecordsError::TooLarge { bytes, limit }) } else { Ok(()) }
 }

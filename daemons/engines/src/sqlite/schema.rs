@@ -9,7 +9,7 @@ use std::{fs::File, path::Path};
 const APPLICATION_ID: i32 = 0x5172_6174;
 
 /// The version of the tables. A file with a newer one is refused.
-const VERSION: i32 = 1;
+const VERSION: i32 = 2;
 
 /// The pages (4 KiB each) that the WAL reaches before it begins again at its start. With SQLite's default of 1,000, the
 /// same hot pages are copied back into the database more often.
@@ -47,13 +47,15 @@ CREATE TABLE dead_letters (
 CREATE INDEX dead_letters_of ON dead_letters (queue);
 
 -- A tombstone is a record without a request, whose expires_ms has the opposite sign.
+-- request, outcome and input are blobs if they contain long texts. Only an unfinished record has an input.
 CREATE TABLE records (
     id BLOB PRIMARY KEY,
     accepted_ms INTEGER NOT NULL,
     deadline_ms INTEGER NOT NULL,
     expires_ms INTEGER NOT NULL,
     request TEXT,
-    outcome TEXT
+    outcome TEXT,
+    input TEXT
 ) WITHOUT ROWID;
 CREATE INDEX records_accepted ON records (accepted_ms) WHERE outcome IS NULL AND request IS NOT NULL;
 CREATE INDEX records_expiring ON records (expires_ms);
@@ -146,7 +148,12 @@ fn identify(path: &Path, connection: &mut Connection) -> Result<(), OpenError> {
             transaction.pragma_update(None, "application_id", APPLICATION_ID).map_err(failed)?;
             transaction.pragma_update(None, "user_version", VERSION).map_err(failed)?;
         }
-        (APPLICATION_ID, VERSION) => renumber_queues(&transaction).map_err(failed)?,
+        (APPLICATION_ID, 1) => {
+            renumber_queues(&transaction).map_err(failed)?;
+            transaction.execute_batch("ALTER TABLE records ADD COLUMN input TEXT").map_err(failed)?;
+            transaction.pragma_update(None, "user_version", VERSION).map_err(failed)?;
+        }
+        (APPLICATION_ID, VERSION) => {}
         (APPLICATION_ID, version) => {
             return Err(OpenError::Version { path: path.into(), version, known: VERSION });
         }

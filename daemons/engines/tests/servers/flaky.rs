@@ -105,6 +105,9 @@ impl Records for Flaky {
     ) -> Result<Finished, RecordsError> {
         self.records_are_there()?.finish(id, outcome, receipt).await
     }
+    async fn forget(&self, id: Uuid) -> Result<(), RecordsError> {
+        self.records_are_there()?.forget(id).await
+    }
     async fn receipt(&self, id: Uuid) -> Result<Option<Bytes>, RecordsError> {
         self.records_are_there()?.receipt(id).await
     }

@@ -64,7 +64,17 @@ pub fn is_free_name(name: &str) -> bool {
         && BuiltIn::from_name(&name).is_none()
 }
 
-/// The name of a deployed function as a part of a host name: `unit-price` for `unit_price`, and `0gre-6ka8i` for
+/// The name of the function that the first label of a host name stands for, as browsers send it: `unit_price` for
+/// `unit-price`, and `größe` for `xn--gre-6ka8i`.
+#[must_use]
+pub fn name_of_label(label: &str) -> Option<String> {
+    // A label has 63 bytes at most (RFC 1035), and decoding a longer one would take long.
+    let label = Some(label).filter(|label| label.len() <= 63)?.to_ascii_lowercase();
+    let letters = label.strip_prefix("xn--").map_or(Ok(label.clone()), punycode::decode).ok()?;
+    Some(normal_name(&letters.replace('-', "_")).into_owned()).filter(|name| is_free_name(name))
+}
+
+/// The name of a deployed function as a part of the host name of a pod: `unit-price` for `unit_price`, and `0gre-6ka8i` for
 /// `größe`, with the Punycode (RFC 3492) of letters outside ASCII. No name begins with a digit.
 fn encode(name: &str) -> Option<String> {
     if name.is_ascii() {

@@ -3,7 +3,7 @@
 //! A call is a request like any other, whose expression calls the function with the body: `greet(input)`.
 
 use super::requests::{
-    accepted, location, request_id, seconds, submit, take_result, text_of, unknown, waiting,
+    accepted, identity, location, seconds, submit, take_result, text_of, unknown, waiting,
 };
 use crate::api::{Parameter, Problem};
 use crate::{
@@ -58,6 +58,7 @@ pub(super) struct Options {
         (status = 404, description = "No such function", body = Problem, content_type = "application/problem+json"),
         (status = 413, description = "The body is larger than the function's input may be", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The operands are wrong, or the function has no result", body = Problem, content_type = "application/problem+json"),
+        (status = 429, description = "The caller or the function has its share; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "Not accepted; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
         (status = 504, description = "Not finished by its deadline", body = Problem, content_type = "application/problem+json"),
     ),
@@ -72,7 +73,7 @@ pub(super) async fn call(
 ) -> Result<Response, Problem> {
     let arrived = Instant::now();
     let wait = waiting(options.wait, gateway.config.timeouts.wait)?;
-    let id = request_id(&headers)?;
+    let identity = identity(&headers)?;
     let name = normal_name(&name);
     let callee = gateway.callees.find(gateway.engine.store(), &name).await?;
     let callee = callee.ok_or_else(|| unknown(&name))?;
@@ -88,7 +89,7 @@ pub(super) async fn call(
     }
     let limits = expression::limits(&gateway.config.limits);
     let request = Request { caller, ..request(&name, callee, &body, options.receipt, &limits)? };
-    let mut record = submit(&gateway, id, request, wait).await?;
+    let mut record = submit(&gateway, identity, request, wait, None).await?;
     if record.outcome.is_none() {
         return Ok(accepted(&gateway, &headers, &record));
     }
@@ -103,7 +104,7 @@ pub(super) async fn call(
     };
     let headers = [
         (header::CONTENT_TYPE, content_type),
-        (header::LOCATION, location(&headers, id)),
+        (header::LOCATION, location(&headers, record.id)),
         // A function's page must not act as one of the gateway's.
         (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox")),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
@@ -129,10 +130,9 @@ fn request(
     Ok(Request {
         expression: format!("{name}({})", names.join(", ")),
         parameters: parameters.into_iter().collect(),
-        digits: None,
         receipt,
         functions: [(name.to_owned(), callee)].into(),
-        caller: String::new(),
+        ..Request::default()
     })
 }
 

@@ -1,8 +1,7 @@
 //! The routes for expressions: submit, read, follow, and fetch receipts.
 
 use super::requests::{
-    LOOK_EVERY, accepted, existing, finished, millis, request_id, seconds, submit, text_of, unfinished,
-    waiting,
+    LOOK_EVERY, accepted, existing, finished, identity, millis, seconds, submit, text_of, unfinished, waiting,
 };
 use crate::api::{Answer, Problem, Status, VerifiedReceipt};
 use crate::{
@@ -72,6 +71,7 @@ pub(super) struct Options {
         (status = 410, description = "The request with this Idempotency-Key has expired", body = Problem, content_type = "application/problem+json"),
         (status = 413, description = "The body or the expression is too large", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The expression or a parameter is invalid", body = Problem, content_type = "application/problem+json"),
+        (status = 429, description = "The caller or the function has its share; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "Not accepted; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
         (status = 504, description = "Not finished by its deadline", body = Problem, content_type = "application/problem+json"),
     ),
@@ -86,20 +86,16 @@ pub(super) async fn calculate_expression(
     // An extractor would copy the headers.
     let (Parts { headers, .. }, body) = received.into_parts();
     let wait = waiting(options.wait, gateway.config.timeouts.wait)?;
-    let id = request_id(&headers)?;
-    let mut request = read_request(&gateway, &headers, body).await?;
-    // Only functions that keep state can see it.
-    if request.uses_state() {
-        request.caller = caller;
-    }
-    let record = submit(&gateway, id, request, wait).await?;
+    let identity = identity(&headers)?;
+    let request = Request { caller, ..read_request(&gateway, &headers, body).await? };
+    let record = submit(&gateway, identity, request, wait, None).await?;
     if record.outcome.is_none() {
         return Ok(accepted(&gateway, &headers, &record));
     }
     gateway.metrics.answered(&record, arrived.elapsed());
     let answer = answer(&gateway, &headers, record, options);
     match answer.error {
-        Some(error) => Err(Problem { id: Some(id), ..error }),
+        Some(error) => Err(Problem { id: Some(answer.id), ..error }),
         None => Ok(Json(answer).into_response()),
     }
 }

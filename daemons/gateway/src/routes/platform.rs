@@ -9,34 +9,26 @@ use crate::{
     extract::Path,
     gateway::Gateway,
     problem::{MALFORMED_BODY, UNAVAILABLE, UNKNOWN_FUNCTION, UNKNOWN_QUEUE},
+    storage::disk_left,
 };
 use axum::{Json, body::Body, extract::State, http::HeaderMap, response::Response};
 use futures::future::join_all;
 use quorate_dag::BuiltIn;
-use quorate_engines::{
-    queue::{Depth, Queue, QueueName},
-    registry::EMBEDDED,
-};
+use quorate_engines::queue::{Depth, Queue, QueueName};
 use quorate_formats::function::Function;
 use quorate_records::{
     deployed,
     set::{DAEMONS, DESIRED, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
 };
 use quorate_transport::{
-    network::Network,
-    proto::{
-        ReplicaStatusRequest, ReplicaStatusResponse, ScaleRequest, cluster_client::ClusterClient,
-        replica_client::ReplicaClient,
-    },
-    tls::{Name, Role},
+    proto::{ReplicaStatusResponse, ScaleRequest, cluster_client::ClusterClient},
+    tls::Role,
 };
-use rustix::fs::statvfs;
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-/// Time limit for a replica's status, and for the engine's answer to a health check.
-const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time limit for the engine's answer to a health check.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time limit for the cluster service to accept a number of worker sets. It starts and stops them later.
@@ -58,11 +50,12 @@ pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
     let (daemons, sets) = tokio::try_join!(store.list(DAEMONS), store.list(SETS))?;
     let mut all: Vec<_> = parsed(&daemons.0).map(of_daemon).collect();
     let sets: Vec<SetRecord> = parsed(&sets.0).collect();
-    let network = &gateway.network;
+    let gateway = &*gateway;
+    gateway.replicas.retain(&sets);
     // Asks all replicas at the same time, so that several silent ones cost only one time-out.
     let replicas = sets.iter().flat_map(|set| {
         set.replicas.iter().zip(0..).map(move |(replica, index)| async move {
-            let view = view_of(network, replica).await;
+            let view = gateway.replicas.status(&gateway.network, replica).await;
             of_replica(set, replica, index, view.as_ref())
         })
     });
@@ -139,14 +132,6 @@ fn of_replica(
         time_ahead_s: view.map(|status| status.time_ahead_s).filter(|seconds| *seconds > 0),
         ..member
     }
-}
-
-pub(super) async fn view_of(network: &Network, replica: &Member) -> Option<ReplicaStatusResponse> {
-    let name = Name::of_pod(&replica.pod);
-    let channel = network.channel(replica.address.as_ref()?, name, STATUS_TIMEOUT).ok()?;
-    let ask =
-        async { Some(ReplicaClient::new(channel).status(ReplicaStatusRequest {}).await.ok()?.into_inner()) };
-    timeout(STATUS_TIMEOUT, ask).await.ok()?
 }
 
 /// Lists the queues with their numbers of messages.
@@ -303,11 +288,8 @@ impl Gateway {
 
     /// Checks that the disk has room for the largest request, if requests are stored there.
     fn disk_has_room(&self) -> Result<(), Problem> {
-        let (needed, embedded) = (self.config.limits.body_bytes as u64, self.config.engines.uses(EMBEDDED));
-        // Some file systems don't tell their size.
-        let disk = statvfs(&self.config.data).ok().filter(|disk| embedded && disk.f_blocks > 0);
-        match disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
-            Some(left) if left < needed => {
+        match disk_left(&self.config) {
+            Some(left) if left < self.config.limits.body_bytes as u64 => {
                 Err(UNAVAILABLE.with(format!("the disk has only {left} bytes left")))
             }
             _ => Ok(()),

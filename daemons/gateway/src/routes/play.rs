@@ -1,7 +1,6 @@
 //! Faults on demand, on a platform that was started with `quorate up --play`. Elsewhere, this route does not
 //! exist.
 
-use super::platform::view_of;
 use crate::api::{InjectedFault, Injection, Problem};
 use crate::{
     entries::parsed,
@@ -54,9 +53,8 @@ pub(super) async fn inject(
 impl Gateway {
     /// The pod that leads a set's replicas; `None` during a view change, and without replicas.
     async fn primary(&self, set: &SetRecord) -> Option<String> {
-        let network = &self.network;
         let leads = set.replicas.iter().map(|replica| async move {
-            let status = view_of(network, replica).await.filter(|status| status.leads)?;
+            let status = self.replicas.status(&self.network, replica).await.filter(|status| status.leads)?;
             Some((status.view, replica))
         });
         // A former primary that was cut off may still believe that it leads.

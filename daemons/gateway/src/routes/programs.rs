@@ -1,283 +1,328 @@
-//! Programs over HTTP: `/f/NAME/any/path?query` answers with what the program writes, as web servers do with CGI programs
-//! (RFC 3875).
+//! Programs over HTTP: they answer with what they write, as CGI programs do behind a web server (RFC 3875).
 //!
 //! A request is one like any other. Its expression calls the program with two texts: the environment variables that
-//! describe the request, and the body.
+//! describe the request, and the body. A *stranger* is who calls a public program without a token.
 
-use super::repeats::VARIABLES;
-use super::requests::{accepted, location, request_id, submit, take_result, text_of, unknown};
+mod address;
+mod answer;
+mod variables;
+
+pub(crate) use address::Address;
+
+use super::repeats::{BODY, VARIABLES, digests};
+use super::requests::{accepted, existing, identity, location, submit, take_result, text_of, unknown};
 use crate::api::Problem;
 use crate::{
     access::Caller,
-    extract::Path,
+    bodies::{Bodies, declared_bytes},
+    forwarded,
     gateway::Gateway,
-    problem::{MALFORMED_ANSWER, MALFORMED_PATH, NOT_A_PROGRAM},
-    serve::Client,
+    origins,
+    problem::{INTERNAL, NOT_A_PROGRAM},
+    storage::Priority,
 };
 use axum::{
+    body::HttpBody as _,
     extract::{Request, State},
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, request::Parts},
-    response::{IntoResponse, Response},
+    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
+    response::Response,
 };
-use quorate_dag::{Value, normal_name};
-use std::{collections::BTreeMap, fmt::Write, sync::Arc, time::Duration};
+use quorate_dag::Value;
+use quorate_engines::records::Lookup;
+use quorate_formats::{function::is_free_name, hex};
+use quorate_records::deployed::{Version, module_of};
+use quorate_request::{Callee, Record, Visit};
+use quorate_transport::token::Scope;
+use ring::{
+    digest::{SHA256, digest},
+    rand::{SystemRandom, generate},
+};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::Instant;
+use uuid::Uuid;
 
-/// Headers about the connection. They are not the program's to see or to set.
-const OF_THE_CONNECTION: [HeaderName; 8] = [
-    header::CONNECTION,
-    header::CONTENT_LENGTH,
-    header::PROXY_AUTHENTICATE,
-    header::TE,
-    header::TRAILER,
-    header::TRANSFER_ENCODING,
-    header::UPGRADE,
-    HeaderName::from_static("keep-alive"),
-];
+/// The route of programs in the HTTP API.
+pub(crate) const ROUTE: &str = "/f/{function}";
 
-/// Answers a request with any method.
-pub(super) async fn run(
+/// Below this path of a program, those who can't use the HTTP API fetch an answer: `ID/SECRET`.
+const ANSWERS: &str = "/.well-known/quorate/";
+
+/// Sends a request to a program.
+///
+/// The program also receives every other method, and every path below this one. It decides about status, headers and body of the
+/// answer. A public program needs no token.
+#[utoipa::path(
+    post, path = "/f/{function}", security(("token" = ["submit"]), ()), tag = "functions", params(
+        ("function" = String, Path, description = "Its name"),
+        ("Prefer" = Option<String>, Header, description = "`wait=5` waits for five seconds at most, and `respond-async` alone not at all"),
+        ("Idempotency-Key" = Option<String>, Header, description = "A repeat with the same key gets the first answer; 1 to 255 visible ASCII characters"),
+    ),
+    request_body(content = inline(crate::api::Binary), content_type = "application/octet-stream", description = "The program's standard input"),
+    responses(
+        (status = 200, description = "The program's answer, which can have any status and media type", content_type = "application/octet-stream", body = inline(crate::api::Binary)),
+        (status = 202, description = "Accepted and stored; the result will be at `Location`", body = crate::api::Answer),
+        (status = 404, description = "No such program", body = Problem, content_type = "application/problem+json"),
+        (status = 413, description = "The body is larger than the program's input may be", body = Problem, content_type = "application/problem+json"),
+        (status = 429, description = "The caller or the program has its share; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
+        (status = 502, description = "The program has failed, or its answer is malformed", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "Not accepted; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
+    ),
+)]
+pub(crate) async fn post_to_program(
     State(gateway): State<Arc<Gateway>>,
-    Path(place): Path<BTreeMap<String, String>>,
-    Caller(caller): Caller,
     request: Request,
 ) -> Result<Response, Problem> {
-    let arrived = Instant::now();
+    let address = Address::of_path(request.uri().path(), request.headers())?;
+    run(&gateway, &address, request).await
+}
+
+/// Answers a request with any method.
+pub(crate) async fn run(
+    gateway: &Arc<Gateway>,
+    address: &Address,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
-    let name = place.get("function").map(|name| normal_name(name).into_owned()).unwrap_or_default();
-    let callee = gateway.callees.find(gateway.engine.store(), &name).await?;
-    let callee = callee.ok_or_else(|| unknown(&name))?;
+    let name = &address.name;
+    if !is_free_name(module_of(name)) {
+        return Err(unknown(name));
+    }
+    let deployed = gateway.callees.record(gateway.engine.store(), name).await?;
+    let version = deployed.as_ref().and_then(|deployed| deployed.version(deployed.current));
+    let exchange =
+        Exchange::admit(gateway, address, &head, version.is_some_and(|version| version.settings.public))?;
+    let callee = deployed.as_ref().and_then(|deployed| deployed.callee(name));
+    let (callee, version) = callee.zip(version).ok_or_else(|| unknown(name))?;
     if callee.shape.export != "_start" {
         return Err(NOT_A_PROGRAM.with(format!("call `{name}` with POST /v1/functions/{name}")));
     }
-    let bytes_max = usize::try_from(callee.limits.input).unwrap_or(usize::MAX);
-    let body = gateway.bodies.read(&head.headers, body, (bytes_max, "the function's limit of input")).await?;
-    let path = place.get("path").map(String::as_str);
-    let variables = variables(&name, path, &caller, &head, body.len())?;
-    let text = |bytes: &[u8]| Value::from_text(bytes).to_string();
-    let request = quorate_request::Request {
-        expression: format!("{name}({VARIABLES}, body)"),
-        parameters: [(VARIABLES.into(), text(variables.as_bytes())), ("body".into(), text(&body))].into(),
-        digits: None,
-        receipt: false,
-        functions: [(name, quorate_request::Callee { shape: callee.shape.clone().for_request(), ..callee })]
-            .into(),
-        caller,
-    };
-    let id = request_id(&head.headers)?;
-    let wait = preferred_wait(&head.headers, gateway.config.timeouts.wait);
-    let mut record = submit(&gateway, id, request, wait).await?;
-    if record.outcome.is_none() {
-        return Ok(accepted(&gateway, &head.headers, &record));
+    match address.path.strip_prefix(ANSWERS) {
+        Some(ticket) => exchange.respond(exchange.stored(ticket).await?),
+        None => exchange.respond(exchange.submit(callee, version, body).await?),
     }
-    let result = take_result(&gateway, &head.headers, &mut record, arrived).map_err(|problem| {
-        // Whatever the client sent, the program should have answered.
-        let status = if problem.status == 422 { StatusCode::BAD_GATEWAY.as_u16() } else { problem.status };
-        Problem { status, ..problem }
-    })?;
-    let mut response = answer(&text_of(&result).unwrap_or_default()).map_err(|problem| {
-        let kept = if record.request.uses_state() {
-            "; it has ended well, so its changes of the state took effect"
-        } else {
-            ""
-        };
-        Problem { detail: problem.detail + kept, id: Some(id), ..problem }
-    })?;
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_LOCATION, location(&head.headers, id));
-    // A program's page may do what it likes, but not act as one of the gateway's.
-    let sandbox = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts";
-    headers.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(sandbox));
-    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    Ok(response)
 }
 
-/// How long to wait for the answer. `Prefer: respond-async` asks for none, and `Prefer: wait=5` for five seconds
+/// A request to a program from somebody who may call it.
+struct Exchange<'a> {
+    gateway: &'a Arc<Gateway>,
+    address: &'a Address,
+    head: &'a Parts,
+    arrived: Instant,
+    /// The name of its token, if it has one.
+    caller: String,
+    /// The address of a stranger.
+    stranger: Option<IpAddr>,
+    /// Whether its sender can read requests in the HTTP API.
+    has_api: bool,
+}
+
+impl<'a> Exchange<'a> {
+    fn admit(
+        gateway: &'a Arc<Gateway>,
+        address: &'a Address,
+        head: &'a Parts,
+        is_public: bool,
+    ) -> Result<Self, Problem> {
+        let (arrived, access) = (Instant::now(), &gateway.access);
+        let checked = access.check(&head.headers, &[Scope::Submit], arrived.into_std());
+        let is_welcome = match &checked {
+            Ok(Caller(token)) if token.is_empty() => {
+                origins::check(access, &gateway.config.gateway.origins, head)
+            }
+            checked => checked.as_ref().map(drop).map_err(Problem::clone),
+        };
+        let has_api = is_welcome.is_ok() && !address.is_own_host;
+        let (caller, stranger) = match checked {
+            Ok(Caller(token)) if !token.is_empty() => (token, None),
+            Err(problem) if problem.status == StatusCode::TOO_MANY_REQUESTS => return Err(problem),
+            _ if !is_public => (String::new(), is_welcome.map(|()| None)?),
+            _ => {
+                let from = forwarded::client(head);
+                // The owner of a platform without tokens has no rate.
+                if is_welcome.is_err() || !from.is_loopback() {
+                    access.check_stranger(&address.name, from, arrived.into_std())?;
+                }
+                (String::new(), Some(from))
+            }
+        };
+        Ok(Self { gateway, address, head, arrived, caller, stranger, has_api })
+    }
+
+    /// Submits the request, and waits for its end as long as its sender wants to.
+    async fn submit(
+        &self,
+        callee: Callee,
+        version: &Version,
+        body: axum::body::Body,
+    ) -> Result<Record, Problem> {
+        let Self { gateway, address: Address { name, .. }, head: Parts { headers, .. }, .. } = *self;
+        let identity = identity(headers)?;
+        let longest = gateway.config.timeouts.wait;
+        let wait = preferred_wait(headers, longest);
+        let bytes_max = usize::try_from(callee.limits.input).unwrap_or(usize::MAX);
+        let bytes = if body.is_end_stream() {
+            0
+        } else {
+            declared_bytes(headers).unwrap_or(bytes_max).min(bytes_max)
+        };
+        let place =
+            self.stranger.map(|from| gateway.admission.admit_stranger(name, from, bytes)).transpose()?;
+        // The place of a stranger is the room for its body, too.
+        let own_room = place.is_some().then(|| Bodies::new(bytes_max));
+        let bodies = own_room.as_ref().unwrap_or(&gateway.bodies);
+        let body = bodies.read_as_sent(headers, body, (bytes_max, "the function's limit of input")).await?;
+
+        let request = {
+            let variables = variables::of(
+                &gateway.config.gateway,
+                self.address,
+                self.head,
+                version,
+                &self.caller,
+                body.len(),
+            );
+            let visit = Visit {
+                secret: (!self.has_api).then(secret).transpose()?,
+                digests: identity
+                    .key
+                    .iter()
+                    .flat_map(|key| digests(key, &variables, &body, self.stranger))
+                    .collect(),
+            };
+            let text = |bytes: Vec<u8>| Value::from_text(bytes).to_string();
+            quorate_request::Request {
+                expression: format!("{name}({VARIABLES}, {BODY})"),
+                parameters: [(VARIABLES.into(), text(variables.into())), (BODY.into(), text(body.into()))]
+                    .into(),
+                functions: [(name.clone(), Callee { shape: callee.shape.clone().for_request(), ..callee })]
+                    .into(),
+                caller: self.caller.clone(),
+                visit: Some(visit),
+                ..quorate_request::Request::default()
+            }
+        };
+        let is_forgotten = self.is_forgotten();
+        let priority = if is_forgotten && wait == Some(longest) {
+            Priority::Stranger
+        } else {
+            Priority::KeptForStranger
+        };
+        let stranger = place.map(|place| (place, priority));
+        if !is_forgotten {
+            return submit(gateway, identity, request, wait, stranger).await;
+        }
+        // This goes on if the client leaves.
+        let (gateway, (to, submitted)) = (Arc::clone(gateway), tokio::sync::oneshot::channel());
+        tokio::spawn(async move {
+            let record = submit(&gateway, identity, request, wait, stranger).await;
+            let ended =
+                record.as_ref().ok().filter(|record| record.outcome.is_some()).map(|record| record.id);
+            let _ = to.send(record);
+            if let Some(id) = ended
+                && let Err(error) = gateway.engine.records().forget(id).await
+            {
+                tracing::debug!(request = %id, %error, "can't remove an answered request; it will expire");
+            }
+        });
+        submitted.await.map_err(|_| INTERNAL.with("the request was lost on its way"))?
+    }
+
+    /// Whether nobody can ask for the request again once it has been answered.
+    fn is_forgotten(&self) -> bool {
+        self.stranger.is_some() && !self.head.headers.contains_key("idempotency-key")
+    }
+
+    /// The request that was answered with 202 and this `ID/SECRET`.
+    async fn stored(&self, ticket: &str) -> Result<Record, Problem> {
+        let (id, secret) = ticket.split_once('/').unwrap_or_default();
+        let id = Uuid::try_parse(id).unwrap_or_default();
+        // The time of comparing digests tells nothing about the secret.
+        let is_shown = |own: &str| {
+            digest(&SHA256, own.as_bytes()).as_ref() == digest(&SHA256, secret.as_bytes()).as_ref()
+        };
+        let is_theirs = |record: &Record| {
+            record.request.functions.contains_key(&self.address.name)
+                && secret_of(record).is_some_and(is_shown)
+        };
+        match self.gateway.engine.records().get(id).await? {
+            Lookup::Found(record) if !is_theirs(&record) => existing(id, Lookup::Unknown),
+            found => existing(id, found),
+        }
+    }
+
+    /// The program's answer, or where it will be.
+    fn respond(&self, mut record: Record) -> Result<Response, Problem> {
+        let (gateway, headers, id) = (self.gateway, &self.head.headers, record.id);
+        if record.outcome.is_none() {
+            let mut response = accepted(gateway, headers, &record);
+            let own =
+                secret_of(&record).map(|secret| format!("{}{ANSWERS}{id}/{secret}", self.address.script));
+            if let Some(own) = own.and_then(|own| own.parse().ok()) {
+                response.headers_mut().insert(header::LOCATION, own);
+            }
+            return Ok(response);
+        }
+        let result = take_result(gateway, headers, &mut record, self.arrived).map_err(|problem| {
+            // Whatever the client sent, the program should have answered.
+            let status =
+                if problem.status == 422 { StatusCode::BAD_GATEWAY.as_u16() } else { problem.status };
+            Problem { status, ..problem }
+        })?;
+        let mut response = answer::of(text_of(&result).unwrap_or_default().into(), &self.head.method)
+            .map_err(|problem| {
+                let kept = if record.request.uses_state() {
+                    "; it has ended well, so its changes of the state took effect"
+                } else {
+                    ""
+                };
+                Problem { detail: problem.detail + kept, id: Some(id), ..problem }
+            })?;
+        let answered = response.headers_mut();
+        if self.has_api && !self.is_forgotten() {
+            answered.entry(header::CONTENT_LOCATION).or_insert_with(|| location(headers, id));
+        }
+        if self.address.is_own_host {
+            answer::confine_cookies(answered);
+        } else {
+            // A program's page may do what it likes, but not act as one of the gateway's.
+            let sandbox = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts";
+            answered.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(sandbox));
+            answered.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        }
+        Ok(response)
+    }
+}
+
+fn secret() -> Result<String, Problem> {
+    let random = generate::<[u8; 16]>(&SystemRandom::new());
+    Ok(hex::encode(
+        &random.map_err(|_| INTERNAL.with("the operating system provides no random bytes"))?.expose(),
+    ))
+}
+
+fn secret_of(record: &Record) -> Option<&str> {
+    record.request.visit.as_ref()?.secret.as_deref()
+}
+
+/// How long to wait for the answer. `Prefer: wait=5` asks for five seconds, and `Prefer: respond-async` alone for none
 /// (RFC 7240).
 fn preferred_wait(headers: &HeaderMap, longest: Duration) -> Option<Duration> {
-    let preferences = headers.get_all("prefer").iter().filter_map(|value| value.to_str().ok());
-    let mut wait = Some(longest);
-    for preference in preferences.flat_map(|value| value.split([',', ';'])).map(str::trim) {
-        if preference.eq_ignore_ascii_case("respond-async") {
-            wait = None;
-        } else if let Some(seconds) = preference.strip_prefix("wait=").and_then(|text| text.parse().ok()) {
-            wait = wait.map(|_| Duration::from_secs(seconds).min(longest));
+    let (mut usual, mut stated) = (Some(longest), None);
+    for preference in forwarded::listed(headers, "prefer").flat_map(|value| value.split(';')) {
+        let (name, value) = preference.split_once('=').unwrap_or((preference, ""));
+        if name.trim().eq_ignore_ascii_case("respond-async") {
+            usual = None;
+        } else if name.trim().eq_ignore_ascii_case("wait") {
+            stated = stated.or(value.trim().trim_matches('"').parse().ok());
         }
     }
-    wait
-}
-
-/// The environment variables for a request, a line for each (RFC 3875, section 4.1).
-fn variables(
-    name: &str,
-    path: Option<&str>,
-    caller: &str,
-    head: &Parts,
-    length: usize,
-) -> Result<String, Problem> {
-    let path = path.map(|path| format!("/{path}")).unwrap_or_default();
-    if path.contains(char::is_control) {
-        return Err(MALFORMED_PATH.with("the path has control characters"));
-    }
-    let text =
-        |name: &HeaderName| head.headers.get(name).map(HeaderValue::as_bytes).map(String::from_utf8_lossy);
-    let host = text(&header::HOST).unwrap_or_default();
-    // An IPv6 address in brackets has colons, too.
-    let (server, port) = match host.rsplit_once(':') {
-        Some((server, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => (server, port),
-        _ => (&*host, "80"),
-    };
-    let client = head.extensions.get::<Client>().map(|client| client.0.to_string()).unwrap_or_default();
-    let mut lines = String::new();
-    let mut set = |variable: &str, value: &str| writeln!(lines, "{variable}={value}").expect("it is a text");
-    set("GATEWAY_INTERFACE", "CGI/1.1");
-    set("SERVER_SOFTWARE", "quorate");
-    set("SERVER_PROTOCOL", "HTTP/1.1");
-    set("SERVER_NAME", server);
-    set("SERVER_PORT", port);
-    set("REQUEST_METHOD", head.method.as_str());
-    set("SCRIPT_NAME", &format!("/f/{name}"));
-    set("PATH_INFO", &path);
-    set("QUERY_STRING", head.uri.query().unwrap_or_default());
-    set("REMOTE_ADDR", &client);
-    if !caller.is_empty() {
-        set("AUTH_TYPE", "Bearer");
-        set("REMOTE_USER", caller);
-    }
-    if length > 0 {
-        set("CONTENT_LENGTH", &length.to_string());
-    }
-    if let Some(value) = text(&header::CONTENT_TYPE) {
-        set("CONTENT_TYPE", &value);
-    }
-    for header in head.headers.keys() {
-        // The token is not for the program. `HTTP_PROXY` would be taken for a setting, and a `_` for a `-`.
-        let is_hidden = [header::AUTHORIZATION, header::CONTENT_TYPE].contains(header)
-            || OF_THE_CONNECTION.contains(header)
-            || header == "proxy"
-            || header.as_str().contains('_');
-        if !is_hidden {
-            let separator = if header == header::COOKIE { "; " } else { ", " };
-            let values = head.headers.get_all(header).iter();
-            let values: Vec<_> = values.map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
-            let variable = header.as_str().to_uppercase().replace('-', "_");
-            set(&format!("HTTP_{variable}"), &values.join(separator));
-        }
-    }
-    Ok(lines)
-}
-
-/// The response that a program wrote: headers, an empty line, and the body (RFC 3875, section 6).
-fn answer(output: &[u8]) -> Result<Response, Problem> {
-    let malformed = |what: String| {
-        let example = "`Content-Type: text/plain`";
-        MALFORMED_ANSWER
-            .with(format!("{what}; a program writes headers such as {example}, an empty line and the body"))
-    };
-    let (mut rest, mut status, mut headers) = (output, None, HeaderMap::new());
-    loop {
-        let end = rest.iter().position(|byte| *byte == b'\n');
-        let end = end.ok_or_else(|| malformed("its output has no empty line after the headers".into()))?;
-        let line = rest[..end].trim_ascii_end();
-        rest = &rest[end + 1..];
-        if line.is_empty() {
-            break;
-        }
-        let header = line.iter().position(|byte| *byte == b':').and_then(|colon| {
-            let value = HeaderValue::from_bytes(line[colon + 1..].trim_ascii()).ok()?;
-            Some((HeaderName::from_bytes(&line[..colon]).ok()?, value))
-        });
-        let shown = String::from_utf8_lossy(line);
-        let (name, value) =
-            header.ok_or_else(|| malformed(format!("its line `{shown:.80}` is no header")))?;
-        if name == "status" {
-            let code = value.as_bytes().get(..3).and_then(|code| StatusCode::from_bytes(code).ok());
-            let code = code.filter(|code| !code.is_informational());
-            status =
-                Some(code.ok_or_else(|| malformed(format!("its line `{shown:.80}` has no status code")))?);
-        } else if !OF_THE_CONNECTION.contains(&name) {
-            headers.append(name, value);
-        }
-    }
-    if headers.is_empty() && status.is_none() {
-        return Err(malformed("its output begins with an empty line".into()));
-    }
-    let usual = if headers.contains_key(header::LOCATION) { StatusCode::FOUND } else { StatusCode::OK };
-    let mut response = (status.unwrap_or(usual), rest.to_vec()).into_response();
-    response.headers_mut().remove(header::CONTENT_TYPE); // that of all bytes
-    response.headers_mut().extend(headers);
-    Ok(response)
+    stated.map(|seconds| Duration::from_secs(seconds).min(longest)).or(usual)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_formats::environment::{EnvironmentError, VariableChanges};
-
-    fn answered(output: &str) -> (u16, Vec<(String, String)>) {
-        let response = answer(output.as_bytes()).expect("it is an answer");
-        let headers = response.headers().iter();
-        let headers = headers.map(|(name, value)| (name.to_string(), value.to_str().unwrap().to_owned()));
-        (response.status().as_u16(), headers.collect())
-    }
-
-    #[test]
-    fn a_program_sets_status_and_headers() {
-        let header = |name: &str, value: &str| vec![(name.to_owned(), value.to_owned())];
-        assert_eq!(answered("Content-Type: text/plain\n\nhi"), (200, header("content-type", "text/plain")));
-        assert_eq!(answered("Status: 404 Not Found\r\n\r\n"), (404, vec![]));
-        assert_eq!(answered("location: /elsewhere\n\n"), (302, header("location", "/elsewhere")));
-        assert_eq!(answered("Connection: close\nStatus:204\n\n"), (204, vec![]));
-    }
-
-    #[test]
-    fn other_output_is_explained() {
-        for (output, cause) in [
-            ("", "no empty line"),
-            ("hello", "no empty line"),
-            ("hello\n\n", "`hello` is no header"),
-            ("\nhello", "begins with an empty line"),
-            ("Status: fine\n\n", "no status code"),
-            ("Status: 100\n\n", "no status code"),
-        ] {
-            let problem = answer(output.as_bytes()).expect_err(output);
-            assert!(problem.detail.contains(cause) && problem.status == 502, "{problem:?}");
-        }
-    }
-
-    #[test]
-    fn a_program_sees_the_request_without_the_token() {
-        let request = Request::builder()
-            .method("PUT")
-            .uri("/f/shop/a%20b?x=1&y")
-            .header("host", "[::1]:7400")
-            .header("authorization", "Bearer secret")
-            .header("proxy", "evil")
-            .header("x_forged", "1")
-            .header("x-signature", "abc")
-            .header("content-type", "text/plain")
-            .header("cookie", "a=1")
-            .header("cookie", "b=2");
-        let (head, ()) = request.body(()).expect("it is a request").into_parts();
-        let lines = variables("shop", Some("a b"), "ada", &head, 7).expect("it is well-formed");
-        let expected = "GATEWAY_INTERFACE=CGI/1.1 SERVER_SOFTWARE=quorate SERVER_PROTOCOL=HTTP/1.1 \
-             SERVER_NAME=[::1] SERVER_PORT=7400 REQUEST_METHOD=PUT SCRIPT_NAME=/f/shop PATH_INFO=/a b \
-             QUERY_STRING=x=1&y REMOTE_ADDR= AUTH_TYPE=Bearer REMOTE_USER=ada CONTENT_LENGTH=7 CONTENT_TYPE=text/plain HTTP_HOST=[::1]:7400 \
-             HTTP_X_SIGNATURE=abc HTTP_COOKIE=a=1; b=2 ";
-        assert_eq!(lines.replace('\n', " "), expected);
-        assert_eq!(variables("shop", Some("a\nHTTP_X=1"), "", &head, 0).expect_err("refused").status, 400);
-    }
-
-    #[test]
-    fn a_function_has_no_variables_of_its_own_that_describe_requests() {
-        let request = Request::builder().uri("/f/shop").header("content-type", "a/b").header("x-a", "1");
-        let (head, ()) = request.body(()).expect("it is a request").into_parts();
-        let lines = variables("shop", None, "ada", &head, 7).expect("it is well-formed");
-        for (name, _) in lines.lines().filter_map(|line| line.split_once('=')) {
-            let own = VariableChanges::from([(name.to_owned(), Some(String::new()))]);
-            assert_eq!(own.to_variables(), Err(EnvironmentError::OfRequests(name.to_owned())));
-        }
-    }
+    use axum::http::HeaderName;
 
     #[test]
     fn a_client_says_how_long_it_waits() {
@@ -285,8 +330,8 @@ mod tests {
         for (prefer, wait) in [
             ("", Some(45)),
             ("respond-async", None),
-            ("respond-async, wait=10", None),
-            ("wait=10", Some(10)),
+            ("respond-async, wait=10", Some(10)),
+            ("Wait = \"10\", wait=20", Some(10)),
             ("wait=900", Some(45)),
             ("return=minimal", Some(45)),
         ] {

@@ -4,8 +4,11 @@ use super::repeats::difference;
 use crate::api::{Answer, Problem};
 use crate::{
     access::bearer,
+    admission::Place,
+    forwarded,
     gateway::Gateway,
     problem::{EXPIRED, KEY_REUSED, MALFORMED_KEY, MALFORMED_QUERY, STOPPED, UNKNOWN_FUNCTION, UNKNOWN_ID},
+    storage::Priority,
     waiters::Waiter,
 };
 use axum::{
@@ -17,10 +20,11 @@ use axum::{
 use quorate_config::parse_time;
 use quorate_dag::{Limits, Value};
 use quorate_engines::records::{Created, Lookup, NewRecord};
+use quorate_formats::function::is_free_name;
 use quorate_request::{Record, Request};
 use ring::digest::{Context, SHA256};
 use serde::Deserialize;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -49,54 +53,77 @@ pub(super) fn waiting(seconds: Option<f64>, longest: Duration) -> Result<Option<
     seconds.map(wait).transpose()
 }
 
-/// Stores a request, and waits for its end if the client wants to. Returns the record as it is then.
+/// What tells a request from all others.
+pub(super) struct Identity {
+    pub(super) id: Uuid,
+    /// Its `Idempotency-Key`.
+    pub(super) key: Option<String>,
+}
+
+/// Stores a request, and waits for its end if the client wants to. Returns the record as it is then. A caller without a token
+/// comes with a place among the `stranger`s.
 pub(super) async fn submit(
     gateway: &Gateway,
-    id: Uuid,
-    request: Request,
+    Identity { id, key }: Identity,
+    mut request: Request,
     wait: Option<Duration>,
+    stranger: Option<(Place, Priority)>,
 ) -> Result<Record, Problem> {
-    let until = wait.map(|wait| Instant::now() + wait);
-    // Requests would pile up without an outcome. One that was accepted before is answered as always.
-    if let Some(why) = gateway.callees.stopped(request.functions.keys())
-        && matches!(gateway.engine.records().get(id).await?, Lookup::Unknown)
-    {
-        return Err(STOPPED.with(why));
+    let (now, records, timeouts) = (Instant::now(), gateway.engine.records(), &gateway.config.timeouts);
+    let (among_strangers, priority) =
+        stranger.map_or((None, Priority::Token), |(place, of)| (Some(place), of));
+    // Requests would pile up without an outcome, or fill the disk. One that was accepted before is answered as always.
+    let open = match gateway.callees.stopped(request.functions.keys()) {
+        Some(why) => Err(STOPPED.with(why)),
+        None => gateway.storage.check(&gateway.config, records, priority).await,
+    };
+    if open.is_err() && (key.is_none() || matches!(records.get(id).await?, Lookup::Unknown)) {
+        open?;
     }
-    gateway.admission.admit(gateway.engine.records(), gateway.config.limits.accepted).await?;
+    // A repeat has places of its own while it waits.
+    let place = gateway.admission.admit(records, &request).await?;
+    let places: Arc<[Place]> = among_strangers.into_iter().chain([place]).collect();
 
-    // Registered before the request is sent, so that no notification is missed.
-    let waiter = wait.map(|_| gateway.waiters.register(id));
-    let accepted_ms = gateway.engine.records().now_ms();
-    let deadline_ms = accepted_ms.saturating_add(millis(gateway.config.timeouts.request));
-    let expires_ms = deadline_ms.saturating_add(millis(gateway.config.timeouts.keep));
-    let new = NewRecord { id, request: request.clone(), deadline_ms, expires_ms };
+    // These two come before the request is sent, so that no notification is missed.
+    let is_kept = gateway.admission.keep(id, now + timeouts.request, &places);
+    let waiter = wait.map(|wait| (gateway.waiters.register(id), now + wait));
+    let accepted_ms = records.now_ms();
+    let deadline_ms = accepted_ms.saturating_add(millis(timeouts.request));
+    let expires_ms = deadline_ms.saturating_add(millis(timeouts.keep));
+    // A visit waits without its headers and its body.
+    let input = request.visit.is_some().then(|| std::mem::take(&mut request.parameters));
+    let mut new = NewRecord { id, request: request.clone(), deadline_ms, expires_ms };
+    new.request.parameters.extend(input.into_iter().flatten());
     let message = inbound_message(id, Some(gateway.outbound.as_str()));
-    let created = gateway.engine.accept(new, &*gateway.inbound, message).await?;
-    tracing::debug!(request = %id, repeated = created != Created::New, "accepted");
-    let record = match created {
+    let created = gateway.engine.accept(new, &*gateway.inbound, message).await;
+    let is_new = matches!(created, Ok(Created::New));
+    if is_kept && !is_new {
+        gateway.admission.ended(id);
+    }
+    let record = match created? {
         Created::New => Record { id, request, accepted_ms, deadline_ms, expires_ms, outcome: None },
         Created::Existing(record) => {
-            if let Some(difference) = difference(&record.request, &request) {
-                return Err(KEY_REUSED.with(format!("this key was used before with {difference}")));
+            if let Some(difference) = difference(&record.request, &request, &key.unwrap_or_default()) {
+                return Err(KEY_REUSED.with(format!("this key was used before {difference}")));
             }
             gateway.send_again_if_stuck(&record).await?;
             record
         }
         Created::Expired => return Err(EXPIRED.with(format!("request {id} has expired"))),
     };
-    match (until, waiter) {
-        (Some(until), Some(waiter)) => finished(gateway, waiter, record, until).await,
-        _ => Ok(record),
+    tracing::debug!(request = %id, repeated = !is_new, "accepted");
+    match waiter {
+        Some((waiter, until)) => finished(gateway, waiter, record, until).await,
+        None => Ok(record),
     }
 }
 
-/// The id of a new request. With an `Idempotency-Key`, it is derived from the client's token and the key. A
+/// The identity of a new request. With an `Idempotency-Key`, its id is derived from the client's token and the key. A
 /// retry thus finds the record without another table, and no client can find another one's requests by
 /// guessing keys.
-pub(super) fn request_id(headers: &HeaderMap) -> Result<Uuid, Problem> {
+pub(super) fn identity(headers: &HeaderMap) -> Result<Identity, Problem> {
     let mut keys = headers.get_all("idempotency-key").iter();
-    let Some(key) = keys.next() else { return Ok(Uuid::now_v7()) };
+    let Some(key) = keys.next() else { return Ok(Identity { id: Uuid::now_v7(), key: None }) };
     if keys.next().is_some() {
         return Err(MALFORMED_KEY.with("a request can have only one key"));
     }
@@ -111,8 +138,8 @@ pub(super) fn request_id(headers: &HeaderMap) -> Result<Uuid, Problem> {
     hash.update(&(token.len() as u64).to_be_bytes());
     hash.update(token);
     hash.update(key.as_bytes());
-    let hash = hash.finish();
-    Ok(Uuid::new_v8(hash.as_ref()[..16].try_into().expect("SHA-256 has 32 bytes")))
+    let id = Uuid::new_v8(hash.finish().as_ref()[..16].try_into().expect("SHA-256 has 32 bytes"));
+    Ok(Identity { id, key: Some(key) })
 }
 
 /// The content of a string in quotes, as structured headers have it (RFC 8941, section 3.3.3).
@@ -156,7 +183,10 @@ pub(super) async fn finished(
         match gateway.engine.records().ended(id).await {
             Err(error) => tracing::debug!(request = %id, %error, "record lookup failed; retrying"),
             Ok(None) => {}
-            Ok(Some(found)) => return existing(id, found),
+            Ok(Some(found)) => {
+                gateway.admission.ended(id);
+                return existing(id, found);
+            }
         }
     }
     Ok(record)
@@ -170,13 +200,9 @@ pub(super) fn existing(id: Uuid, found: Lookup) -> Result<Record, Problem> {
     }
 }
 
-/// The address of a request. A proxy that removes a part of the path says so in `X-Forwarded-Prefix`; the
-/// outermost one comes first.
+/// The address of a request.
 pub(super) fn location(headers: &HeaderMap, id: Uuid) -> HeaderValue {
-    let removed = headers.get_all("x-forwarded-prefix").iter().filter_map(|part| part.to_str().ok());
-    // Two slashes, or a backslash, would begin another host's address.
-    let parts = removed.flat_map(|parts| parts.split(',')).map(|part| part.trim().trim_matches(['/', '\\']));
-    let prefix: String = parts.filter(|part| !part.is_empty()).flat_map(|part| ["/", part]).collect();
+    let prefix = forwarded::prefix(headers);
     HeaderValue::from_str(&format!("{prefix}/v1/expressions/{id}")).expect("all parts are visible ASCII")
 }
 
@@ -220,7 +246,11 @@ pub(super) fn text_of(result: &str) -> Option<Vec<u8>> {
 
 /// The problem that no function has this name.
 pub(super) fn unknown(name: &str) -> Problem {
-    UNKNOWN_FUNCTION.with(format!("no function `{name:.80}` was deployed"))
+    let meant =
+        Some(name.replace('-', "_").to_lowercase()).filter(|meant| meant != name && is_free_name(meant));
+    let hint =
+        meant.map(|meant| format!("; names have small letters and `_`, as in `{meant}`")).unwrap_or_default();
+    UNKNOWN_FUNCTION.with(format!("no function `{name:.80}` was deployed{hint}"))
 }
 
 pub(super) fn millis(time: Duration) -> u64 {

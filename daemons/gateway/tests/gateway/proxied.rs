@@ -1,7 +1,7 @@
 //! Requests that a proxy passes on.
 
 use super::{Fixture, answer};
-use quorate_config::Config;
+use quorate_config::{Access, Config};
 use quorate_gateway::OPENAPI;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ fn request(line: &str, headers: &str, body: &str) -> String {
 
 #[tokio::test]
 async fn the_location_begins_with_the_path_that_proxies_have_removed() {
-    let bench = Fixture::idle(|_| {}).await;
+    let bench = Fixture::idle(|config| config.gateway.access = Access::Open).await;
     for (headers, prefix) in [
         ("", ""),
         ("x-forwarded-prefix: /\r\n", ""),
@@ -25,6 +25,30 @@ async fn the_location_begins_with_the_path_that_proxies_have_removed() {
         let text = bench.raw(&request("POST /v1/expressions", &headers, "{\"expression\": \"1+2\"}")).await;
         let id = answer(text.rsplit("\r\n\r\n").next().expect("a body")).id;
         assert!(text.contains(&format!("\r\nlocation: {prefix}/v1/expressions/{id}\r\n")), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_gateway_without_tokens_refuses_what_was_forwarded_unless_it_is_open() {
+    let signs = [
+        "x-forwarded-prefix: /q",
+        "x-forwarded-for: 10.0.0.1",
+        "forwarded: for=a",
+        "via: 1.1 a",
+        "x-real-ip: ::1",
+    ];
+    let forwarded =
+        signs.map(|sign| request("GET /v1/status", &format!("host: localhost\r\n{sign}\r\n"), ""));
+    let of_nginx = request("GET /v1/status", "host: localhost\r\n", "").replace("HTTP/1.1", "HTTP/1.0");
+    for (access, status) in [(Access::Auto, " 403 "), (Access::Open, " 200 ")] {
+        let bench = Fixture::idle(|config| config.gateway.access = access).await;
+        for request in forwarded.iter().chain([&of_nginx]) {
+            let answer = bench.raw(request).await;
+            assert!(answer[8..].starts_with(status), "{request}: {answer}");
+        }
+        for other in ["GET /v1/status HTTP/1.0\r\n\r\n".into(), forwarded[1].replace("v1/status", "readyz")] {
+            assert!(bench.raw(&other).await[8..].starts_with(" 200 "), "{other}");
+        }
     }
 }
 

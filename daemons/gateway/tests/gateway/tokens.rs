@@ -13,7 +13,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 /// Creates a file with a token for each scope and one with a limit of two requests per second. Returns the
 /// tokens.
-fn tokens(path: &Path) -> [String; 4] {
+pub(super) fn tokens(path: &Path) -> [String; 4] {
     let mut tokens = Tokens::default();
     let mut make = |name: &str, scope, rate| tokens.make(name, vec![scope], rate).expect("made").to_string();
     let texts = [
@@ -26,7 +26,7 @@ fn tokens(path: &Path) -> [String; 4] {
     texts
 }
 
-fn bearer(token: &str) -> [(&'static str, String); 1] {
+pub(super) fn bearer(token: &str) -> [(&'static str, String); 1] {
     [("authorization", format!("Bearer {token}"))]
 }
 

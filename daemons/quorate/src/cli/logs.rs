@@ -66,8 +66,14 @@ fn json(entry: &LogEntry) -> String {
 }
 
 fn text(entry: &LogEntry) -> String {
-    let LogEntry { at_ms, request, version, text } = entry;
+    let LogEntry { at_ms, request, version, text, left_out } = entry;
     let at = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis((*at_ms).min(LATEST_MS)));
+    if *left_out > 0 {
+        let calls = if *left_out == 1 { "call" } else { "calls" };
+        return format!(
+            "{at} v{version} (missing: the log of {left_out} {calls}, which wrote more than can be stored)\n"
+        );
+    }
     let line = |line| format!("{at} v{version} {request} {line}").trim_end().to_owned() + "\n";
     text.lines().map(line).collect()
 }

@@ -106,14 +106,7 @@ impl Platform {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
         let now = u64::try_from(now).unwrap();
         let patience = u64::try_from(PATIENCE.as_millis()).unwrap();
-        let request = Request {
-            expression: expression.into(),
-            parameters: BTreeMap::new(),
-            digits: None,
-            receipt: false,
-            functions: [].into(),
-            caller: String::new(),
-        };
+        let request = Request { expression: expression.into(), ..Request::default() };
         let record = NewRecord { id, request, deadline_ms: now + patience, expires_ms: now + 3_600_000 };
         let inbound = self.engine.queue(&QueueName::inbound()).await.unwrap();
         let message = serde_json::json!({ "id": id, "reply_to": format!("outbound-{id}") });

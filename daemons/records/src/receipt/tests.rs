@@ -75,8 +75,7 @@ fn receipt(expression: &str, parameters: &[(&str, &str)], digits: Option<u32>) -
         parameters: parameters.iter().map(|(name, text)| ((*name).into(), (*text).into())).collect(),
         digits,
         receipt: true,
-        functions: [].into(),
-        caller: String::new(),
+        ..Request::default()
     };
     let values: Parameters = parameters
         .iter()
@@ -138,14 +137,7 @@ fn an_expression_without_operations_needs_no_signatures() {
 
 #[test]
 fn a_receipt_needs_the_evidence_of_every_operation() {
-    let request = Request {
-        expression: "1+2".into(),
-        parameters: BTreeMap::new(),
-        digits: None,
-        receipt: true,
-        functions: [].into(),
-        caller: String::new(),
-    };
+    let request = Request { expression: "1+2".into(), receipt: true, ..Request::default() };
     let plan = Expression::parse("1+2").expect("an expression").plan();
     assert_eq!(
         ExpressionReceipt::assemble(

@@ -1,7 +1,12 @@
 //! Writes the outcome of a request.
 
 use super::{Inbound, announcement};
-use crate::{event::Ticket, failure::failure, proof, work::Work};
+use crate::{
+    event::{Capacity, Ticket},
+    failure::failure,
+    proof,
+    work::Work,
+};
 use bytes::Bytes;
 use quorate_dag::Value;
 use quorate_engines::{
@@ -14,7 +19,6 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::sync::OwnedSemaphorePermit;
 
 /// The first pause before a failed step is retried, which doubles up to the upper limit.
 const BACKOFF: Duration = Duration::from_millis(20);
@@ -72,12 +76,12 @@ impl Inbound {
         work: Box<Work>,
         accepted: Instant,
         failure: Failure,
-        run: OwnedSemaphorePermit,
+        room: Capacity,
     ) {
         let (this, ticket) = (Arc::clone(self), ticket.clone());
         tokio::spawn(async move {
             this.finish(&ticket, work, accepted, Err(failure)).await;
-            drop(run);
+            drop(room);
         });
     }
 

@@ -94,6 +94,10 @@ impl Records for Traced {
         self.engine.records().finish(id, outcome, receipt).await
     }
 
+    async fn forget(&self, id: Uuid) -> Result<(), RecordsError> {
+        self.engine.records().forget(id).await
+    }
+
     async fn receipt(&self, id: Uuid) -> Result<Option<Bytes>, RecordsError> {
         self.engine.records().receipt(id).await
     }

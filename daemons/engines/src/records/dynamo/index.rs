@@ -8,8 +8,8 @@
 use super::{
     Inner,
     item::{
-        ACCEPTED, BYTES, CREATED_BY, DEADLINE, EXPIRES, FINISHED_BY, ID, Item, OUTCOME, RECEIPT, REQUEST,
-        ReceiptName, Unreadable, maybe, number, numeral, parsed, text,
+        ACCEPTED, BYTES, CREATED_BY, DEADLINE, EXPIRES, FINISHED_BY, ID, INPUT, Item, OUTCOME, RECEIPT,
+        REQUEST, ReceiptName, Unreadable, maybe, number, numeral, parsed, text,
     },
     refused_by_condition,
 };
@@ -221,6 +221,7 @@ impl Inner {
         }
         let gone = [
             REQUEST,
+            INPUT,
             OUTCOME,
             ACCEPTED,
             DEADLINE,

@@ -1,17 +1,21 @@
 //! Records as items of the table, and the calculation of an item's size.
 
-use crate::records::{Lookup, NewRecord};
-use aws_sdk_dynamodb::types::AttributeValue;
+use crate::records::{
+    Lookup, NewRecord,
+    encoding::{Encoded, Stored, join, split},
+};
+use aws_sdk_dynamodb::{primitives::Blob, types::AttributeValue};
 use quorate_request::{Outcome, Record};
-use serde::{Serialize, de::DeserializeOwned};
 use std::{collections::HashMap, fmt, str::FromStr, time::Duration};
 use uuid::Uuid;
 
 /// The table's key: a record's ID, or the name of a part of a receipt.
 pub(super) const ID: &str = "id";
-/// The request as JSON. Tombstones don't have it.
+/// The request. Tombstones don't have it.
 pub(super) const REQUEST: &str = "request";
-/// The outcome as JSON, if the record is finished.
+/// The part of the request that only an unfinished record has.
+pub(super) const INPUT: &str = "input";
+/// The outcome, if the record is finished.
 pub(super) const OUTCOME: &str = "outcome";
 /// The times of acceptance, deadline and expiry in milliseconds since 1970.
 pub(super) const ACCEPTED: &str = "accepted_ms";
@@ -22,7 +26,7 @@ pub(super) const CREATED_BY: &str = "created_by";
 pub(super) const FINISHED_BY: &str = "finished_by";
 /// The reference to the receipt, if there is one.
 pub(super) const RECEIPT: &str = "receipt";
-/// The size of the item when it was created, so that a condition can check how much may be added.
+/// The size of the new item without its input, so that a condition can check how much may be added.
 pub(super) const BYTES: &str = "item_bytes";
 /// The content of a part of a receipt.
 pub(super) const PART: &str = "part";
@@ -138,11 +142,11 @@ impl IdState {
         }
         let record = Record {
             id,
-            request: json_of(item, REQUEST)?,
+            request: join(decoded(item, REQUEST)?.ok_or(Unreadable(REQUEST))?, decoded(item, INPUT)?),
             accepted_ms: number(item, ACCEPTED)?,
             deadline_ms: number(item, DEADLINE)?,
             expires_ms,
-            outcome: item.contains_key(OUTCOME).then(|| json_of(item, OUTCOME)).transpose()?,
+            outcome: decoded(item, OUTCOME)?,
         };
         Ok(Self::Present(Box::new(StoredRecord {
             record,
@@ -169,24 +173,28 @@ pub(super) fn of_record(
     attempt: Attempt,
     tombstone_retention: Duration,
 ) -> Item {
+    let (request, input) = split(&record.request);
     [
         (ID, text(record.id)),
-        (REQUEST, text(json(&record.request))),
+        (REQUEST, encoded(request)),
         (ACCEPTED, numeral(accepted_ms)),
         (DEADLINE, numeral(record.deadline_ms)),
         (EXPIRES, numeral(record.expires_ms)),
         (CREATED_BY, text(attempt)),
         (TTL, ttl(record.expires_ms, tombstone_retention)),
     ]
+    .into_iter()
+    .chain(input.map(|input| (INPUT, encoded(input))))
     .map(|(name, value)| (name.to_owned(), value))
-    .into()
+    .collect()
 }
 
-/// Stores the item's size in the item and returns it. Nothing may be added to the item after that.
+/// Stores the size that stays in the item, and returns the whole size. Nothing may be added to the item after that.
 pub(super) fn seal(item: &mut Item) -> usize {
     item.insert(BYTES.to_owned(), numeral(u64::MAX)); // as large as its size can be
     let bytes = item_bytes(item.iter().map(|(name, value)| (name.as_str(), value)));
-    item.insert(BYTES.to_owned(), numeral(bytes as u64));
+    let input = item_bytes(item.get(INPUT).map(|input| (INPUT, input)));
+    item.insert(BYTES.to_owned(), numeral((bytes - input) as u64));
     bytes
 }
 
@@ -201,7 +209,7 @@ pub(super) fn ending(
     attempt: Attempt,
     receipt: Option<ReceiptName>,
 ) -> Vec<(&'static str, AttributeValue)> {
-    let mut added = vec![(OUTCOME, text(json(outcome))), (FINISHED_BY, text(attempt))];
+    let mut added = vec![(OUTCOME, encoded(outcome.encode())), (FINISHED_BY, text(attempt))];
     added.extend(receipt.map(|receipt| (RECEIPT, text(receipt))));
     added
 }
@@ -246,13 +254,21 @@ fn parsed_number<T: FromStr>(item: &Item, name: &'static str) -> Result<T, Unrea
     digits.and_then(|digits| digits.parse().ok()).ok_or(Unreadable(name))
 }
 
-fn json_of<T: DeserializeOwned>(item: &Item, name: &'static str) -> Result<T, Unreadable> {
-    let text = item.get(name).and_then(|value| value.as_s().ok());
-    text.and_then(|text| serde_json::from_str(text).ok()).ok_or(Unreadable(name))
+fn decoded<T: Stored>(item: &Item, name: &'static str) -> Result<Option<T>, Unreadable> {
+    let bytes = match item.get(name) {
+        None => return Ok(None),
+        Some(AttributeValue::S(text)) => text.as_bytes(),
+        Some(AttributeValue::B(bytes)) => bytes.as_ref(),
+        Some(_) => return Err(Unreadable(name)),
+    };
+    T::decode(bytes).map(Some).ok_or(Unreadable(name))
 }
 
-fn json(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("texts, numbers and lists of them have a JSON form")
+fn encoded(value: Encoded) -> AttributeValue {
+    match value {
+        Encoded::Text(text) => AttributeValue::S(text),
+        Encoded::Bytes(bytes) => AttributeValue::B(Blob::new(bytes)),
+    }
 }
 
 /// Rounded up, so that the item is never removed too early.
@@ -269,10 +285,7 @@ mod tests {
         let request = Request {
             expression: "a + ÷".into(),
             parameters: [("a".into(), "1/3".into())].into(),
-            digits: None,
-            receipt: false,
-            functions: [].into(),
-            caller: String::new(),
+            ..Request::default()
         };
         NewRecord { id: Uuid::from_u128(7), request, deadline_ms: 1500, expires_ms: 2500 }
     }

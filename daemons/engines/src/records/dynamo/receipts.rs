@@ -88,7 +88,12 @@ impl Inner {
 
     /// Removes a receipt.
     pub(super) async fn remove_receipt(&self, id: Uuid, name: ReceiptName) -> Result<(), RecordsError> {
-        for some in name.keys(id).chunks(BATCH_DELETIONS) {
+        self.delete(&name.keys(id)).await
+    }
+
+    /// Deletes the items with these keys.
+    pub(super) async fn delete(&self, keys: &[String]) -> Result<(), RecordsError> {
+        for some in keys.chunks(BATCH_DELETIONS) {
             let deletions = some.iter().map(|key| {
                 let delete = DeleteRequest::builder().key(ID, text(key)).build().expect("the key is given");
                 WriteRequest::builder().delete_request(delete).build()

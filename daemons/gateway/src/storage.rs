@@ -1,0 +1,68 @@
+//! Refuses requests as the embedded database fills up, those of callers without a token first.
+
+use crate::{api::Problem, problem::DATABASE_FULL};
+use quorate_config::Config;
+use quorate_engines::{records::Records, registry::EMBEDDED};
+use rustix::fs::statvfs;
+use std::{
+    sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+/// How long a measurement is used.
+const FRESH: Duration = Duration::from_millis(100);
+
+/// From how many percent of the limit on a request is refused.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Priority {
+    /// One of a stranger that would stay for `timeouts.keep`.
+    KeptForStranger = 50,
+    /// One of a stranger that is forgotten with its answer.
+    Stranger = 75,
+    Token = 100,
+}
+
+/// When the database was last measured, what it contained, and how much it may.
+#[derive(Debug, Default)]
+pub(super) struct Storage(Mutex<(Option<Instant>, Option<(u64, u64)>)>);
+
+impl Storage {
+    /// Checks that the database has room for a new request.
+    pub(super) async fn check(
+        &self,
+        config: &Config,
+        records: &dyn Records,
+        priority: Priority,
+    ) -> Result<(), Problem> {
+        let known = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // One request measures, and the others go on with what is known.
+        let is_due = {
+            let (measured, _) = &mut *known();
+            let is_due = measured.is_none_or(|at| at.elapsed() >= FRESH);
+            *measured = if is_due { Some(Instant::now()) } else { *measured };
+            is_due
+        };
+        if is_due && let Ok(Some(used)) = records.bytes().await {
+            let disk = disk_left(config).map_or(u64::MAX, |left| used.saturating_add(left));
+            known().1 = Some((used, disk.min(config.limits.database_bytes as u64)));
+        }
+        let Some((used, limit)) = known().1.filter(|(used, limit)| *used >= limit / 100 * priority as u64)
+        else {
+            return Ok(());
+        };
+        Err(DATABASE_FULL.with(match priority {
+            Priority::Token => format!(
+                "the database contains {used} of {limit} bytes; wait until requests expire (timeouts.keep), or raise \
+                 limits.database_bytes if the disk has room"
+            ),
+            _ => "the database has no more room for callers without a token (limits.database_bytes)".into(),
+        }))
+    }
+}
+
+/// The free bytes of the disk, if requests are stored there and its file system tells them.
+pub(super) fn disk_left(config: &Config) -> Option<u64> {
+    let disk =
+        statvfs(&config.data).ok().filter(|disk| config.engines.uses(EMBEDDED) && disk.f_blocks > 0)?;
+    Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+}
