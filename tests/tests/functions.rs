@@ -1,6 +1,6 @@
 //! Functions besides the four operators, both built-in and deployed. Each has its own worker sets.
 
-use quorate_tests::{BYZANTINE, Data, Method, NONE, PATIENCE, Platform, eventually, eventually_within};
+use quorate_tests::{BYZANTINE, Data, NONE, PATIENCE, Platform, eventually, eventually_within};
 use std::fs;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -4,6 +4,7 @@ use crate::{
     api::Problem,
     gateway::Gateway,
     origins,
+    problem::OverLimit,
     routes::programs::{self, Address},
 };
 use axum::{
@@ -13,8 +14,16 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures::FutureExt as _;
-use std::{convert::Infallible, sync::Arc, time::Instant};
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tower::{Layer as _, ServiceExt as _, service_fn};
+
+/// How long a caller over its rate or its share waits for its refusal. One that repeats at once would otherwise keep a processor
+/// busy with refusals.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(250);
 
 /// Checks every request, and counts its response. This is the only middleware, because axum copies all inner layers
 /// for each layer and request.
@@ -46,6 +55,9 @@ pub(crate) async fn around(State(gateway): State<Arc<Gateway>>, request: Request
             }
         }
     };
+    if response.extensions().get::<OverLimit>().is_some() {
+        tokio::time::sleep(REFUSAL_PAUSE).await;
+    }
     gateway.metrics.responded(method, route, response.status().as_u16());
     response
 }

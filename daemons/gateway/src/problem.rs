@@ -153,11 +153,18 @@ pub(super) fn of_failure(failure: &Failure) -> Problem {
     problem
 }
 
+/// Marks the gateway's own responses with status 429, which a program can have, too.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OverLimit;
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let body = serde_json::to_vec(&self).expect("plain strings and numbers serialise");
         let mut response = (status, body).into_response();
+        if status == StatusCode::TOO_MANY_REQUESTS {
+            response.extensions_mut().insert(OverLimit);
+        }
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         // One second refills a token's rate limit.

@@ -150,7 +150,8 @@ impl Program {
             }
             Code::Deployed(deployed) => {
                 let world = deployed.module.sees_the_world().then(here_and_now).unwrap_or_default();
-                deployed.call_of(asked, self.function).map(|call| deployed.execute(&call, &world))
+                let call = deployed.call_of(asked, self.function)?;
+                Some(deployed.room.run(&deployed.limits, || deployed.execute(&call, &world)))
             }
             // Such functions always have replicas.
             Code::State(_) => None,
@@ -294,8 +295,8 @@ impl Service for Program {
         if self.sees_the_world() {
             return Err(NotReadOnly);
         }
-        let _place = self.deployed().map(|deployed| deployed.room.enter(&deployed.limits));
-        Ok(self.answer_and_log(operation, &World::default()))
+        let answer = || self.answer_and_log(operation, &World::default());
+        Ok(self.deployed().map_or_else(answer, |deployed| deployed.room.run(&deployed.limits, answer)))
     }
 
     fn is_quick(&self, operation: &[u8]) -> bool {

@@ -4,6 +4,7 @@ use super::{
     Fixture, Inbound, PATIENCE, problem,
     tokens::{bearer, tokens},
 };
+use futures::future::join_all;
 use hyper::Method;
 use quorate_config::Config;
 use quorate_engines::{Conclusion, queue::QueueName};
@@ -107,9 +108,7 @@ async fn strangers_crowd_out_neither_each_other_nor_other_programs_nor_tokens() 
         2,
         "large ones take more"
     );
-    for number in 2..100 {
-        flood(&bench, "/f/shop", &stranger(number), "").await;
-    }
+    join_all((2..100).map(async |number| flood(&bench, "/f/shop", &stranger(number), "").await)).await;
     assert_eq!(bench.engine.records().accepted().await.expect("counts"), 74);
     assert_eq!(flood(&bench, "/f/blog", &stranger(0), "").await.0, 3);
     assert_eq!(bench.send_with(Method::POST, "/f/shop", &ada, "").await.0, 202);
