@@ -8,4 +8,5 @@ pub mod program;
 pub mod replica;
 mod room;
 pub mod state;
+mod turns;
 pub mod worker;

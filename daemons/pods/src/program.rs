@@ -87,7 +87,7 @@ impl Program {
             export: file.export.clone(),
             limits: file.limits,
             set: spec.set.clone(),
-            room: Room::default(),
+            room: Room::new(function.name()),
         };
         Ok(Self { function, code: Code::Deployed(Arc::new(deployed)) })
     }
@@ -150,8 +150,8 @@ impl Program {
             }
             Code::Deployed(deployed) => {
                 let world = deployed.module.sees_the_world().then(here_and_now).unwrap_or_default();
-                let call = deployed.call_of(asked, self.function)?;
-                Some(deployed.room.run(&deployed.limits, || deployed.execute(&call, &world)))
+                let _place = deployed.room.enter(&deployed.limits);
+                deployed.call_of(asked, self.function).map(|call| deployed.execute(&call, &world))
             }
             // Such functions always have replicas.
             Code::State(_) => None,
@@ -295,8 +295,8 @@ impl Service for Program {
         if self.sees_the_world() {
             return Err(NotReadOnly);
         }
-        let answer = || self.answer_and_log(operation, &World::default());
-        Ok(self.deployed().map_or_else(answer, |deployed| deployed.room.run(&deployed.limits, answer)))
+        let _place = self.deployed().map(|deployed| deployed.room.enter(&deployed.limits));
+        Ok(self.answer_and_log(operation, &World::default()))
     }
 
     fn is_quick(&self, operation: &[u8]) -> bool {

@@ -1,17 +1,18 @@
-//! How many calls of a deployed function run at once, and with which priority.
+//! How many calls of a deployed function run at once.
 //!
-//! Calls run side by side, so that a slow one does not hold up others. But if long ones fill the room, more of them at once
-//! finish no sooner, and every other process of the machine waits for a processor. So then only one runs for each processor,
-//! with a low priority.
+//! More calls than processors finish no sooner, and make every other process of the machine wait. So a call waits for a
+//! processor, and long calls take [`Turns`] with those of the function's other processes. It waits only for a moment, so that
+//! slow calls don't hold it up, unless there is a crowd: there, all would slow each other down.
 
+use crate::turns::{Turn, Turns};
 use quorate_request::FunctionLimits;
 use rustix::time::{ClockId, clock_gettime};
 use std::{
+    collections::VecDeque,
     num::NonZero,
-    panic::resume_unwind,
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
-    thread,
-    time::Duration,
+    sync::{Mutex, MutexGuard, PoisonError},
+    thread::{self, Thread},
+    time::{Duration, Instant},
 };
 
 /// The memory that calls may use together. In Kubernetes, a pod's limit has room for this and for one more call.
@@ -19,11 +20,11 @@ const MEMORY: u32 = 768 << 20;
 /// The most calls at once, however little memory they need.
 const CALLS_MAX: u32 = 64;
 /// So many calls that run or wait are a crowd, even if there is room for more.
-const CROWD: usize = 12;
-/// The mean processor time from which calls are long. A thread of its own costs such a call a few percent.
-const LONG: Duration = Duration::from_millis(1);
-/// What is added to the nice value of a crowd. It still gets a tenth of a processor that another thread wants.
-const NICE: i32 = 10;
+const CROWD: usize = 8;
+/// How long a call waits for a processor that another one has: usually, and in a crowd.
+const PATIENCE: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(30)];
+/// The processor time from which a call is long. Passing a turn on costs such a call a few percent.
+const LONG: Duration = Duration::from_millis(2);
 
 /// The number of calls with these limits that may run at once.
 pub(crate) fn calls_at_once(limits: &FunctionLimits) -> usize {
@@ -34,53 +35,45 @@ pub(crate) fn calls_at_once(limits: &FunctionLimits) -> usize {
 #[derive(Debug)]
 pub(crate) struct Room {
     processors: usize,
+    patience: [Duration; 2],
+    turns: Turns,
     calls: Mutex<Calls>,
-    moved: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct Calls {
-    /// How many have ever arrived, entered and left. They enter in the order of their arrival.
-    arrived: usize,
-    entered: usize,
-    left: usize,
-    /// The mean processor time of the latest ones.
-    mean: Duration,
+    /// When each running call began.
+    running: Vec<Instant>,
+    /// They enter in this order.
+    waiting: VecDeque<Thread>,
+    /// Whether there has been a crowd since nobody waited.
     is_crowded: bool,
+    /// Whether a call has ended, and the last one was short.
+    is_short: bool,
 }
 
 /// The place of a call, which is free again when this is dropped.
 pub(crate) struct Place<'a> {
     room: &'a Room,
-    is_crowded: bool,
-    took: Option<Duration>,
-}
-
-impl Default for Room {
-    fn default() -> Self {
-        Self::with(thread::available_parallelism().map_or(1, NonZero::get))
-    }
+    began: Instant,
+    /// The processor time of its thread at the beginning.
+    worked: Duration,
+    turn: Option<Turn>,
 }
 
 impl Room {
-    fn with(processors: usize) -> Self {
-        Self { processors, calls: Mutex::default(), moved: Condvar::new() }
+    pub(crate) fn new(function: &str) -> Self {
+        let processors = thread::available_parallelism().map_or(1, NonZero::get);
+        Self {
+            processors,
+            patience: PATIENCE,
+            turns: Turns::new(function, processors),
+            calls: Mutex::default(),
+        }
     }
 
     fn calls(&self) -> MutexGuard<'_, Calls> {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Runs a call that is not ordered, as soon as it has room.
-    pub(crate) fn run<T: Send>(&self, limits: &FunctionLimits, call: impl Fn() -> T + Sync) -> T {
-        let mut place = self.enter(limits);
-        let timed = || {
-            let began = thread_time();
-            (call(), thread_time().saturating_sub(began))
-        };
-        let (result, took) = if place.is_crowded { in_background(&timed) } else { timed() };
-        place.took = Some(took);
-        result
     }
 
     /// Waits until an ordered call has room. There is only one at a time, so it does not wait for others, unless two calls would
@@ -89,37 +82,56 @@ impl Room {
         (limits.memory > MEMORY).then(|| self.enter(limits))
     }
 
-    fn enter(&self, limits: &FunctionLimits) -> Place<'_> {
-        let (mut calls, at_once) = (self.calls(), calls_at_once(limits));
-        let turn = calls.arrived;
-        calls.arrived += 1;
-        let present = calls.arrived - calls.left;
-        // A crowd lasts until its calls are short, or one arrives when hardly any is there.
-        let least = if calls.is_crowded { 2 } else { at_once.clamp(2, CROWD) };
-        calls.is_crowded = calls.mean >= LONG && present >= least;
-        let waits = |calls: &mut Calls| {
-            let most = if calls.is_crowded { at_once.min(self.processors) } else { at_once };
-            calls.entered != turn || calls.entered - calls.left >= most
-        };
-        let mut calls = self.moved.wait_while(calls, waits).unwrap_or_else(PoisonError::into_inner);
-        calls.entered += 1;
-        self.tell(&calls);
-        Place { room: self, is_crowded: calls.is_crowded, took: None }
-    }
-
-    fn tell(&self, calls: &Calls) {
-        if calls.arrived > calls.entered {
-            self.moved.notify_all();
+    /// Waits until a call that is not ordered has room.
+    pub(crate) fn enter(&self, limits: &FunctionLimits) -> Place<'_> {
+        let (me, at_once) = (thread::current(), calls_at_once(limits));
+        let mut calls = self.calls();
+        calls.waiting.push_back(me.clone());
+        calls.is_crowded |= calls.running.len() + calls.waiting.len() >= at_once.min(CROWD);
+        loop {
+            let (now, patience) = (Instant::now(), self.patience[usize::from(calls.is_crowded)]);
+            let is_first = calls.waiting[0].id() == me.id();
+            let recent = calls.running.iter().filter(|began| now < **began + patience).count();
+            if is_first && recent < self.processors && calls.running.len() < at_once {
+                break;
+            }
+            drop(calls);
+            if is_first {
+                thread::park_timeout(self.patience[0])
+            } else {
+                thread::park()
+            }
+            calls = self.calls();
         }
+        let mut turn = None;
+        for (is_crowded, patience) in [false, true].into_iter().zip(self.patience) {
+            if turn.is_none() && !calls.is_short && (calls.is_crowded || !is_crowded) {
+                // It stays the first meanwhile, so nobody takes its room.
+                drop(calls);
+                turn = self.turns.take(patience);
+                calls = self.calls();
+            }
+        }
+        let began = Instant::now();
+        calls.running.push(began);
+        calls.waiting.pop_front();
+        calls.is_crowded &= !calls.waiting.is_empty();
+        calls.waiting.front().inspect(|next| next.unpark());
+        drop(calls);
+        Place { room: self, began, worked: thread_time(), turn }
     }
 }
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
+        // Other processes hear of it before the next call here does, so this one can't keep it for ever.
+        drop(self.turn.take());
+        let is_short = thread_time() < self.worked + LONG;
         let mut calls = self.room.calls();
-        calls.left += 1;
-        calls.mean = self.took.map_or(calls.mean, |took| (7 * calls.mean + took) / 8);
-        self.room.tell(&calls);
+        calls.is_short = is_short;
+        let own = calls.running.iter().position(|began| *began == self.began);
+        calls.running.swap_remove(own.expect("it has entered"));
+        calls.waiting.front().inspect(|next| next.unpark());
     }
 }
 
@@ -127,68 +139,54 @@ fn thread_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-/// Does work with a low priority. A thread can't get its priority back, so this takes a new one.
-fn in_background<T: Send>(work: &(impl Fn() -> T + Sync)) -> T {
-    thread::scope(|scope| {
-        let lowered = || {
-            // Other systems have one value for a whole process.
-            if cfg!(target_os = "linux") {
-                let _ = rustix::process::nice(NICE); // without it, the call only has the usual priority
-            }
-            work()
-        };
-        match thread::Builder::new().name("crowded-call".into()).spawn_scoped(scope, lowered) {
-            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            Err(_) => work(),
-        }
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rustix::process::getpriority_process;
-    use std::sync::{
-        RwLock,
-        atomic::{AtomicUsize, Ordering::SeqCst},
-    };
+
+    const NEVER: Duration = Duration::from_secs(3600);
 
     #[test]
-    fn a_crowd_of_long_calls_runs_one_for_each_processor_with_a_low_priority() {
-        let (room, limits) = (Room::with(2), FunctionLimits::default());
-        let nice = || getpriority_process(None).expect("it is known");
-        let long = || {
-            let began = thread_time();
-            while thread_time() < began + 20 * LONG {}
-            nice()
-        };
-        assert_eq!([room.run(&limits, long), room.run(&limits, long)], [nice(); 2]);
+    fn calls_pass_slow_ones() {
+        let (room, limits) = (
+            Room { processors: 1, ..Room::new(&format!("slow-{}", std::process::id())) },
+            FunctionLimits::default(),
+        );
+        let [first, _, third] = [(); 3].map(|()| room.enter(&limits));
+        assert!(third.began >= first.began + 2 * PATIENCE[0]);
+    }
 
-        let (gate, lowered, most) = (RwLock::new(()), AtomicUsize::new(0), AtomicUsize::new(0));
-        let call = || {
-            drop(gate.read());
-            if thread::current().name() == Some("crowded-call") {
-                most.fetch_max(lowered.fetch_add(1, SeqCst) + 1, SeqCst);
-                long();
-                lowered.fetch_sub(1, SeqCst);
-            }
-            nice()
+    #[test]
+    fn a_crowd_runs_in_the_order_of_arrival_and_takes_turns_while_its_calls_are_long() {
+        let room = Room {
+            processors: 1,
+            patience: [NEVER; 2],
+            ..Room::new(&format!("crowd-{}", std::process::id()))
         };
-        let seen: Vec<_> = thread::scope(|scope| {
-            let closed = gate.write();
-            let callers = (3..23).map(|arrived| {
-                let caller = scope.spawn(|| room.run(&limits, call));
-                while room.calls().arrived < arrived {
+        let (limits, seen) = (FunctionLimits::default(), Mutex::new(Vec::new()));
+        let call = |number| {
+            let place = room.enter(&limits);
+            while number < 5 && thread_time() < place.worked + LONG {}
+            seen.lock().expect("nothing panics").push((
+                number,
+                room.calls().running.len(),
+                place.turn.is_some(),
+            ));
+        };
+        let first = room.enter(&limits);
+        thread::scope(|scope| {
+            for number in 0..20 {
+                scope.spawn(move || call(number));
+                while room.calls().waiting.len() <= number {
                     thread::yield_now();
                 }
-                caller
-            });
-            let callers: Vec<_> = callers.collect();
-            drop(closed);
-            callers.into_iter().map(|caller| caller.join().expect("it ends")).collect()
+                assert_eq!(room.calls().is_crowded, number + 2 >= CROWD);
+            }
+            drop(first);
         });
-        assert_eq!(seen, [vec![nice(); 11], vec![(nice() + NICE).min(19); 9]].concat());
-        assert!((1..=2).contains(&most.into_inner()));
-        assert_eq!(room.run(&limits, nice), nice(), "the crowd is gone");
+        let mut seen = seen.into_inner().expect("nothing panics");
+        // The first call's thread has worked for as long as it has waited for the others.
+        seen[0].2 = false;
+        assert_eq!(seen, Vec::from_iter((0..20).map(|number| (number, 1, (1..=5).contains(&number)))));
+        assert!(!room.calls().is_crowded);
     }
 }

@@ -65,7 +65,7 @@ impl StateSize {
 impl StateModule {
     pub(crate) fn new(set: String, module: Module, key: Option<&StateKey>) -> Self {
         let (key, compiled) = (key.map(StateKey::cipher), Mutex::new((None, Arc::new(module))));
-        Self { set, key, compiled, size: Arc::default(), room: Room::default() }
+        Self { room: Room::new(&set), set, key, compiled, size: Arc::default() }
     }
 
     pub(crate) fn size(&self) -> Arc<StateSize> {

@@ -82,8 +82,8 @@ impl StateModule {
             return (Reply::NeedsOrder(false), Bytes::new());
         };
         if WRITERS.get(state, content.export.as_bytes()).is_none() {
-            let run = || self.run(context, call, content, books, state);
-            let Executed { answer, log, changes, saw_time } = self.room.run(&release.code.limits, run);
+            let _place = self.room.enter(&release.code.limits);
+            let Executed { answer, log, changes, saw_time } = self.run(context, call, content, books, state);
             // The agreed time is old if nothing was ordered for a while.
             if changes.is_empty() && !saw_time {
                 return (Reply::Read(answer.to_bytes()), log);
