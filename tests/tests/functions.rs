@@ -269,7 +269,7 @@ async fn an_unsuitable_module_is_refused_with_the_reason() {
     let closed = module(data, "closed.wasm", "(module (func))");
     let tail = r#"(module (func (export "f") (param i64) (result i64) (return_call 0 (local.get 0))))"#;
     let tail = module(data, "tail.wasm", tail);
-    let greedy = r#"(module (memory 1) (func (export "_snapshot") (drop (memory.grow (i32.const 32))))
+    let greedy = r#"(module (memory 1) (table 1 funcref) (func (export "_snapshot") (drop (memory.grow (i32.const 32))))
         (func (export "f") (param i64) (result i64) (local.get 0)))"#;
     let greedy = module(data, "greedy.wasm", greedy);
     for (arguments, says) in [
@@ -283,7 +283,7 @@ async fn an_unsuitable_module_is_refused_with_the_reason() {
         (&["deploy", &shop, "--export", "price", "--name", "Price"], "`Price` can't name a function"),
         (&["deploy", &shop, "--export", "price", "--name", "default"], "`default` can't name a function"),
         (&["deploy", &shop, "--export", "price", "--fuel", "0"], "fuel is 0, but must be from 1 to"),
-        (&["deploy", &greedy, "--memory", "1Mi"], "each call begins with 2162688 bytes of memory"),
+        (&["deploy", &greedy, "--memory", "2162688"], "each call begins with 2162692 bytes of memory"),
     ] {
         let output = data.run(arguments).await;
         assert_eq!(output.code, Some(2), "{arguments:?}: {output:?}");

@@ -75,6 +75,8 @@ impl Module {
         }
         let sections = Sections::of(metered.as_ref().map_or(bytes, |metered| &metered.bytes));
         let memory: Option<wasmparser::MemoryType> = sections.entries(SectionId::Memory).next();
+        let tables = sections.entries(SectionId::Table).map(|table: wasmparser::Table<'_>| table.ty.initial);
+        let table_bytes = tables.sum::<u64>() * host::ELEMENT_BYTES as u64;
         Ok(Self {
             rule,
             interpreter,
@@ -83,7 +85,7 @@ impl Module {
             has_state: has_state(bytes),
             initializes,
             exports,
-            memory_bytes: memory.map_or(0, |memory| memory.initial * PAGE_BYTES),
+            memory_bytes: memory.map_or(0, |memory| memory.initial * PAGE_BYTES) + table_bytes,
             digest: Sha256::digest(bytes).into(),
             variables: Vec::new(),
         })
@@ -116,7 +118,7 @@ impl Module {
         self.exports.get_key_value(name).or_else(same)
     }
 
-    /// The size of the memory with which each call begins. Under a lower [limit](crate::CallLimits::memory), all calls fail.
+    /// The size of the memory and the tables with which each call begins. Under a lower [limit](crate::CallLimits::memory), all calls fail.
     #[must_use]
     pub const fn memory_bytes(&self) -> u64 {
         self.memory_bytes

@@ -56,7 +56,10 @@ pub(crate) fn take(module: &Metered, initializes: bool) -> Result<Vec<u8>, Modul
         let log = String::from_utf8_lossy(&host.log);
         let wrote =
             if log.trim().is_empty() { String::new() } else { format!("; it wrote {:.300?}", log.trim()) };
-        return Err(refused(&format!("{}{wrote}", reason(stop, &host))));
+        let reason = reason(stop, &host);
+        let is_limit = matches!(reason.as_str(), "out-of-fuel" | "out-of-memory");
+        let fixed = if is_limit { ", the limit of all snapshots, so leave more to the calls" } else { "" };
+        return Err(refused(&format!("{reason}{fixed}{wrote}")));
     }
     if !host.state.changes.is_empty() {
         return Err(refused("it has changed the state, which only calls can"));

@@ -152,9 +152,16 @@ pub(super) async fn deploy(
     };
     gateway.callees.forget();
     tracing::info!(function = %name, version = deployed.next.unwrap_or(deployed.current), "deployed");
-    let before = before.iter().flat_map(|before| &before.versions).map(|version| version.version);
-    let removed = before.filter(|version| deployed.version(*version).is_none()).collect();
-    let (status, Json(function)) = changed(StatusCode::CREATED, gateway.settled(deployed).await?);
+    let FunctionRecord { versions, latest, .. } = before.unwrap_or_default();
+    // Another deployment may have added a version meanwhile.
+    let before = versions.iter().map(|version| version.version).chain(latest + 1..deployed.latest);
+    let removed: Vec<_> = before.filter(|version| deployed.version(*version).is_none()).collect();
+    let settled = gateway.settled(deployed).await.map_err(|problem| {
+        let notes: String =
+            removed.iter().map(|version| format!("; version {version} was removed to make room")).collect();
+        Problem { detail: problem.detail + &notes, ..problem }
+    })?;
+    let (status, Json(function)) = changed(StatusCode::CREATED, settled);
     Ok((status, Json(DeployedFunction { removed, ..function })))
 }
 
@@ -280,9 +287,10 @@ fn check(bytes: &Bytes, how: Deployment, config: &Config) -> Result<CheckedModul
     let limits = limits(&how, config.call_limits(&name))?;
     if module.memory_bytes() > limits.memory.into() {
         return Err(NOT_DEPLOYABLE.with(format!(
-            "each call begins with {} bytes of memory, but may have only {}; `memory` (`--memory`) raises the limit",
+            "each call begins with {} bytes of memory, but may have only {}; `memory` (`--memory`) allows up to {}",
             module.memory_bytes(),
-            limits.memory
+            limits.memory,
+            FunctionLimits::MOST.memory
         )));
     }
     Ok(CheckedModule { name, function, functions, limits })
