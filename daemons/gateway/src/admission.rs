@@ -22,7 +22,7 @@ const COUNT_AGAIN: Duration = Duration::from_millis(20);
 /// How often the places of requests whose end was not reported are looked for.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// How much of a stranger's body takes one more place.
-const PLACE_BYTES: usize = 32 << 10;
+pub(super) const PLACE_BYTES: usize = 32 << 10;
 
 /// Limits the requests that are accepted and not finished.
 pub(super) struct Admission {

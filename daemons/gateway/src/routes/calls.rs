@@ -75,8 +75,7 @@ pub(super) async fn call(
     let wait = waiting(options.wait, gateway.config.timeouts.wait)?;
     let identity = identity(&headers)?;
     let name = normal_name(&name);
-    let callee = gateway.callees.find(gateway.engine.store(), &name).await?;
-    let callee = callee.ok_or_else(|| unknown(&name))?;
+    let callee = identity.callee(&gateway, &name).await?.ok_or_else(|| unknown(&name))?;
     let (bytes_max, limit) = if callee.shape.is_text {
         (usize::try_from(callee.limits.input).unwrap_or(usize::MAX), "the function's limit of input")
     } else {

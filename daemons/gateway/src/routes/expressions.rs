@@ -1,7 +1,8 @@
 //! The routes for expressions: submit, read, follow, and fetch receipts.
 
 use super::requests::{
-    LOOK_EVERY, accepted, existing, finished, identity, millis, seconds, submit, text_of, unfinished, waiting,
+    Identity, LOOK_EVERY, accepted, existing, finished, identity, millis, seconds, submit, text_of,
+    unfinished, waiting,
 };
 use crate::api::{Answer, Problem, Status, VerifiedReceipt};
 use crate::{
@@ -87,7 +88,7 @@ pub(super) async fn calculate_expression(
     let (Parts { headers, .. }, body) = received.into_parts();
     let wait = waiting(options.wait, gateway.config.timeouts.wait)?;
     let identity = identity(&headers)?;
-    let request = Request { caller, ..read_request(&gateway, &headers, body).await? };
+    let request = Request { caller, ..read_request(&gateway, &identity, &headers, body).await? };
     let record = submit(&gateway, identity, request, wait, None).await?;
     if record.outcome.is_none() {
         return Ok(accepted(&gateway, &headers, &record));
@@ -101,7 +102,12 @@ pub(super) async fn calculate_expression(
 }
 
 /// Reads and parses the body.
-async fn read_request(gateway: &Gateway, headers: &HeaderMap, body: Body) -> Result<Request, Problem> {
+async fn read_request(
+    gateway: &Gateway,
+    identity: &Identity,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Request, Problem> {
     let body =
         gateway.bodies.read(headers, body, (gateway.config.limits.body_bytes, "limits.body_bytes")).await?;
     // The first parse finds the called functions. Their current versions become a part of the request.
@@ -122,7 +128,7 @@ async fn read_request(gateway: &Gateway, headers: &HeaderMap, body: Body) -> Res
             }
             Err(refused) => return Err(refused.problem),
         };
-        let callee = gateway.callees.find(gateway.engine.store(), &unknown).await?.ok_or(problem)?;
+        let callee = identity.callee(gateway, &unknown).await?.ok_or(problem)?;
         functions.insert(unknown, callee);
     }
 }

@@ -14,6 +14,7 @@ use super::requests::{accepted, existing, identity, location, submit, take_resul
 use crate::api::Problem;
 use crate::{
     access::Caller,
+    admission::PLACE_BYTES,
     bodies::{Bodies, declared_bytes},
     forwarded,
     gateway::Gateway,
@@ -156,9 +157,12 @@ impl<'a> Exchange<'a> {
         body: axum::body::Body,
     ) -> Result<Record, Problem> {
         let Self { gateway, address: Address { name, .. }, head: Parts { headers, .. }, .. } = *self;
-        let identity = identity(headers)?;
+        let mut identity = identity(headers)?;
+        if self.caller.is_empty() {
+            identity = identity.at_program(gateway, name, self.stranger.is_some()).await?;
+        }
         let longest = gateway.config.timeouts.wait;
-        let wait = preferred_wait(headers, longest);
+        let mut wait = preferred_wait(headers, longest);
         let bytes_max = usize::try_from(callee.limits.input).unwrap_or(usize::MAX);
         let bytes = if body.is_end_stream() {
             0
@@ -166,9 +170,16 @@ impl<'a> Exchange<'a> {
             declared_bytes(headers).unwrap_or(bytes_max).min(bytes_max)
         };
         let place =
-            self.stranger.map(|from| gateway.admission.admit_stranger(name, from, bytes)).transpose()?;
+            match self.stranger.map(|from| gateway.admission.admit_stranger(name, from, bytes)).transpose() {
+                // A repeat needs a place only to wait, or for a large body.
+                Err(_) if bytes < PLACE_BYTES && identity.earlier(gateway).await?.is_some() => {
+                    wait = None;
+                    None
+                }
+                place => place?,
+            };
         // The place of a stranger is the room for its body, too.
-        let own_room = place.is_some().then(|| Bodies::new(bytes_max));
+        let own_room = self.stranger.is_some().then(|| Bodies::new(bytes_max));
         let bodies = own_room.as_ref().unwrap_or(&gateway.bodies);
         let body = bodies.read_as_sent(headers, body, (bytes_max, "the function's limit of input")).await?;
 

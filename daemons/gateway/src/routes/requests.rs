@@ -21,7 +21,7 @@ use quorate_config::parse_time;
 use quorate_dag::{Limits, Value};
 use quorate_engines::records::{Created, Lookup, NewRecord};
 use quorate_formats::function::is_free_name;
-use quorate_request::{Record, Request};
+use quorate_request::{Callee, Record, Request};
 use ring::digest::{Context, SHA256};
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
@@ -60,29 +60,79 @@ pub(super) struct Identity {
     pub(super) key: Option<String>,
 }
 
+impl Identity {
+    /// The request that was accepted with this key, if there is one.
+    pub(super) async fn earlier(&self, gateway: &Gateway) -> Result<Option<Request>, Problem> {
+        let Some(_) = self.key else { return Ok(None) };
+        match gateway.engine.records().get(self.id).await? {
+            Lookup::Unknown => Ok(None),
+            found => existing(self.id, found).map(|record| Some(record.request)),
+        }
+    }
+
+    /// The version of a function that the request calls. A repeat is answered even if its function was removed since.
+    pub(super) async fn callee(&self, gateway: &Gateway, name: &str) -> Result<Option<Callee>, Problem> {
+        match gateway.callees.find(gateway.engine.store(), name).await? {
+            None => Ok(self.earlier(gateway).await?.and_then(|mut earlier| earlier.functions.remove(name))),
+            current => Ok(current),
+        }
+    }
+
+    /// The identity of a request to a program without a token. Strangers have keys of their own at each program, and others
+    /// don't. The first attempt may have been the other kind, or one of an earlier release, so it is looked for under both ids.
+    pub(super) async fn at_program(
+        self,
+        gateway: &Gateway,
+        name: &str,
+        is_stranger: bool,
+    ) -> Result<Self, Problem> {
+        if self.key.is_none() {
+            return Ok(self);
+        }
+        let own = Self { id: id_of(&[self.id.as_bytes(), name.as_bytes()]), key: self.key.clone() };
+        let (usual, other) = if is_stranger { (own, self) } else { (self, own) };
+        let is_other =
+            other.earlier(gateway).await?.is_some_and(|earlier| earlier.functions.contains_key(name));
+        Ok(if is_other { other } else { usual })
+    }
+}
+
+fn id_of(parts: &[&[u8]]) -> Uuid {
+    let mut hash = Context::new(&SHA256);
+    parts.iter().for_each(|part| hash.update(part));
+    Uuid::new_v8(hash.finish().as_ref()[..16].try_into().expect("SHA-256 has 32 bytes"))
+}
+
 /// Stores a request, and waits for its end if the client wants to. Returns the record as it is then. A caller without a token
 /// comes with a place among the `stranger`s.
 pub(super) async fn submit(
     gateway: &Gateway,
-    Identity { id, key }: Identity,
+    identity: Identity,
     mut request: Request,
-    wait: Option<Duration>,
+    mut wait: Option<Duration>,
     stranger: Option<(Place, Priority)>,
 ) -> Result<Record, Problem> {
     let (now, records, timeouts) = (Instant::now(), gateway.engine.records(), &gateway.config.timeouts);
     let (among_strangers, priority) =
         stranger.map_or((None, Priority::Token), |(place, of)| (Some(place), of));
-    // Requests would pile up without an outcome, or fill the disk. One that was accepted before is answered as always.
-    let open = match gateway.callees.stopped(request.functions.keys()) {
-        Some(why) => Err(STOPPED.with(why)),
-        None => gateway.storage.check(&gateway.config, records, priority).await,
+    let admitted = async {
+        // Requests would pile up without an outcome.
+        if let Some(why) = gateway.callees.stopped(request.functions.keys()) {
+            return Err(STOPPED.with(why));
+        }
+        gateway.storage.check(&gateway.config, records, priority).await?;
+        gateway.admission.admit(records, &request).await
     };
-    if open.is_err() && (key.is_none() || matches!(records.get(id).await?, Lookup::Unknown)) {
-        open?;
-    }
-    // A repeat has places of its own while it waits.
-    let place = gateway.admission.admit(records, &request).await?;
-    let places: Arc<[Place]> = among_strangers.into_iter().chain([place]).collect();
+    let places: Arc<[Place]> = match admitted.await {
+        Ok(place) => among_strangers.into_iter().chain([place]).collect(),
+        Err(refusal) if identity.earlier(gateway).await?.is_none() => return Err(refusal),
+        // A repeat is answered in any case, but it needs a place to wait.
+        Err(_) => {
+            wait = None;
+            Arc::default()
+        }
+    };
+    let Identity { id, key } = identity;
 
     // These two come before the request is sent, so that no notification is missed.
     let is_kept = gateway.admission.keep(id, now + timeouts.request, &places);
@@ -134,11 +184,7 @@ pub(super) fn identity(headers: &HeaderMap) -> Result<Identity, Problem> {
     let sent = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes).unwrap_or_default();
     let token = bearer(headers).map(|token| format!("Bearer {token}"));
     let token = token.as_deref().map_or(sent, str::as_bytes);
-    let mut hash = Context::new(&SHA256);
-    hash.update(&(token.len() as u64).to_be_bytes());
-    hash.update(token);
-    hash.update(key.as_bytes());
-    let id = Uuid::new_v8(hash.finish().as_ref()[..16].try_into().expect("SHA-256 has 32 bytes"));
+    let id = id_of(&[&(token.len() as u64).to_be_bytes(), token, key.as_bytes()]);
     Ok(Identity { id, key: Some(key) })
 }
 

@@ -138,3 +138,32 @@ async fn a_database_that_fills_up_refuses_strangers_first_and_answers_repeats() 
     fill("all", 4).await.expect("written");
     assert_eq!(flood(&bench, "/v1/expressions", &ada, SUM).await.1, "database-full");
 }
+
+#[tokio::test]
+async fn a_repeat_is_answered_when_its_share_is_used_up_or_its_function_is_gone() {
+    let (bench, [ada, admin], _folder) = open(|config| config.limits.accepted = 40).await;
+    let call = r#"{"expression": "shop(\"\")"}"#;
+    let requests = [
+        ("/f/shop", stranger(0), ""),
+        ("/f/blog", stranger(0), ""),
+        ("/v1/functions/shop", ada.clone(), ""),
+        ("/v1/expressions", admin.clone(), call),
+    ];
+    let ids = async |requests: &[(&str, Headers, &str)]| {
+        let mut ids = Vec::new();
+        for (path, headers, body) in requests {
+            let keyed = [&headers[..], &[("idempotency-key", "1".into())]].concat();
+            let (status, text) = bench.send_with(Method::POST, path, &keyed, body).await;
+            assert_eq!(status, 202, "{path}: {text}");
+            ids.push(super::answer(&text).id);
+        }
+        ids
+    };
+    let first = ids(&requests).await;
+    for (path, headers, body) in &requests {
+        flood(&bench, path, headers, body).await;
+    }
+    assert_eq!(ids(&requests).await, first);
+    assert_eq!(bench.send_with(Method::DELETE, "/v1/functions/shop", &admin, "").await.0, 204);
+    assert_eq!(ids(&requests[2..]).await, first[2..]);
+}
