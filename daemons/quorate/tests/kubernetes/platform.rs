@@ -20,7 +20,6 @@ use quorate_transport::{
     tls::{ControlTls, Role},
 };
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
