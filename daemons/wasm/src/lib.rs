@@ -48,6 +48,12 @@
 //!
 //! An interpreter answers the first calls. With the feature `compiler`, machine code takes over when a module is used much.
 //! The module [counts its own fuel](Rule::Second), so both have the same outcomes.
+//!
+//! # Building
+//!
+//! Don't link optimised dependencies with LTO into a crate that has `opt-level = 0`. On x86-64, the unoptimised code generator of
+//! Rust 1.95 then overwrites a register in the interpreter's `extract_mem0`, and the first call crashes. Cargo builds doctests in
+//! this way under a profile with LTO, unless `rustdocflags` has `-Copt-level=1`.
 
 mod call;
 #[cfg(feature = "compiler")]
