@@ -1,4 +1,4 @@
-//! What proxies say about the way that a request has taken. A client can say the same, so none of it grants access.
+//! What proxies say about the way that a request has taken. A client can say the same, so none of it replaces a token.
 
 use axum::http::{HeaderMap, Version, header, request::Parts};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -274,7 +274,7 @@ impl Service for Program {
         if let Code::State(module) = &self.code {
             return module.execute(context, operation, state);
         }
-        let _place = self.deployed().and_then(|deployed| deployed.room.enter_ordered(&deployed.limits));
+        let _place = self.deployed().map(|deployed| deployed.room.enter_ordered_in_turn(&deployed.limits));
         let world = self.agreed_world(context, state);
         self.answer_and_log(operation, &world)
     }

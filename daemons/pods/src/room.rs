@@ -50,6 +50,8 @@ struct Calls {
     is_crowded: bool,
     /// Whether a call has ended, and the last one was short.
     is_short: bool,
+    /// When that was.
+    ended: Option<Instant>,
 }
 
 /// The place of a call, which is free again when this is dropped.
@@ -82,6 +84,22 @@ impl Room {
         (limits.memory > MEMORY).then(|| self.enter(limits))
     }
 
+    /// The same for a function that can have many sets. While long calls follow each other without a pause, they take turns.
+    pub(crate) fn enter_ordered_in_turn(&self, limits: &FunctionLimits) -> Place<'_> {
+        self.enter_ordered(limits).unwrap_or_else(|| {
+            let is_behind = {
+                let calls = self.calls();
+                !calls.is_short && calls.ended.is_some_and(|ended| ended.elapsed() < self.patience[0])
+            };
+            let turn = is_behind.then(|| {
+                // This thread has just given a turn back, and would have it again before another process has woken.
+                thread::sleep(LONG / 10);
+                self.turns.take(self.patience[1])
+            });
+            self.place(self.calls(), turn.flatten())
+        })
+    }
+
     /// Waits until a call that is not ordered has room.
     pub(crate) fn enter(&self, limits: &FunctionLimits) -> Place<'_> {
         let (me, at_once) = (thread::current(), calls_at_once(limits));
@@ -112,11 +130,15 @@ impl Room {
                 calls = self.calls();
             }
         }
-        let began = Instant::now();
-        calls.running.push(began);
         calls.waiting.pop_front();
         calls.is_crowded &= !calls.waiting.is_empty();
         calls.waiting.front().inspect(|next| next.unpark());
+        self.place(calls, turn)
+    }
+
+    fn place(&self, mut calls: MutexGuard<'_, Calls>, turn: Option<Turn>) -> Place<'_> {
+        let began = Instant::now();
+        calls.running.push(began);
         drop(calls);
         Place { room: self, began, worked: thread_time(), turn }
     }
@@ -128,7 +150,7 @@ impl Drop for Place<'_> {
         drop(self.turn.take());
         let is_short = thread_time() < self.worked + LONG;
         let mut calls = self.room.calls();
-        calls.is_short = is_short;
+        (calls.is_short, calls.ended) = (is_short, Some(Instant::now()));
         let own = calls.running.iter().position(|began| *began == self.began);
         calls.running.swap_remove(own.expect("it has entered"));
         calls.waiting.front().inspect(|next| next.unpark());
@@ -153,6 +175,17 @@ mod tests {
         );
         let [first, _, third] = [(); 3].map(|()| room.enter(&limits));
         assert!(third.began >= first.began + 2 * PATIENCE[0]);
+    }
+
+    #[test]
+    fn an_ordered_call_takes_a_turn_right_after_a_long_one() {
+        let room = Room { patience: [NEVER; 2], ..Room::new(&format!("ordered-{}", std::process::id())) };
+        let has_turn = |is_long| {
+            let place = room.enter_ordered_in_turn(&FunctionLimits::default());
+            while is_long && thread_time() < place.worked + LONG {}
+            place.turn.is_some()
+        };
+        assert_eq!([true, true, false, false].map(has_turn), [false, true, true, false]);
     }
 
     #[test]
