@@ -85,11 +85,12 @@ impl Room {
     }
 
     /// The same for a function that can have many sets. While long calls follow each other without a pause, they take turns.
+    /// So does the first, because a flood starts new sets.
     pub(crate) fn enter_ordered_in_turn(&self, limits: &FunctionLimits) -> Place<'_> {
         self.enter_ordered(limits).unwrap_or_else(|| {
             let is_behind = {
                 let calls = self.calls();
-                !calls.is_short && calls.ended.is_some_and(|ended| ended.elapsed() < self.patience[0])
+                !calls.is_short && calls.ended.is_none_or(|ended| ended.elapsed() < self.patience[0])
             };
             let turn = is_behind.then(|| {
                 // This thread has just given a turn back, and would have it again before another process has woken.
@@ -185,7 +186,7 @@ mod tests {
             while is_long && thread_time() < place.worked + LONG {}
             place.turn.is_some()
         };
-        assert_eq!([true, true, false, false].map(has_turn), [false, true, true, false]);
+        assert_eq!([true, true, false, false].map(has_turn), [true, true, true, false]);
     }
 
     #[test]
