@@ -175,13 +175,13 @@ fn mentioned_files_exist() {
 
 #[test]
 fn the_functions_in_the_documentation_match_the_example_files() {
-    let pages = ["docs/functions.md", "docs/programs.md"].map(|page| fs::read_to_string(root().join(page)));
-    let page = pages.map(|page| page.expect("is there")).concat();
-    let sources = ["price.rs", "greet.rs", "words.rs", "hello.rs", "../crates/src/bin/total.rs"]
-        .map(|name| root().join(FUNCTIONS).join(name));
+    let pages = ["docs/functions/modules.md", "docs/programs.md"];
+    let page = pages.map(|page| fs::read_to_string(root().join(page)).expect("is there")).concat();
+    let sources = ["price.rs", "greet.rs", "words.rs", "hello.rs"];
+    let sources = sources.map(|name| root().join(FUNCTIONS).join(name));
     let sources = sources.map(|path| fs::read_to_string(path).expect("is there")).concat();
     let blocks: Vec<_> = page.split("```rust\n").skip(1).filter_map(|rest| rest.split_once("```")).collect();
-    assert_eq!(blocks.len(), 5);
+    assert_eq!(blocks.len(), 4);
     let ledger = fs::read_to_string(root().join(ACCOUNT).join("src/lib.rs")).expect("is there");
     let (_, ledger) = ledger.split_once("\n\n").expect("a comment and the code");
     let page_of_state = fs::read_to_string(root().join("docs/state.md")).expect("is there");
