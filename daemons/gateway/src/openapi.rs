@@ -12,7 +12,7 @@ use utoipa::{
     modifiers(&BearerTokens, &ProgramPages),
     info(
         title = "Quorate",
-        description = "A serverless platform for arithmetic. Replicas agree on every result, so that it is right even when some of them lie.",
+        description = "A serverless platform for functions in WebAssembly and for exact arithmetic. Replicas agree on every result, so that it is right even when some of them lie.",
     ),
     components(schemas(NumberOrText, routes::functions::DeploymentForm))
 )]

@@ -59,6 +59,7 @@ pub(super) struct Options {
         (status = 413, description = "The body is larger than the function's input may be", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The operands are wrong, or the function has no result", body = Problem, content_type = "application/problem+json"),
         (status = 429, description = "The caller or the function has its share; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
+        (status = 500, description = "The function crashed, or the outcome of its call on state is unknown", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "Not accepted; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
         (status = 504, description = "Not finished by its deadline", body = Problem, content_type = "application/problem+json"),
     ),

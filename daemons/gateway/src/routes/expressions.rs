@@ -73,6 +73,7 @@ pub(super) struct Options {
         (status = 413, description = "The body or the expression is too large", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The expression or a parameter is invalid", body = Problem, content_type = "application/problem+json"),
         (status = 429, description = "The caller or the function has its share; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
+        (status = 500, description = "A function crashed, or the outcome of a call on state is unknown", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "Not accepted; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
         (status = 504, description = "Not finished by its deadline", body = Problem, content_type = "application/problem+json"),
     ),

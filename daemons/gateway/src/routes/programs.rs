@@ -65,6 +65,7 @@ const ANSWERS: &str = "/.well-known/quorate/";
         (status = 404, description = "No such program", body = Problem, content_type = "application/problem+json"),
         (status = 413, description = "The body is larger than the program's input may be", body = Problem, content_type = "application/problem+json"),
         (status = 429, description = "The caller or the program has its share; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
+        (status = 500, description = "The program crashed, or the outcome of its call on state is unknown", body = Problem, content_type = "application/problem+json"),
         (status = 502, description = "The program has failed, or its answer is malformed", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "Not accepted; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
     ),
