@@ -57,7 +57,7 @@
 //!   ([`Action::Append`]). So every result that a client received survives a crash of all replicas at once. A
 //!   replica that has lost its disk must not come back; the operator replaces it by one with another key
 //!   ([`membership`]).
-//! * **Liveness** the group makes progress while 2f+1 correct replicas are running and the network delivers
+//! * **Liveness**: the group makes progress while 2f+1 correct replicas are running and the network delivers
 //!   messages in time. The other replicas replace a primary that crashes, hangs, lies, ignores a client or
 //!   delays its batches, and the next primary continues with all committed and prepared batches. A silent
 //!   primary is replaced after [`Settings::view_timeout`] (250 ms), and after twice as long for each view without

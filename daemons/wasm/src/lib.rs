@@ -36,6 +36,7 @@
 //! | `delete(key: i32, length: i32) -> i32` | removes an entry; returns whether there was one |
 //! | `next(key: i32, length: i32, to: i32, capacity: i32) -> i32` | copies the first key after another one |
 //! | `caller(to: i32, capacity: i32) -> i32` | copies the name of who made the request |
+//! | `request(to: i32, capacity: i32) -> i32` | copies the id of the request |
 //!
 //! Modules can also import `wasi_snapshot_preview1`. A program (a module with `_start`) is a function from bytes to
 //! bytes: it reads standard input and writes standard output. The clock and the random numbers of a call come from its

@@ -35,10 +35,10 @@ use tonic::Status;
 const AFTER_HELP: &str = "\
 The backup is a consistent copy of the requests with their results and receipts, the queues, the
 replicas' keys, the access tokens, and the state that functions keep, with the proof that their
-replicas held it. The platform can keep running meanwhile, and has to if functions keep state. Data in
-SQS, DynamoDB or etcd is not included. Calls that change state wait for a moment, so that all states
-and the requests are of the same time. If the replicas of a function do not work, the backup has what
-they can still prove, and the command fails after it has written everything else.
+replicas held it. The platform can keep running meanwhile, and has to if functions keep state. Data
+in SQS, DynamoDB or etcd is not included. Calls that change state wait for a moment, so that all
+states and the requests are of the same time. If the replicas of a function do not work, the backup
+has what they can still prove, and the command fails after it has written everything else.
 
 Examples:
   quorate backup /backups/monday

@@ -23,8 +23,9 @@ Types:
 
 A replica that lied is not restarted. The platform replaces its whole worker set by a new one with
 new keys as soon as there is a proof, or f+1 replicas accuse the same replica (at least one of them
-is correct), or the set's worker accuses it (workers can crash but do not lie). An accusation by a
-single replica is listed as noted and has no other effect.
+is correct), or the set's worker accuses it (workers can crash but do not lie). If the set keeps
+state, only that replica is replaced. An accusation by a single replica is listed as noted and has
+no other effect.
 
 Examples:
   quorate faults

@@ -28,8 +28,8 @@ Examples:
   quorate functions save bank bank.state
   quorate functions restore bank bank.state --url https://elsewhere.example.com
 
-The file has the state of one moment, with every call that was answered before, and no secrets of the
-deployment. Calls go on meanwhile. This works in the same way on one machine and on a cluster.";
+The file has the state of one moment, with every call that was answered before, and no secrets of
+the deployment. Calls go on meanwhile. This works in the same way on one machine and on a cluster.";
 
 const RESTORE_HELP: &str = "\
 Examples:

@@ -26,7 +26,8 @@ Examples:
   QUORATE_TOKEN=quorate_… quorate eval '1+1' --url http://HOST:7400
   curl -H 'Authorization: Bearer quorate_…' http://HOST:7400/v1/status
 
-As soon as one token exists, the gateway requires a token for every request.";
+As soon as one token exists, the gateway requires a token for every request, except for those to
+public programs, its page, its health checks and /openapi.json.";
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
