@@ -3,6 +3,7 @@
     not(feature = "arithmetic"),
     doc = "A scheduler for any directed acyclic graph: [`Dag`], [`Run`]."
 )]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
 #[cfg(any(feature = "parallel", feature = "tokio"))]

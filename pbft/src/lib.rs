@@ -49,6 +49,14 @@
 //! | show others that a replica lied | [`evidence`] |
 //! | test a service under faults | `sim` (feature `sim`) |
 //!
+//! # Features
+//!
+//! | feature | what it adds | default |
+//! | --- | --- | --- |
+//! | `runtime` | a driver on tokio: sockets, threads for the journal and the service, and client handles | yes |
+//! | `file-journal` | journals in files, with the standard library alone | with `runtime` |
+//! | `sim` | whole clusters in one thread on virtual time, from a seed | no |
+//!
 //! # What it promises
 //!
 //! * **Safety** never depends on time: correct replicas execute the same operations in the same order, each
@@ -76,6 +84,7 @@
 //!
 //! Limitations: a slow primary that hurries exactly the requests that all replicas receive is not replaced, and can
 //! make others take twice as long. The number of replicas in a group cannot change.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
 // From the ground up: a module uses only those of earlier groups.

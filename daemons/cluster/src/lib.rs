@@ -1,4 +1,7 @@
 //! The cluster service: creates, repairs and removes worker sets by means of a [`Backend`](backend::Backend).
+//!
+//! The feature `kubernetes` adds the backend that runs workers and replicas as pods.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod api;
 pub mod backend;

@@ -1,5 +1,7 @@
 //! The configuration and its defaults. [`Sources::load`] combines `quorate.toml`, the environment and flags,
 //! and records the source of each value.
+//!
+//! With the feature `kubernetes`, a configuration can select that backend.
 
 mod choice;
 mod error;

@@ -1,4 +1,6 @@
 //! The shared parts of the platform under one name, for programs outside it. The daemons use the parts themselves.
+//!
+//! The features `kubernetes` and `openapi` turn on those of the parts.
 
 pub use quorate_config::{self as config, excerpt, expression};
 pub use quorate_formats::{backup, environment, function, hex, text};

@@ -5,6 +5,9 @@
 //! machine uses the embedded engine, which implements all three in one SQLite file. A cluster uses SQS,
 //! DynamoDB and etcd (features `sqs`, `dynamo` and `etcd`). Every implementation passes the same conformance
 //! suites, and is listed in the [`registry`].
+//!
+//! The feature `all` has these three. `etcd` needs `protoc` to build, so docs.rs leaves it out.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(any(feature = "sqs", feature = "dynamo"))]
 pub mod aws;

@@ -1,5 +1,8 @@
 //! The bytes and names that the processes of a Quorate platform agree on: operations, answers, variables and
 //! backups.
+//!
+//! The feature `openapi` describes the types for the OpenAPI document.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod backup;
 pub mod encoding;

@@ -317,8 +317,9 @@ mod tests {
             let sealed = key.change("hello", None, &changes).expect("it can be used").expect("there is one");
             key.open(&sealed.digest, &sealed.bytes).expect("the same key")
         });
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/functions/rust/hello.wasm");
-        let module = std::fs::read(path).expect("it is checked in");
+        let text = r#"(module (import "wasi_snapshot_preview1" "proc_exit" (func (param i32)))
+            (memory (export "memory") 1) (func (export "_start")))"#;
+        let module = wat::parse_str(text).expect("it is valid");
         let program = |variables: Option<Environment>| {
             let file = ModuleFile {
                 sha256: hex::encode(&Sha256::digest(&module)),

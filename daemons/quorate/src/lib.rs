@@ -2,6 +2,8 @@
 //!
 //! The program and its HTTP API are stable; this library is not. `ARCHITECTURE.md` in the repository
 //! describes the other crates.
+//!
+//! The package's README lists the cargo features.
 
 pub mod cli;
 pub mod control;

@@ -1,4 +1,7 @@
 //! What the control plane of a Quorate platform stores: functions, worker sets, logs, faults and receipts.
+//!
+//! The feature `openapi` describes the types for the OpenAPI document.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod deployed;
 pub mod fault;

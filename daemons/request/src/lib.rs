@@ -1,6 +1,9 @@
 //! A request and its outcome, as the gateway accepts it, the engines store it and the scheduler completes it.
 //!
 //! The JSON of these types is a part of the stored data, so a new field needs a default.
+//!
+//! The feature `openapi` describes the types for the OpenAPI document.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod function;
 

@@ -1,5 +1,8 @@
 //! How the processes of a Quorate platform reach and recognise each other: connections, keys, certificates,
 //! tokens and messages.
+//!
+//! With the feature `kubernetes`, keys can be kept in Secrets.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod file_backed;
 pub mod identity;
