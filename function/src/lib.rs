@@ -1,7 +1,12 @@
 #![doc = include_str!("../README.md")]
 
+pub mod alarm;
+mod export;
 pub mod state;
+#[cfg(not(target_family = "wasm"))]
+pub mod testing;
 
+pub use export::{Answer, Function};
 use std::{fmt::Display, time::Duration};
 
 #[cfg_attr(target_family = "wasm", path = "platform.rs")]
@@ -63,6 +68,15 @@ pub fn request() -> String {
     String::from_utf8_lossy(&host::request()).into_owned()
 }
 
+/// Returns an environment variable: one of the deployment, or for a program one of the HTTP request.
+///
+/// Unlike `std::env::var`, this also works for `wasm32-unknown-unknown` and after a snapshot, and each test can set its own
+/// values.
+#[must_use]
+pub fn variable(name: &str) -> Option<String> {
+    host::variable(name)
+}
+
 /// Returns the time since 1970. Replicas agree on it, and it does not advance during a call. Programs can use
 /// `SystemTime`, too.
 #[must_use]
@@ -72,7 +86,7 @@ pub fn now() -> Duration {
 
 /// Writes the messages of panics to the function's log, as programs do anyway.
 ///
-/// [`input`] does this, so only functions that don't call it need this.
+/// [`input`] and [`export!`] do this, so only functions of numbers and exports without the macro need it.
 pub fn report_panics() {
     host::report_panics();
 }

@@ -19,10 +19,14 @@ mod imports {
         /// This and the next ones copy at most `capacity` bytes, and return the whole length, or -1.
         pub(super) fn get(key: *const u8, length: usize, to: *mut u8, capacity: usize) -> isize;
         pub(super) fn next(key: *const u8, length: usize, to: *mut u8, capacity: usize) -> isize;
+        pub(super) fn previous(key: *const u8, length: usize, to: *mut u8, capacity: usize) -> isize;
         pub(super) fn caller(to: *mut u8, capacity: usize) -> isize;
         pub(super) fn request(to: *mut u8, capacity: usize) -> isize;
         pub(super) fn set(key: *const u8, key_length: usize, value: *const u8, length: usize);
         pub(super) fn delete(key: *const u8, length: usize) -> i32;
+        pub(super) fn set_alarm(name: *const u8, length: usize, at_ms: i64);
+        pub(super) fn get_alarm(name: *const u8, length: usize, at_ms: *mut i64) -> i32;
+        pub(super) fn delete_alarm(name: *const u8, length: usize) -> i32;
     }
 
     /// The bytes of a write.
@@ -36,6 +40,8 @@ mod imports {
     extern "C" {
         pub(super) fn fd_write(to: i32, parts: *const Part, count: usize, written: *mut usize) -> i32;
         pub(super) fn clock_time_get(clock: i32, precision: u64, nanoseconds: *mut u64) -> i32;
+        pub(super) fn environ_sizes_get(count: *mut usize, bytes: *mut usize) -> i32;
+        pub(super) fn environ_get(starts: *mut *mut u8, text: *mut u8) -> i32;
     }
 }
 
@@ -96,6 +102,11 @@ pub(crate) fn next(key: &[u8]) -> Option<Vec<u8>> {
     copied(|to, capacity| unsafe { imports::next(key.as_ptr(), key.len(), to, capacity) })
 }
 
+pub(crate) fn previous(key: &[u8]) -> Option<Vec<u8>> {
+    // SAFETY: as in `get`.
+    copied(|to, capacity| unsafe { imports::previous(key.as_ptr(), key.len(), to, capacity) })
+}
+
 pub(crate) fn caller() -> Vec<u8> {
     // SAFETY: as in `get`.
     copied(|to, capacity| unsafe { imports::caller(to, capacity) }).unwrap_or_default()
@@ -114,6 +125,36 @@ pub(crate) fn set(key: &[u8], value: &[u8]) {
 pub(crate) fn delete(key: &[u8]) -> bool {
     // SAFETY: the platform only reads the key.
     unsafe { imports::delete(key.as_ptr(), key.len()) != 0 }
+}
+
+pub(crate) fn set_alarm(name: &str, at_ms: i64) {
+    // SAFETY: the platform only reads the name.
+    unsafe { imports::set_alarm(name.as_ptr(), name.len(), at_ms) }
+}
+
+pub(crate) fn get_alarm(name: &str) -> Option<i64> {
+    let mut at_ms = 0;
+    // SAFETY: the platform only reads the name, and writes one number.
+    let is_set = unsafe { imports::get_alarm(name.as_ptr(), name.len(), &mut at_ms) != 0 };
+    is_set.then_some(at_ms)
+}
+
+pub(crate) fn delete_alarm(name: &str) -> bool {
+    // SAFETY: the platform only reads the name.
+    unsafe { imports::delete_alarm(name.as_ptr(), name.len()) != 0 }
+}
+
+/// Asks the platform each time, because a copy from before a snapshot would stay empty.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    let (mut count, mut bytes) = (0, 0);
+    // SAFETY: the platform writes two numbers.
+    unsafe { imports::environ_sizes_get(&mut count, &mut bytes) };
+    let (mut starts, mut text) = (vec![null_mut(); count], vec![0; bytes]);
+    // SAFETY: both vectors have the sizes that the platform has asked for.
+    unsafe { imports::environ_get(starts.as_mut_ptr(), text.as_mut_ptr()) };
+    let mut variables = text.split(|byte| *byte == 0);
+    let value = variables.find_map(|variable| variable.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
+    Some(String::from_utf8_lossy(value).into_owned())
 }
 
 /// Rust has no standard error for `wasm32-unknown-unknown`, but the platform does.

@@ -6,25 +6,96 @@ use std::{
     env,
     io::{stdin, stdout, Read, Write},
     ops::Bound,
+    panic::resume_unwind,
     time::{Duration, SystemTime},
 };
 
-thread_local! {
-    static STATE: RefCell<BTreeMap<Vec<u8>, Vec<u8>>> = RefCell::default();
+const KEY_BYTES_MAX: usize = 1024;
+const VALUE_BYTES_MAX: usize = 1 << 20;
+const CHANGES_BYTES_MAX: usize = 4 << 20;
+const ALARM_BYTES_MAX: usize = 1000;
+
+/// What a thread has in place of a platform. Whatever no test has set comes from the process.
+#[derive(Default)]
+pub(crate) struct World {
+    pub(crate) entries: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The time of each alarm, in milliseconds since 1970.
+    pub(crate) alarms: BTreeMap<String, i64>,
+    pub(crate) time: Option<Duration>,
+    pub(crate) caller: Option<String>,
+    pub(crate) variables: BTreeMap<String, String>,
+    /// How many calls tests have begun.
+    pub(crate) calls: u64,
+    /// The call of a test, while it runs.
+    pub(crate) call: Option<Call>,
+    #[cfg(test)]
+    pub(crate) lookups: usize,
+}
+
+#[derive(Default)]
+pub(crate) struct Call {
+    pub(crate) is_alarm: bool,
+    pub(crate) input: Vec<u8>,
+    pub(crate) output: Vec<u8>,
+    /// The keys that the call has changed, with their values before it.
+    pub(crate) former_entries: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// The same for alarms.
+    pub(crate) former_alarms: BTreeMap<String, Option<i64>>,
+    /// The length of all keys and values that the call has set.
+    pub(crate) bytes: usize,
+}
+
+pub(crate) fn with<T>(act: impl FnOnce(&mut World) -> T) -> T {
+    thread_local! {
+        static WORLD: RefCell<World> = RefCell::default();
+    }
+    WORLD.with(|world| act(&mut world.borrow_mut()))
+}
+
+/// Acts on the call of a test, if one is running.
+fn in_call<T>(act: impl FnOnce(&mut Call) -> T) -> Option<T> {
+    with(|world| world.call.as_mut().map(act))
+}
+
+/// Fails the call of a test that exceeds a limit of the platform.
+fn limit(is_kept: bool, message: impl FnOnce() -> String) {
+    if !is_kept && in_call(|_| ()).is_some() {
+        fail(&message());
+    }
+}
+
+fn check_key(key: &[u8], least: usize) {
+    limit((least..=KEY_BYTES_MAX).contains(&key.len()), || {
+        format!("a key of the state has 1 to {KEY_BYTES_MAX} bytes, not {}", key.len())
+    });
+}
+
+fn check_alarm(name: &str) {
+    limit((1..=ALARM_BYTES_MAX).contains(&name.len()), || {
+        format!("the name of an alarm has 1 to {ALARM_BYTES_MAX} bytes, not {}", name.len())
+    });
 }
 
 pub(crate) fn input() -> Vec<u8> {
-    let mut bytes = Vec::new();
-    stdin().lock().read_to_end(&mut bytes).expect("standard input can be read");
-    bytes
+    in_call(|call| call.input.clone()).unwrap_or_else(|| {
+        let mut bytes = Vec::new();
+        stdin().lock().read_to_end(&mut bytes).expect("standard input can be read");
+        bytes
+    })
 }
 
 pub(crate) fn output(bytes: &[u8]) {
-    stdout().write_all(bytes).expect("standard output can be written");
+    if in_call(|call| call.output.extend_from_slice(bytes)).is_none() {
+        stdout().write_all(bytes).expect("standard output can be written");
+    }
 }
 
 #[track_caller]
 pub(crate) fn fail(message: &str) -> ! {
+    if in_call(|_| ()).is_some() {
+        // The test gets the message, so it is not printed as that of a panic.
+        resume_unwind(Box::new(message.to_owned()));
+    }
     panic!("{message}")
 }
 
@@ -32,33 +103,105 @@ pub(crate) fn log(message: &str) {
     eprintln!("{message}");
 }
 
+fn look_up(find: impl FnOnce(&BTreeMap<Vec<u8>, Vec<u8>>) -> Option<&Vec<u8>>) -> Option<Vec<u8>> {
+    #[cfg(test)]
+    with(|world| world.lookups += 1);
+    with(|world| find(&world.entries).cloned())
+}
+
 pub(crate) fn get(key: &[u8]) -> Option<Vec<u8>> {
-    STATE.with(|state| state.borrow().get(key).cloned())
+    check_key(key, 1);
+    look_up(|entries| entries.get(key))
 }
 
 pub(crate) fn next(key: &[u8]) -> Option<Vec<u8>> {
+    check_key(key, 0);
     let behind = (Bound::Excluded(key), Bound::Unbounded);
-    STATE.with(|state| state.borrow().range::<[u8], _>(behind).next().map(|(key, _)| key.clone()))
+    look_up(|entries| entries.range::<[u8], _>(behind).next().map(|(key, _)| key))
+}
+
+pub(crate) fn previous(key: &[u8]) -> Option<Vec<u8>> {
+    check_key(key, 0);
+    let before = (Bound::Unbounded, if key.is_empty() { Bound::Unbounded } else { Bound::Excluded(key) });
+    look_up(|entries| entries.range::<[u8], _>(before).next_back().map(|(key, _)| key))
 }
 
 pub(crate) fn set(key: &[u8], value: &[u8]) {
-    STATE.with(|state| state.borrow_mut().insert(key.to_vec(), value.to_vec()));
+    check_key(key, 1);
+    limit(value.len() <= VALUE_BYTES_MAX, || {
+        format!("a value is over the state's limit of {VALUE_BYTES_MAX} bytes")
+    });
+    let bytes = in_call(|call| {
+        call.bytes += key.len() + value.len();
+        call.bytes
+    });
+    limit(bytes <= Some(CHANGES_BYTES_MAX), || {
+        format!("the call writes over {CHANGES_BYTES_MAX} bytes to the state")
+    });
+    change_entry(key, Some(value.to_vec()));
 }
 
 pub(crate) fn delete(key: &[u8]) -> bool {
-    STATE.with(|state| state.borrow_mut().remove(key).is_some())
+    check_key(key, 1);
+    change_entry(key, None)
+}
+
+pub(crate) fn set_alarm(name: &str, at_ms: i64) {
+    change_alarm(name, Some(at_ms));
+}
+
+pub(crate) fn get_alarm(name: &str) -> Option<i64> {
+    check_alarm(name);
+    with(|world| world.alarms.get(name).copied())
+}
+
+pub(crate) fn delete_alarm(name: &str) -> bool {
+    change_alarm(name, None)
+}
+
+/// Returns whether the entry existed.
+fn change_entry(key: &[u8], value: Option<Vec<u8>>) -> bool {
+    let former = with(|world| put(&mut world.entries, key.to_vec(), value));
+    let existed = former.is_some();
+    in_call(|call| _ = call.former_entries.entry(key.to_vec()).or_insert(former));
+    existed
+}
+
+/// Returns whether the alarm was set.
+fn change_alarm(name: &str, at_ms: Option<i64>) -> bool {
+    check_alarm(name);
+    let former = with(|world| put(&mut world.alarms, name.to_owned(), at_ms));
+    in_call(|call| _ = call.former_alarms.entry(name.to_owned()).or_insert(former));
+    former.is_some()
+}
+
+/// Sets or removes a value, and returns the former one.
+pub(crate) fn put<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) -> Option<V> {
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    }
 }
 
 pub(crate) fn now() -> Duration {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+    with(|world| world.time).unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 pub(crate) fn caller() -> Vec<u8> {
-    env::var("CALLER").unwrap_or_default().into_bytes()
+    if in_call(|call| call.is_alarm) == Some(true) {
+        return Vec::new();
+    }
+    with(|world| world.caller.clone()).or_else(|| env::var("CALLER").ok()).unwrap_or_default().into_bytes()
 }
 
 pub(crate) fn request() -> Vec<u8> {
-    env::var("REQUEST").unwrap_or_default().into_bytes()
+    let number = with(|world| world.call.as_ref().map(|_| world.calls));
+    let id = number.map(|number| format!("00000000-0000-7000-8000-{number:012x}"));
+    id.or_else(|| env::var("REQUEST").ok()).unwrap_or_default().into_bytes()
+}
+
+pub(crate) fn variable(name: &str) -> Option<String> {
+    with(|world| world.variables.get(name).cloned()).or_else(|| env::var(name).ok())
 }
 
 /// The process already prints the messages of panics.
