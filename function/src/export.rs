@@ -34,8 +34,8 @@ use std::fmt::Display;
 /// `migrate`, `_alarm` and `_snapshot` must not return a number. The messages of panics are logged, except for functions of
 /// numbers, which are faster in a module without imports.
 ///
-/// Outside WebAssembly, the macro only checks the types, and defines no symbols. For `wasm32-wasip1`, an export replaces the
-/// function of the same name in the C library, so avoid names such as `read`, `write` and `free` there.
+/// Outside WebAssembly, the macro only checks the types, and defines no symbols. For `wasm32-unknown-unknown`, exports can
+/// have names such as `open` and `read`, too. For `wasm32-wasip1`, these belong to the C library, so choose others there.
 #[macro_export]
 macro_rules! export {
     (@as $name:ident $($_function:ident)?, ($($operands:tt)*) $body:block) => {
