@@ -1,24 +1,24 @@
 //! A rate limiter: ten requests a minute for each client, whichever gateway they come through.
 
 use quorate_function::{
-    now,
+    export, now,
     state::{get, set},
-    text,
 };
+
+export!(take);
 
 /// The most requests in this many seconds.
 const MOST: u64 = 10;
 const SECONDS: u64 = 60;
 
 /// Takes one request of the client's allowance, and returns 1, or 0 if nothing is left.
-#[unsafe(no_mangle)]
-pub extern "C" fn take() -> i32 {
-    let (client, now) = (text(), now().as_secs());
-    let (since, count) = used(&client).filter(|(since, _)| now < since + SECONDS).unwrap_or((now, 0));
+fn take(client: &str) -> i32 {
+    let now = now().as_secs();
+    let (since, count) = used(client).filter(|(since, _)| now < since + SECONDS).unwrap_or((now, 0));
     if count == MOST {
         return 0;
     }
-    set(&client, format!("{since} {}", count + 1));
+    set(client, format!("{since} {}", count + 1));
     1
 }
 

@@ -1,8 +1,11 @@
 //! The second version of the ledger, whose `migrate` moves the accounts below `balance/`.
 
-use quorate_function::{fail, input, output, state, text};
+use quorate_function::{export, state};
 use serde::Deserialize;
 use serde_json::json;
+use std::error::Error;
+
+export!(open, transfer, balance, migrate);
 
 /// What each new account has.
 const GIFT: u64 = 100;
@@ -14,41 +17,30 @@ struct Transfer {
     amount: u64,
 }
 
-#[unsafe(no_mangle)]
-pub extern "C" fn open() {
-    let name = text();
+fn open(name: &str) -> Result<String, String> {
     if state::get(format!("balance/{name}")).is_some() {
-        fail(format_args!("{name} already has an account"));
+        return Err(format!("{name} already has an account"));
     }
-    set(&name, GIFT);
-    output(json!({ "balance": GIFT }).to_string());
+    set(name, GIFT);
+    Ok(json!({ "balance": GIFT }).to_string())
 }
 
-#[unsafe(no_mangle)]
-pub extern "C" fn transfer() {
-    let order: Transfer = serde_json::from_slice(&input()).unwrap_or_else(|error| fail(error));
-    let left = get(&order.from).checked_sub(order.amount).unwrap_or_else(|| fail("not enough money"));
-    set(&order.from, left);
-    set(&order.to, get(&order.to) + order.amount);
-    output(json!({ "balance": get(&order.from) }).to_string());
+fn transfer(order: &[u8]) -> Result<String, Box<dyn Error>> {
+    let Transfer { from, to, amount } = serde_json::from_slice(order)?;
+    set(&from, balance(&from)?.checked_sub(amount).ok_or("not enough money")?);
+    set(&to, balance(&to)? + amount);
+    Ok(json!({ "balance": balance(&from)? }).to_string())
 }
 
-#[unsafe(no_mangle)]
-pub extern "C" fn balance() -> i64 {
-    get(&text()) as i64
-}
-
-fn get(name: &str) -> u64 {
-    let balance = state::get(format!("balance/{name}"));
-    let balance = balance.unwrap_or_else(|| fail(format_args!("{name} has no account")));
-    serde_json::from_slice(&balance).unwrap_or_else(|error| fail(error))
+fn balance(name: &str) -> Result<u64, Box<dyn Error>> {
+    let balance = state::get(format!("balance/{name}")).ok_or_else(|| format!("{name} has no account"))?;
+    Ok(serde_json::from_slice(&balance)?)
 }
 
 /// The key of the form's number. No account has it, because it is not UTF-8.
 const FORMAT: &[u8] = b"\xffformat";
 
-#[unsafe(no_mangle)]
-pub extern "C" fn migrate() {
+fn migrate() -> Result<(), &'static str> {
     match state::get(FORMAT).as_deref() {
         None => {
             let accounts: Vec<_> = state::entries("").collect();
@@ -61,8 +53,9 @@ pub extern "C" fn migrate() {
             state::set(FORMAT, "2");
         }
         Some(b"2") => {}
-        Some(_) => fail("a later version has written these accounts"),
+        Some(_) => return Err("a later version has written these accounts"),
     }
+    Ok(())
 }
 
 fn set(name: &str, balance: u64) {

@@ -1,8 +1,11 @@
 //! A ledger: money moves between accounts, and is neither made nor lost.
 
-use quorate_function::{fail, input, output, state, text};
+use quorate_function::{export, state};
 use serde::Deserialize;
 use serde_json::json;
+use std::error::Error;
+
+export!(open, transfer, balance);
 
 /// What each new account has.
 const GIFT: u64 = 100;
@@ -14,33 +17,24 @@ struct Transfer {
     amount: u64,
 }
 
-#[unsafe(no_mangle)]
-pub extern "C" fn open() {
-    let name = text();
-    if state::get(&name).is_some() {
-        fail(format_args!("{name} already has an account"));
+fn open(name: &str) -> Result<String, String> {
+    if state::get(name).is_some() {
+        return Err(format!("{name} already has an account"));
     }
-    set(&name, GIFT);
-    output(json!({ "balance": GIFT }).to_string());
+    set(name, GIFT);
+    Ok(json!({ "balance": GIFT }).to_string())
 }
 
-#[unsafe(no_mangle)]
-pub extern "C" fn transfer() {
-    let order: Transfer = serde_json::from_slice(&input()).unwrap_or_else(|error| fail(error));
-    let left = get(&order.from).checked_sub(order.amount).unwrap_or_else(|| fail("not enough money"));
-    set(&order.from, left);
-    set(&order.to, get(&order.to) + order.amount);
-    output(json!({ "balance": get(&order.from) }).to_string());
+fn transfer(order: &[u8]) -> Result<String, Box<dyn Error>> {
+    let Transfer { from, to, amount } = serde_json::from_slice(order)?;
+    set(&from, balance(&from)?.checked_sub(amount).ok_or("not enough money")?);
+    set(&to, balance(&to)? + amount);
+    Ok(json!({ "balance": balance(&from)? }).to_string())
 }
 
-#[unsafe(no_mangle)]
-pub extern "C" fn balance() -> i64 {
-    get(&text()) as i64
-}
-
-fn get(name: &str) -> u64 {
-    let balance = state::get(name).unwrap_or_else(|| fail(format_args!("{name} has no account")));
-    serde_json::from_slice(&balance).unwrap_or_else(|error| fail(error))
+fn balance(name: &str) -> Result<u64, Box<dyn Error>> {
+    let balance = state::get(name).ok_or_else(|| format!("{name} has no account"))?;
+    Ok(serde_json::from_slice(&balance)?)
 }
 
 fn set(name: &str, balance: u64) {
