@@ -61,7 +61,10 @@ pub enum ErrorKind {
         found: char,
     },
     /// The character is not allowed in expressions.
-    #[error("unexpected character {found:?}")]
+    #[error(
+        "unexpected character {found:?}{}",
+        if "'`‘’‚“”„".contains(*found) { "; a text stands between straight double quotes, as in \"ada\"" } else { "" }
+    )]
     UnexpectedCharacter {
         /// The character.
         found: char,
@@ -85,7 +88,7 @@ pub enum ErrorKind {
         name: String,
     },
     /// The called function does not exist.
-    #[error("there is no function `{name}`; the functions are {}", BuiltIn::calls())]
+    #[error("there is no function `{name}`; the built-in functions are {}", BuiltIn::calls())]
     UnknownFunction {
         /// The name.
         name: String,
