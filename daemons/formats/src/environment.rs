@@ -140,6 +140,11 @@ impl VariableChanges {
         self.0.insert(name.to_owned(), None);
     }
 
+    /// Adds later changes, which override these.
+    pub fn extend(&mut self, later: Self) {
+        self.0.extend(later.0);
+    }
+
     /// Each name with its new value, or `None`.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_ref().map(|value| value.as_str())))

@@ -1,15 +1,15 @@
 //! The orders that the replicas of a module with state execute, and their replies.
 //!
-//! This is version [`RULES`] of their service; [`crate::function::state`] has version 0. The first bytes differ, so each
-//! version refuses the operations of the other one. `state/encodings.txt` pins the bytes, which journals and receipts
-//! contain.
+//! These are the versions of their service from 1 to [`RULES`]; [`crate::function::state`] has version 0. The first bytes differ,
+//! so version 0 and the later ones refuse each other's operations. `state/encodings.txt` pins the bytes, which journals and
+//! receipts contain.
 
 mod lines;
 #[cfg(test)]
 mod tests;
 
 pub use crate::function::state::{CALLER_BYTES_MAX, CallId, MIGRATE, StateEntries};
-pub use lines::{StateEntry, read_lines};
+pub use lines::{Line, StateEntry, read_lines};
 
 use crate::{encoded, encoding::Encoded, function::Answer};
 use bytes::Bytes;
@@ -18,13 +18,19 @@ use ring::digest::{Context, SHA256};
 
 /// The newest version of the service. Every change of what an order writes or answers, also of fuel and imports, needs
 /// another one.
-pub const RULES: u32 = 1;
+pub const RULES: u32 = 2;
+
+/// The first version of the service that has alarms and the import `previous`.
+pub const RULES_OF_ALARMS: u32 = 2;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.
 pub const MODULE_PART_BYTES_MAX: usize = 8 << 20;
 
-/// The most bytes of all keys and values of a state.
+/// The most bytes of all keys, values and alarms of a state.
 pub const STATE_BYTES_MAX: u64 = 1 << 30;
+
+/// The most alarms in a list, which then has about as much as one of entries.
+pub const ALARMS_LISTED_MAX: u32 = 256;
 
 /// The answer of a function that has refused a call with a message.
 #[must_use]
@@ -60,6 +66,52 @@ encoded! {
         Switch(switch: Switch) = 13,
         /// Adds a part of a module that is too large for one operation.
         Upload(part: ModulePart) = 14,
+        /// Removes the earliest alarm and calls the module with it, if its time has come.
+        Ring = 15,
+        /// Lists at most this number of alarms, from one on.
+        Alarms(from: (Alarm, u32)) = 32,
+        /// Adds alarms to the saved state with this [number](Staged::upload).
+        StageAlarms(part: (u64, Vec<Alarm>)) = 33,
+    }
+}
+
+encoded! {
+    /// A time at which a module has asked to be called.
+    #[derive(Default, serde::Serialize, serde::Deserialize)]
+    #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+    pub struct Alarm {
+        /// Its name, which is the input of that call.
+        pub name: String,
+        /// The time, in milliseconds since 1970.
+        pub at_ms: u64,
+    }
+}
+
+encoded! {
+    /// Some alarms of a state.
+    pub struct Alarms {
+        /// How many there are in all.
+        pub count: u64,
+        /// Whether the current module exports `_alarm`. Otherwise, they wait for one that does.
+        pub can_ring: bool,
+        /// The agreed time of the last order. It is ahead of the clocks if they were set back.
+        pub time_ms: u64,
+        /// The earliest first.
+        pub listed: Vec<Alarm>,
+    }
+}
+
+encoded! {
+    /// An alarm that has rung.
+    pub struct Rung {
+        /// The alarm.
+        pub alarm: Alarm,
+        /// The id that the function saw as that of its request.
+        pub request: [u8; 16],
+        /// The version that was called.
+        pub version: u32,
+        /// The encoded error, if the call has failed.
+        pub error: Option<Bytes>,
     }
 }
 
@@ -287,6 +339,10 @@ encoded! {
         Entries(entries: StateEntries) = 25,
         /// The order is malformed.
         Invalid = 26,
+        /// An alarm has rung, unless none was due.
+        Rung(rung: Option<Rung>) = 27,
+        /// Some alarms.
+        Alarms(alarms: Alarms) = 28,
     }
 }
 
@@ -338,7 +394,7 @@ encoded! {
         pub is_waiting: bool,
         /// The number of entries.
         pub entries: u64,
-        /// The length of their keys and values.
+        /// The length of their keys and values, and of the alarms.
         pub bytes: u64,
         /// The bytes of the kept answers.
         pub answer_bytes: u64,

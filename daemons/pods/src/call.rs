@@ -4,13 +4,26 @@ use bytes::Bytes;
 use quorate_dag::{Limits, Value};
 use quorate_formats::function::{Answer, Call};
 use quorate_request::{FunctionLimits, InputKind};
-use quorate_wasm::{CallError, Changes, Input, Module, Output, Surroundings, World};
+use quorate_wasm::{AlarmChanges, CallError, Changes, Input, Module, Output, Surroundings, World};
+
+/// What a call changes in its state.
+#[derive(Default)]
+pub(crate) struct Effects {
+    pub(crate) entries: Changes,
+    pub(crate) alarms: AlarmChanges,
+}
+
+impl Effects {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty() && self.alarms.is_empty()
+    }
+}
 
 /// What became of a call.
 pub(crate) struct Executed {
     pub(crate) answer: Answer,
     pub(crate) log: Bytes,
-    pub(crate) changes: Changes,
+    pub(crate) changes: Effects,
     /// Whether the function has read a clock.
     pub(crate) saw_time: bool,
 }
@@ -18,7 +31,7 @@ pub(crate) struct Executed {
 impl Executed {
     /// A call that is malformed.
     pub(crate) fn invalid() -> Self {
-        Self { answer: Answer::Invalid, log: Bytes::new(), changes: Changes::new(), saw_time: false }
+        Self { answer: Answer::Invalid, log: Bytes::new(), changes: Effects::default(), saw_time: false }
     }
 }
 
@@ -54,7 +67,8 @@ pub(crate) fn execute_as(
         Ok(Output::Bytes(text)) => Answer::Value(Value::from_text(text).to_bytes().into()),
         Err(error) => Answer::Failed(error.to_bytes().into()),
     };
-    Executed { answer, log: called.log.into(), changes: called.changes, saw_time: called.saw_time }
+    let changes = Effects { entries: called.changes, alarms: called.alarms };
+    Executed { answer, log: called.log.into(), changes, saw_time: called.saw_time }
 }
 
 pub(crate) fn limits_of(limits: &FunctionLimits) -> quorate_wasm::CallLimits {

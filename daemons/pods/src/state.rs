@@ -1,15 +1,18 @@
 //! The service around a module with state. It alone decides whether a call happened and which version runs.
 //!
-//! `calls` executes each call once, `releases` changes the version, and `restore` replaces the state by a saved one. `modules`
-//! loads the code, and `books` says where everything is in the pages. The module is a part of the state, so a replica that restarts executes each
-//! operation with the module that was current then, and with the version of this service that was: `first` has version 0.
+//! `calls` executes each call once, `alarms` rings each alarm once, `releases` changes the version, and `restore` replaces the
+//! state by a saved one. `modules` loads the code, and `books` and `schedule` say where everything is in the pages. The module is a
+//! part of the state, so a replica that restarts executes each operation with the module that was current then, and with the
+//! version of this service that was: `first` has version 0.
 
+mod alarms;
 mod books;
 mod calls;
 mod first;
 mod modules;
 mod releases;
 mod restore;
+mod schedule;
 #[cfg(test)]
 mod tests;
 
@@ -22,7 +25,7 @@ use first::First;
 use quorate_formats::{
     encoding::Encoded,
     environment::{EnvironmentKey, StateKey},
-    state::{Order, Reply, Status},
+    state::{Order, RULES_OF_ALARMS, Reply, Staged, Status},
 };
 use quorate_pbft::{Context, Sequence, State};
 use quorate_wasm::Module;
@@ -77,17 +80,24 @@ impl StateModule {
         if context.version == 0 {
             return First(self).execute(context, order, state);
         }
-        let Some(order) = Order::from_slice(order) else { return (Reply::Invalid.to_bytes(), Bytes::new()) };
+        let Some(order) = decoded(context, order) else { return (Reply::Invalid.to_bytes(), Bytes::new()) };
         let mut books = Books::of(state);
         books.advance(context);
         let (reply, log) = match order {
             Order::Call(call) => self.call(context, &call, &mut books, state),
             Order::Install(install) => (self.install(context, &install, &mut books, state), Bytes::new()),
             Order::Tidy => (restore::tidy(&mut books, state), Bytes::new()),
-            Order::Stage(part) => (restore::stage(part, &mut books, state), Bytes::new()),
+            Order::Stage(part) => (restore::stage(part, Vec::new(), &mut books, state), Bytes::new()),
+            Order::StageAlarms((upload, alarms)) => (
+                restore::stage(Staged { upload, ..Staged::default() }, alarms, &mut books, state),
+                Bytes::new(),
+            ),
+            Order::Ring => self.ring(context, &mut books, state),
             Order::Switch(switch) => (self.switch(context, &switch, &mut books, state), Bytes::new()),
             Order::Upload(part) => (modules::upload(&part, &books, state), Bytes::new()),
-            Order::Try(_) | Order::Status | Order::List(_) => self.look(context, &order, &books, state),
+            Order::Try(_) | Order::Status | Order::List(_) | Order::Alarms(_) => {
+                self.look(context, &order, &books, state)
+            }
         };
         books.write(state);
         self.size.note(context, books.status());
@@ -101,7 +111,7 @@ impl StateModule {
         }
         let books = Books::of(state);
         self.size.note(context, books.status());
-        let (reply, log) = match Order::from_slice(order) {
+        let (reply, log) = match decoded(context, order) {
             Some(order) => self.look(context, &order, &books, state),
             None => (Reply::Invalid, Bytes::new()),
         };
@@ -113,11 +123,16 @@ impl StateModule {
             Order::Call(call) => return self.read_call(context, call, books, state),
             Order::Try(install) => self.try_install(context, install, books, state),
             Order::Status => Reply::Done(books.status()),
-            Order::List(_) if books.is_waiting => Reply::Closed,
+            Order::List(_) | Order::Alarms(_) if books.is_waiting => Reply::Closed,
             Order::List(from) => Reply::Entries(books.live.list(state, from)),
-            Order::Install(_) | Order::Tidy | Order::Stage(_) | Order::Switch(_) | Order::Upload(_) => {
-                Reply::NeedsOrder(false)
-            }
+            Order::Alarms(from) => self.alarms(from, books, state),
+            Order::Install(_)
+            | Order::Tidy
+            | Order::Stage(_)
+            | Order::StageAlarms(_)
+            | Order::Switch(_)
+            | Order::Upload(_)
+            | Order::Ring => Reply::NeedsOrder(false),
         };
         (reply, Bytes::new())
     }
@@ -126,4 +141,10 @@ impl StateModule {
     pub(crate) fn migrate(state: &mut State) {
         Books::of_first(state).write(state);
     }
+}
+
+/// An order, if the agreed version of the service knows it.
+fn decoded(context: &Context, order: &[u8]) -> Option<Order> {
+    let is_later = |order: &Order| matches!(order, Order::Ring | Order::Alarms(_) | Order::StageAlarms(_));
+    Order::from_slice(order).filter(|order| context.version >= RULES_OF_ALARMS || !is_later(order))
 }

@@ -130,7 +130,7 @@ async fn serve_with(
         };
         keepers.open(&send).await;
         send(&FromPod::Ready);
-        tokio::join!(reporting, keepers.keep_up());
+        tokio::join!(reporting, keepers.keep_up(), keepers.ring_alarms());
     };
     tokio::select! {
         served = server => served.map_err(WorkerError::Server),

@@ -29,6 +29,8 @@ pub(super) enum Event {
     Down { worker: WorkerId },
     /// A worker sent outcomes.
     Outcomes { worker: WorkerId, outcomes: Vec<proto::Outcome> },
+    /// A set's function has written to its log when an alarm called it.
+    AlarmLog { set: Arc<str>, log: proto::AlarmLog },
     /// The complete list of sets.
     Sets(Vec<SetRecord>),
     /// A set is new or has changed.
@@ -58,7 +60,7 @@ pub(super) struct PlannedRun {
     pub(super) deadline_ms: u64,
     pub(super) progress_writer: ProgressWriter,
     pub(super) memory: MemoryPart,
-    pub(super) room: Capacity,
+    pub(super) capacity: Capacity,
 }
 
 /// A request's record, its message and the gateway that waits for the outcome.

@@ -196,6 +196,7 @@ impl EventLoop {
                     self.on_outcome(now, worker, outcome);
                 }
             }
+            Event::AlarmLog { set, log } => self.on_alarm_log(&set, &log),
             Event::Sets(records) => self.on_sets(records),
             Event::Set(record) => self.on_set(*record),
             Event::NoSet(name) => self.on_no_set(&name),
@@ -327,11 +328,11 @@ impl EventLoop {
         let inbound = Arc::clone(&self.context.inbound);
         // Formatting large numbers and receipts takes long and must not delay the event loop.
         self.tasks.spawn(async move {
-            let PlannedRun { ticket, work, accepted, progress_writer, room, memory, .. } = running;
+            let PlannedRun { ticket, work, accepted, progress_writer, capacity, memory, .. } = running;
             progress_writer.end(inbound.engine().store(), ticket.id).await;
             inbound.finish(&ticket, work, accepted, result).await;
             // The run's capacity is only released now.
-            drop((room, memory));
+            drop((capacity, memory));
         });
     }
 

@@ -136,13 +136,13 @@ impl Inbound {
             // Nobody else takes permits, so this waits for one at most.
             let free =
                 u32::try_from(self.messages.available_permits().clamp(1, batch)).expect("a small number");
-            let Ok(mut room) = Arc::clone(&self.messages).acquire_many_owned(free).await else { return };
-            match self.leases.queue().receive(room.num_permits(), self.leases.lease(), POLL).await {
+            let Ok(mut permits) = Arc::clone(&self.messages).acquire_many_owned(free).await else { return };
+            match self.leases.queue().receive(permits.num_permits(), self.leases.lease(), POLL).await {
                 Ok(messages) if messages.is_empty() => {}
                 Ok(messages) => {
                     // The next batch is received while this one is planned.
                     let this = Arc::clone(&self);
-                    let batch = messages.into_iter().zip(std::iter::from_fn(|| room.split(1))).collect();
+                    let batch = messages.into_iter().zip(std::iter::from_fn(|| permits.split(1))).collect();
                     tokio::spawn(async move { this.admit(batch).await });
                 }
                 Err(error) => {
@@ -246,9 +246,9 @@ impl Inbound {
         ticket: &Ticket,
         is_again: bool,
         record: Record,
-        room: Capacity,
+        capacity: Capacity,
     ) -> Option<PlannedRun> {
-        let started = self.plan_or_fail(ticket, is_again, record, room).await;
+        let started = self.plan_or_fail(ticket, is_again, record, capacity).await;
         if started.is_none() && is_again {
             progress::forget(self.engine.store(), ticket.id).await;
         }
@@ -260,7 +260,7 @@ impl Inbound {
         ticket: &Ticket,
         is_again: bool,
         record: Record,
-        room: Capacity,
+        capacity: Capacity,
     ) -> Option<PlannedRun> {
         // If the clock was set back since the platform's former start, the request was accepted in the future.
         let now = self.engine.records().now_ms().max(record.accepted_ms);
@@ -300,10 +300,10 @@ impl Inbound {
                     accepted,
                     deadline,
                     deadline_ms: record.deadline_ms,
-                    room,
+                    capacity,
                 });
             }
-            (Ok(work), Some(failure)) => self.finish_aside(ticket, work, accepted, failure, room),
+            (Ok(work), Some(failure)) => self.finish_aside(ticket, work, accepted, failure, capacity),
             // The limits have changed since another scheduler began it.
             (Err(cause), _) if is_again && record.request.uses_state() => {
                 self.conclude_unplanned(

@@ -114,7 +114,10 @@ async fn live(
         loop {
             match outcomes.message().await {
                 Ok(Some(response)) => {
-                    let event = Event::Outcomes { worker, outcomes: response.outcomes };
+                    let event = match response.alarm_log {
+                        Some(log) => Event::AlarmLog { set: Arc::clone(set), log },
+                        None => Event::Outcomes { worker, outcomes: response.outcomes },
+                    };
                     if events.send(event).await.is_err() {
                         return tonic::Status::cancelled("the scheduler is shutting down");
                     }

@@ -173,7 +173,8 @@ impl Platform {
                     result: Some(proto::outcome::Result::Value(one.clone().into())),
                     ..proto::Outcome::default()
                 });
-                let _ = answers.send(Ok(InvokeResponse { outcomes: outcomes.collect() })).await;
+                let _ =
+                    answers.send(Ok(InvokeResponse { outcomes: outcomes.collect(), alarm_log: None })).await;
             }
         };
         self.scripted_worker(function, Scripted(slow)).await

@@ -1,7 +1,7 @@
 //! Calls a function.
 
 use crate::{
-    entries::{Changes, Overlay, Surroundings},
+    entries::{AlarmChanges, Changes, Overlay, Surroundings},
     error::CallError,
     host::{Host, LOG_BYTES_MAX, Stop},
     limits::CallLimits,
@@ -15,6 +15,9 @@ use wasmi::Val;
 
 /// The function that initialises a module. It runs before each call, or once before the snapshot.
 pub(crate) const INITIALIZE: &str = "_initialize";
+
+/// The function that an alarm calls.
+pub const ALARM: &str = "_alarm";
 
 /// What an engine is asked to run.
 pub(crate) struct Entry<'a> {
@@ -67,8 +70,18 @@ pub struct Call {
     pub log: Vec<u8>,
     /// What it changed in the state of its module; nothing if it failed.
     pub changes: Changes,
+    /// The alarms that it set and deleted; none if it failed.
+    pub alarms: AlarmChanges,
     /// Whether it has read a clock.
     pub saw_time: bool,
+}
+
+impl Call {
+    /// A call that has not begun.
+    fn refused(error: CallError) -> Self {
+        let (log, changes, alarms) = Default::default();
+        Self { outcome: Err(error), fuel: 0, log, changes, alarms, saw_time: false }
+    }
 }
 
 impl Module {
@@ -94,14 +107,31 @@ impl Module {
         limits: &CallLimits,
         around: Surroundings,
     ) -> Call {
-        let operands = match operands(self, export, input, limits) {
-            Ok(operands) => operands,
-            Err(error) => {
-                let (log, changes) = Default::default();
-                return Call { outcome: Err(error), fuel: 0, log, changes, saw_time: false };
-            }
-        };
-        let returns_number = !matches!(self.exports().get(export), Some(Signature::Bytes));
+        match operands(self, export, input, limits) {
+            Ok(operands) => self.enter(world, export, (input, &operands), limits, around),
+            Err(error) => Call::refused(error),
+        }
+    }
+
+    /// Calls `_alarm` with the name of an alarm as its input.
+    #[must_use]
+    pub fn ring(&self, world: &World, name: &str, limits: &CallLimits, around: Surroundings) -> Call {
+        if !self.has_alarm() {
+            return Call::refused(CallError::UnknownFunction);
+        }
+        self.enter(world, ALARM, (Input::Bytes(name.as_bytes()), &[]), limits, around)
+    }
+
+    fn enter(
+        &self,
+        world: &World,
+        export: &str,
+        (input, operands): (Input<'_>, &[Val]),
+        limits: &CallLimits,
+        around: Surroundings,
+    ) -> Call {
+        let returns_number =
+            self.exports().get(export).is_some_and(|signature| *signature != Signature::Bytes);
         let (lines, bytes, output) = match input {
             Input::Numbers(_) => (&[][..], &[][..], 0),
             Input::Bytes(bytes) => (&[][..], bytes, limits.output),
@@ -118,7 +148,7 @@ impl Module {
                 (bytes.to_vec(), export == START, Overlay::new(around));
             host
         };
-        let entry = Entry { initializes: self.initializes, export, operands: &operands, returns_number };
+        let entry = Entry { initializes: self.initializes, export, operands, returns_number };
         let (outcome, mut host) = self.run(&entry, around, host);
         let outcome = match outcome {
             // The function can end between two checks.
@@ -134,8 +164,9 @@ impl Module {
             if matches!(outcome, Err(CallError::OutOfFuel { .. })) { limits.fuel } else { host.used() };
         let Host { mut log, state, saw_time, .. } = host;
         log.drain(..log.len().saturating_sub(LOG_BYTES_MAX));
-        let changes = if outcome.is_ok() { state.changes } else { Changes::new() };
-        Call { outcome, fuel, log, changes, saw_time }
+        let (changes, alarms) =
+            if outcome.is_ok() { (state.changes, state.alarms) } else { Default::default() };
+        Call { outcome, fuel, log, changes, alarms, saw_time }
     }
 
     /// Runs a call as machine code if that is ready and decides it, and otherwise in the interpreter.

@@ -1,4 +1,4 @@
-//! State that outlives calls: a sorted map of bytes, and the changes that a call makes to it.
+//! State that outlives calls: a sorted map of bytes and alarms, and the changes that a call makes to it.
 
 use std::{
     borrow::Cow,
@@ -13,13 +13,21 @@ pub const KEY_BYTES_MAX: usize = 1024;
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
 /// The most bytes of keys and values that a call can set.
 pub const CHANGES_BYTES_MAX: usize = 4 << 20;
+/// The longest name of an alarm.
+pub const ALARM_BYTES_MAX: usize = 1000;
 
-/// The entries as they were before a call.
+/// The entries and alarms as they were before a call.
 pub trait Entries: fmt::Debug + Send + Sync {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> Option<Cow<'_, [u8]>>;
     /// The first key after this one, which need not exist.
     fn next(&self, key: &[u8]) -> Option<Cow<'_, [u8]>>;
+    /// The last key before this one, which need not exist. For the empty key, it is the last one of all.
+    fn previous(&self, key: &[u8]) -> Option<Cow<'_, [u8]>>;
+    /// The time of an alarm, in milliseconds since 1970.
+    fn alarm(&self, _name: &str) -> Option<u64> {
+        None
+    }
 }
 
 impl Entries for BTreeMap<Vec<u8>, Vec<u8>> {
@@ -28,13 +36,36 @@ impl Entries for BTreeMap<Vec<u8>, Vec<u8>> {
     }
 
     fn next(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        let mut behind = self.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded));
-        behind.next().map(|(key, _)| key.into())
+        self.range::<[u8], _>(behind(key)).next().map(|(key, _)| key.into())
     }
+
+    fn previous(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
+        self.range::<[u8], _>(before(key)).next_back().map(|(key, _)| key.into())
+    }
+}
+
+type Keys<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+const fn behind(key: &[u8]) -> Keys<'_> {
+    (Bound::Excluded(key), Bound::Unbounded)
+}
+
+const fn before(key: &[u8]) -> Keys<'_> {
+    (Bound::Unbounded, if key.is_empty() { Bound::Unbounded } else { Bound::Excluded(key) })
 }
 
 /// What a call changes: new values by key, and `None` for entries to be removed.
 pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
+/// The alarms that a call sets, with their times in milliseconds since 1970, and `None` for those that it deletes.
+pub type AlarmChanges = BTreeMap<String, Option<u64>>;
+
+/// Where a function looks for the neighbour of a key.
+#[derive(Clone, Copy)]
+pub(crate) enum Direction {
+    Next,
+    Previous,
+}
 
 /// What a call knows besides its input.
 #[derive(Debug, Default)]
@@ -52,12 +83,14 @@ pub struct Surroundings {
 pub(crate) struct Overlay {
     pub(crate) around: Surroundings,
     pub(crate) changes: Changes,
+    pub(crate) alarms: AlarmChanges,
     /// The length of everything that the call has set.
     pub(crate) bytes: usize,
     /// The keys to which `changes` gives a value.
     written: BTreeSet<Vec<u8>>,
-    /// For some former entries that were changed, the next one that had not been changed when `next` passed them.
-    jumps: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// For each direction and some former entries that were changed, the nearest one that had not been changed when a search
+    /// passed them.
+    jumps: [BTreeMap<Vec<u8>, Option<Vec<u8>>>; 2],
 }
 
 impl Overlay {
@@ -81,22 +114,34 @@ impl Overlay {
         self.changes.insert(key, value);
     }
 
-    /// The first key after this one, and how many lookups that took. It jumps over changed entries that it has passed
+    pub(crate) fn alarm(&self, name: &str) -> Option<u64> {
+        self.alarms.get(name).copied().unwrap_or_else(|| self.around.entries.as_ref()?.alarm(name))
+    }
+
+    /// The nearest key in a direction, and how many lookups that took. It jumps over changed entries that it has passed
     /// before, so a call can take and delete the first entry again and again.
-    pub(crate) fn next(&mut self, key: &[u8]) -> (Option<Vec<u8>>, u64) {
-        let after = |key: &[u8]| Some(self.around.entries.as_ref()?.next(key)?.into_owned());
-        let (mut kept, mut passed) = (after(key), Vec::new());
+    pub(crate) fn neighbour(&mut self, key: &[u8], direction: Direction) -> (Option<Vec<u8>>, u64) {
+        let (entries, jumps) = (self.around.entries.as_ref(), &mut self.jumps[direction as usize]);
+        let beside = |key: &[u8]| match direction {
+            Direction::Next => entries?.next(key).map(Cow::into_owned),
+            Direction::Previous => entries?.previous(key).map(Cow::into_owned),
+        };
+        let (mut kept, mut passed) = (beside(key), Vec::new());
         while let Some(changed) = kept.take_if(|kept| self.changes.contains_key(kept)) {
-            kept = self.jumps.get(&changed).cloned().unwrap_or_else(|| after(&changed));
+            kept = jumps.get(&changed).cloned().unwrap_or_else(|| beside(&changed));
             passed.push(changed);
         }
         let lookups = 1 + passed.len() as u64;
-        self.jumps.extend(passed.into_iter().map(|changed| (changed, kept.clone())));
-        let new = self.written.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next().cloned();
-        (kept.into_iter().chain(new).min(), lookups)
+        jumps.extend(passed.into_iter().map(|changed| (changed, kept.clone())));
+        let new = |keys| self.written.range::<[u8], _>(keys).cloned();
+        let nearest = match direction {
+            Direction::Next => kept.into_iter().chain(new(behind(key)).next()).min(),
+            Direction::Previous => kept.into_iter().chain(new(before(key)).next_back()).max(),
+        };
+        (nearest, lookups)
     }
 
-    /// Like [`next`](Self::next), with the lookups that the first rule charges.
+    /// The next key, with the lookups that the first rule charges.
     pub(crate) fn next_by_steps(&self, key: &[u8]) -> (Option<Vec<u8>>, u64) {
         let mut looked_at = 1;
         let (mut from, mut kept) = (Cow::Borrowed(key), None);
@@ -108,8 +153,8 @@ impl Overlay {
             looked_at += 1;
             from = next;
         }
-        let behind = self.changes.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded));
-        let new = behind.inspect(|_| looked_at += 1).find(|(_, value)| value.is_some());
+        let changed = self.changes.range::<[u8], _>(behind(key));
+        let new = changed.inspect(|_| looked_at += 1).find(|(_, value)| value.is_some());
         let new = new.map(|(key, _)| key.clone());
         (kept.into_iter().chain(new).min(), looked_at)
     }

@@ -80,6 +80,9 @@ pub enum ModuleError {
         /// The reason.
         detail: String,
     },
+    /// The module sets alarms, but does not export the function that they call.
+    #[error("the module sets alarms, so it has to export a function `_alarm` without parameters and result")]
+    NoAlarm,
 }
 
 impl ModuleError {
@@ -97,6 +100,7 @@ impl ModuleError {
             Self::NoFunction { .. } => "no-function",
             Self::TooComplex { .. } => "module-too-complex",
             Self::Snapshot { .. } => "no-snapshot",
+            Self::NoAlarm => "no-alarm",
         }
     }
 }

@@ -27,6 +27,16 @@ const OF_STATE: &[Definition] = &[
     ("request", "ii:i", state::request),
 ];
 
+/// These are imports of state, too, which replicas with an earlier version of their service lack.
+const OF_LATER_STATE: &[Definition] = &[
+    ("previous", "iiii:i", state::previous),
+    (SET_ALARM, "iiI", state::set_alarm),
+    ("get_alarm", "iii:i", state::get_alarm),
+    ("delete_alarm", "ii:i", state::delete_alarm),
+];
+
+pub(crate) const SET_ALARM: &str = "set_alarm";
+
 /// A function that a module can import.
 #[derive(Clone, Copy)]
 pub(crate) struct Import {
@@ -39,7 +49,8 @@ impl Import {
         let of = |module, all: &'static [Definition]| {
             all.iter().map(move |definition| Self { module, definition })
         };
-        of(host::MODULE, OF_BYTES).chain(of(host::MODULE, OF_STATE)).chain(of(wasi::MODULE, wasi::IMPORTS))
+        let own = [OF_BYTES, OF_STATE, OF_LATER_STATE].into_iter().flat_map(move |all| of(host::MODULE, all));
+        own.chain(of(wasi::MODULE, wasi::IMPORTS))
     }
 
     pub(crate) fn find(module: &str, name: &str) -> Option<Self> {
@@ -59,7 +70,15 @@ impl Import {
     }
 
     pub(crate) fn is_of_state(self) -> bool {
-        self.module == host::MODULE && OF_STATE.iter().any(|(name, ..)| *name == self.name())
+        self.is_among(OF_STATE) || self.is_later()
+    }
+
+    pub(crate) fn is_later(self) -> bool {
+        self.is_among(OF_LATER_STATE)
+    }
+
+    fn is_among(self, own: &[Definition]) -> bool {
+        self.module == host::MODULE && own.iter().any(|(name, ..)| *name == self.name())
     }
 
     /// Calls it. The result means nothing if its type has none.

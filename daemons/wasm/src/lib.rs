@@ -35,8 +35,17 @@
 //! | `set(key: i32, length: i32, value: i32, length: i32)` | sets the value of a key |
 //! | `delete(key: i32, length: i32) -> i32` | removes an entry; returns whether there was one |
 //! | `next(key: i32, length: i32, to: i32, capacity: i32) -> i32` | copies the first key after another one |
+//! | `previous(key: i32, length: i32, to: i32, capacity: i32) -> i32` | copies the last key before another one |
 //! | `caller(to: i32, capacity: i32) -> i32` | copies the name of who made the request |
 //! | `request(to: i32, capacity: i32) -> i32` | copies the id of the request |
+//!
+//! It can also set alarms, each of which lets the platform call its export `_alarm` once ([`Module::ring`]):
+//!
+//! | import | what it does |
+//! | --- | --- |
+//! | `set_alarm(name: i32, length: i32, at_ms: i64)` | sets or moves an alarm; a time in the past means now |
+//! | `get_alarm(name: i32, length: i32, to: i32) -> i32` | copies the eight bytes of its time; returns whether it is set |
+//! | `delete_alarm(name: i32, length: i32) -> i32` | removes an alarm; returns whether there was one |
 //!
 //! Modules can also import `wasi_snapshot_preview1`. A program (a module with `_start`) is a function from bytes to
 //! bytes: it reads standard input and writes standard output. The clock and the random numbers of a call come from its
@@ -78,8 +87,11 @@ mod state;
 mod wasi;
 mod world;
 
-pub use call::{Call, Input, Output};
-pub use entries::{CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundings, VALUE_BYTES_MAX};
+pub use call::{ALARM, Call, Input, Output};
+pub use entries::{
+    ALARM_BYTES_MAX, AlarmChanges, CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundings,
+    VALUE_BYTES_MAX,
+};
 pub use error::{CallError, ModuleError, Trap};
 pub use limits::{CallLimits, MODULE_BYTES_MAX};
 pub use module::{Module, check_file};

@@ -3,11 +3,11 @@
 #[cfg(feature = "compiler")]
 use crate::compiler::Compiler;
 use crate::{
-    call::INITIALIZE,
+    call::{ALARM, INITIALIZE},
     complexity,
     error::ModuleError,
     features, host,
-    imports::Import,
+    imports::{Import, SET_ALARM},
     interpreter::{Interpreter, has_state},
     limits::MODULE_BYTES_MAX,
     meter::meter,
@@ -34,6 +34,7 @@ pub struct Module {
     pub(crate) has_state: bool,
     /// Whether each call begins with `_initialize`.
     pub(crate) initializes: bool,
+    has_alarm: bool,
     exports: BTreeMap<String, Signature>,
     memory_bytes: u64,
     digest: [u8; 32],
@@ -68,6 +69,10 @@ impl Module {
         let exports = exports(&interpreter.module)?;
         let has =
             |name| matches!(interpreter.module.get_export(name), Some(ExternType::Func(ty)) if is_bare(&ty));
+        let has_alarm = has(ALARM);
+        if !has_alarm && imported(&interpreter.module).any(|import| import.name() == SET_ALARM) {
+            return Err(ModuleError::NoAlarm);
+        }
         let mut initializes = has(INITIALIZE) && !exports.contains_key(wasi::START);
         if let Some(metered) = metered.as_mut().filter(|_| has(SNAPSHOT)) {
             metered.bytes = snapshot::take(metered, has(INITIALIZE))?;
@@ -84,6 +89,7 @@ impl Module {
             compiler: metered.and_then(Compiler::new),
             has_state: has_state(bytes),
             initializes,
+            has_alarm,
             exports,
             memory_bytes: memory.map_or(0, |memory| memory.initial * PAGE_BYTES) + table_bytes,
             digest: Sha256::digest(bytes).into(),
@@ -140,6 +146,18 @@ impl Module {
     #[must_use]
     pub fn keeps_state(&self) -> bool {
         keeps_state(&self.interpreter.module)
+    }
+
+    /// Whether it exports `_alarm`, which [`ring`](Self::ring) calls.
+    #[must_use]
+    pub const fn has_alarm(&self) -> bool {
+        self.has_alarm
+    }
+
+    /// Whether it imports `previous` or a function of alarms, which earlier builds refuse.
+    #[must_use]
+    pub fn has_later_imports(&self) -> bool {
+        imported(&self.interpreter.module).any(Import::is_later)
     }
 
     /// Whether its functions may read environment variables.
@@ -252,11 +270,12 @@ fn is_for_wasi(module: &wasmi::Module) -> bool {
     module.imports().any(|import| import.module() == wasi::MODULE)
 }
 
+fn imported(module: &wasmi::Module) -> impl Iterator<Item = Import> {
+    module.imports().filter_map(|import| Import::find(import.module(), import.name()))
+}
+
 fn keeps_state(module: &wasmi::Module) -> bool {
-    module
-        .imports()
-        .filter_map(|import| Import::find(import.module(), import.name()))
-        .any(Import::is_of_state)
+    imported(module).any(Import::is_of_state)
 }
 
 fn is_bare(ty: &wasmi::FuncType) -> bool {
@@ -279,7 +298,7 @@ fn exports(module: &wasmi::Module) -> Result<BTreeMap<String, Signature>, Module
             Signature::of(ty, is_measure).filter(|_| !export.name().starts_with('_'))
         {
             exports.insert(export.name().to_owned(), signature);
-        } else if !(is_bare(ty) && [INITIALIZE, SNAPSHOT].contains(&export.name())) {
+        } else if !(is_bare(ty) && [INITIALIZE, SNAPSHOT, ALARM].contains(&export.name())) {
             others.push(format!("`{}{}`", export.name(), described(ty)));
         }
     }

@@ -71,8 +71,10 @@ pub(crate) enum Work {
     Found(u64),
     /// Sets or deletes an entry, which the replicas have to hash and to store.
     Change { key: u64, value: u64 },
-    /// Finds the key after another one.
+    /// Finds the key beside another one.
     Next { key: u64, lookups: u64 },
+    /// Sets or deletes an alarm, which the replicas keep by its name and by its time.
+    Alarm { name: u64 },
 }
 
 fn first_price(work: Work) -> u64 {
@@ -82,6 +84,7 @@ fn first_price(work: Work) -> u64 {
         Work::Random(bytes) => (0, 32 * bytes),
         Work::Get { capacity, .. } => (2_000, capacity.min(VALUE_BYTES_MAX as u64)),
         Work::Change { value, .. } => (20_000, value),
+        Work::Alarm { .. } => return second_price(work),
         Work::Next { lookups, .. } => (2_000 * lookups, KEY_BYTES_MAX as u64),
     };
     32 + more + bytes / 64
@@ -99,6 +102,7 @@ fn second_price(work: Work) -> u64 {
         Work::Found(bytes) => bytes,
         Work::Change { key, value } => 20_000 + 4 * key + value,
         Work::Next { key, lookups } => lookups * (LOOKUP + 4 * key),
+        Work::Alarm { name } => 60_000 + 12 * name,
     }
 }
 

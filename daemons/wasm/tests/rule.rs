@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// A module with all that the bodies of these tests use.
 fn with(body: &str) -> Engines {
     let import = |module: &str, name: &str, parameters: &str| {
-        let result = if matches!(name, "set" | "output") { "" } else { "(result i32)" };
+        let result = if matches!(name, "set" | "output" | "set_alarm") { "" } else { "(result i32)" };
         format!(r#"(import "{module}" "{name}" (func ${name} (param {parameters}) {result}))"#)
     };
     let (two, four, wasi) = ("i32 i32", "i32 i32 i32 i32", "wasi_snapshot_preview1");
@@ -21,6 +21,10 @@ fn with(body: &str) -> Engines {
         ("quorate", "set", four),
         ("quorate", "delete", two),
         ("quorate", "next", four),
+        ("quorate", "previous", four),
+        ("quorate", "set_alarm", "i32 i32 i64"),
+        ("quorate", "get_alarm", "i32 i32 i32"),
+        ("quorate", "delete_alarm", two),
         (wasi, "random_get", two),
         (wasi, "environ_get", two),
         (wasi, "clock_time_get", "i32 i64 i32"),
@@ -29,7 +33,7 @@ fn with(body: &str) -> Engines {
     let imports = imports.map(|(module, name, parameters)| import(module, name, parameters)).concat();
     Engines::of(&format!(
         r#"(module {imports} (memory (export "memory") 1 30) (table 10 funcref) (data (i32.const 0) "key")
-            (func $leaf (local i64 i64 i64 i64 i64 i64 i64 i64)) (func $f (export "f") {body}))"#
+            (func $leaf (local i64 i64 i64 i64 i64 i64 i64 i64)) (func (export "_alarm")) (func $f (export "f") {body}))"#
     ))
 }
 
@@ -57,6 +61,10 @@ fn instructions_and_imports_have_their_prices() {
         (format!("(drop (call $next {zero} (i32.const 3) {zero} {many}))"), 10_017),
         (format!("(call $set {zero} (i32.const 3) {zero} {many})"), 20_417),
         (format!("(drop (call $delete {zero} (i32.const 3)))"), 20_015),
+        (format!("(drop (call $previous {zero} (i32.const 3) {zero} {many}))"), 10_017),
+        (format!("(call $set_alarm {zero} (i32.const 3) (i64.const 0))"), 60_040),
+        (format!("(drop (call $get_alarm {zero} (i32.const 3) {zero}))"), 10_016),
+        (format!("(drop (call $delete_alarm {zero} (i32.const 3)))"), 60_039),
     ] {
         let module = with(&body);
         let call = module.call(&[], &CallLimits { fuel, ..CallLimits::default() });

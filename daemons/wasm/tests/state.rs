@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use quorate_wasm::{
-    Call, CallError, CallLimits, Changes, Entries, Input, Module, Output, Surroundings, World,
+    Call, CallError, CallLimits, Changes, Entries, Input, Module, ModuleError, Output, Surroundings, World,
 };
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ const SCRIPTED: &str = r#"(module
     (import "quorate" "set" (func $set (param i32 i32 i32 i32)))
     (import "quorate" "delete" (func $delete (param i32 i32) (result i32)))
     (import "quorate" "next" (func $next (param i32 i32 i32 i32) (result i32)))
+    (import "quorate" "previous" (func $previous (param i32 i32 i32 i32) (result i32)))
     (import "quorate" "caller" (func $caller (param i32 i32) (result i32)))
     (memory (export "memory") 2)
     (func $answer (param $length i32)
@@ -34,6 +35,10 @@ const SCRIPTED: &str = r#"(module
                 (call $answer (call $get (local.get $key) (local.get $length) (i32.const 65536) (i32.const 99)))))
             (if (i32.eq (local.get $command) (i32.const 110)) (then ;; n
                 (call $answer (call $next (local.get $key) (local.get $length) (i32.const 65536) (i32.const 99)))))
+            (if (i32.eq (local.get $command) (i32.const 112)) (then ;; p
+                (call $answer (call $previous (local.get $key) (local.get $length) (i32.const 65536) (i32.const 99)))))
+            (if (i32.eq (local.get $command) (i32.const 108)) (then ;; l
+                (call $answer (call $previous (local.get $key) (i32.const 0) (i32.const 65536) (i32.const 99)))))
             (if (i32.eq (local.get $command) (i32.const 99)) (then ;; c
                 (call $answer (call $caller (i32.const 65536) (i32.const 99)))))
             (if (i32.eq (local.get $command) (i32.const 115)) (then ;; s
@@ -82,6 +87,8 @@ fn expected(state: &mut State, commands: &[(u8, Vec<u8>)]) -> Vec<u8> {
         match command {
             b'g' => answer(state.get(key).map(Vec::as_slice)),
             b'n' => answer(Entries::next(state, key).as_deref()),
+            b'p' => answer(state.keys().rfind(|other| *other < key).map(Vec::as_slice)),
+            b'l' => answer(state.keys().next_back().map(Vec::as_slice)),
             b's' => _ = state.insert(key.clone(), key.clone()),
             b'd' => _ = state.remove(key),
             _ => answer(Some(b"ada")),
@@ -96,7 +103,7 @@ proptest! {
     #[test]
     fn a_call_sees_its_own_changes_and_leaves_them_only_if_it_succeeds(
         before in prop::collection::btree_map("[a-d]{1,2}", "[x-z]{0,3}", 0..9),
-        commands in prop::collection::vec((prop::sample::select(b"gnsdc".to_vec()), "[a-d]{1,2}"), 0..20),
+        commands in prop::collection::vec((prop::sample::select(b"gnplsdc".to_vec()), "[a-d]{1,2}"), 0..20),
     ) {
         let module = module(SCRIPTED);
         prop_assert!(module.keeps_state());
@@ -135,4 +142,66 @@ fn keys_values_and_changes_have_limits() {
     assert_eq!(writes(1025, 1, 1), Err(CallError::KeyLength { bytes: 1025 }));
     assert_eq!(writes(1, (1 << 20) + 1, 1), Err(CallError::ValueTooLarge { limit: 1 << 20 }));
     assert_eq!(writes(1, 1 << 20, 4), Err(CallError::ChangesTooLarge { limit: 4 << 20 }));
+}
+
+#[test]
+fn taking_the_last_entry_again_and_again_costs_the_same_each_time() {
+    let fuel = |count: u16| {
+        let state: State = (0..count).map(|key| (key.to_be_bytes().into(), Vec::new())).collect();
+        let keys: Vec<_> = state.keys().rev().collect();
+        let commands: Vec<_> = keys.iter().flat_map(|key| [(b'l', &[][..]), (b'd', &key[..])]).collect();
+        let called = call(&module(SCRIPTED), &state, &script(&commands));
+        assert_eq!(called.changes.len(), count.into());
+        called.fuel
+    };
+    assert!(fuel(2000) < 21 * fuel(100));
+}
+
+/// A module with a body for `run`, and the name `a` at address 0.
+fn with_alarms(run: &str, more: &str) -> Result<Module, ModuleError> {
+    let text = format!(
+        r#"(module
+            (import "quorate" "output" (func $output (param i32 i32)))
+            (import "quorate" "set_alarm" (func $set (param i32 i32 i64)))
+            (import "quorate" "get_alarm" (func $get (param i32 i32 i32) (result i32)))
+            (import "quorate" "delete_alarm" (func $delete (param i32 i32) (result i32)))
+            (memory (export "memory") 1) (data (i32.const 0) "a\ff")
+            (func (export "run") {run}) {more})"#
+    );
+    Module::new(&wat::parse_str(text).expect("it is valid"))
+}
+
+#[test]
+fn a_call_sees_its_own_alarms_and_sets_none_in_the_past() {
+    let run = |body: &str| {
+        let module = with_alarms(body, r#"(func (export "_alarm"))"#).expect("it can be a function");
+        let world = World { time: 5_000_000_000, ..World::default() };
+        module.call_within(&world, "run", Input::Bytes(b""), &CallLimits::default(), Surroundings::default())
+    };
+    let set = |length: u32, at_ms: i64| {
+        format!("(call $set (i32.const 0) (i32.const {length}) (i64.const {at_ms}))")
+    };
+    let get = "(call $output (i32.const 8) (i32.shl (call $get (i32.const 0) (i32.const 1) (i32.const 8)) (i32.const 3)))";
+    let delete = "(drop (call $delete (i32.const 0) (i32.const 1)))";
+    for (asked, at_ms) in [(1 << 40, 1_u64 << 40), (4999, 5000), (-1, 5000)] {
+        let called = run(&(set(1, asked) + get));
+        assert_eq!(called.outcome, Ok(Output::Bytes(at_ms.to_le_bytes().into())));
+        assert_eq!(called.alarms, [("a".into(), Some(at_ms))].into());
+    }
+    assert_eq!(run(&(set(1, 9000) + delete + get)).outcome, Ok(Output::Bytes(Vec::new())));
+    assert!(run(delete).alarms.is_empty() && run(&(set(1, 9000) + "unreachable")).alarms.is_empty());
+    for length in [0, 2, 1001] {
+        assert!(
+            matches!(run(&set(length, 9000)).outcome, Err(CallError::Failed(why)) if why.contains("UTF-8"))
+        );
+    }
+}
+
+#[test]
+fn a_module_with_alarms_has_a_function_that_only_they_call() {
+    assert_eq!(with_alarms("", "").err(), Some(ModuleError::NoAlarm));
+    let module = with_alarms("", r#"(func (export "_alarm"))"#).expect("it can be a function");
+    let limits = CallLimits { input: 1, ..CallLimits::default() };
+    assert_eq!(module.call("_alarm", Input::Bytes(b""), &limits).outcome, Err(CallError::UnknownFunction));
+    assert!(module.ring(&World::default(), "a long name", &limits, Surroundings::default()).outcome.is_ok());
 }

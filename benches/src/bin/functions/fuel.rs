@@ -48,6 +48,7 @@ const WORK: [(&str, &str); 23] = [
     ("`get`, 1 MiB", "(drop (call $get (i32.const 8) (i32.const 5) (local.get $far) (i32.const 0x100000)))"),
     ("`next`", "(drop (call $next (i32.const 0) (i32.const 4) (local.get $far) (i32.const 100)))"),
     ("`set`", "(call $set (i32.const 0) (i32.const 4) (local.get $far) (i32.const 100))"),
+    ("`previous`", "(drop (call $previous (i32.const 0) (i32.const 4) (local.get $far) (i32.const 100)))"),
     ("`delete`", "(drop (call $delete (i32.const 0) (i32.const 4)))"),
 ];
 
@@ -63,7 +64,7 @@ fn module(work: &str) -> Vec<u8> {
             "i32 ".repeat(parameters)
         )
     };
-    let own = [("input", 2), ("get", 4), ("set", 4), ("delete", 2), ("next", 4)];
+    let own = [("input", 2), ("get", 4), ("set", 4), ("delete", 2), ("next", 4), ("previous", 4)];
     let wasi =
         [("fd_write", 4), ("environ_get", 2), ("random_get", 2), ("sched_yield", 0), ("poll_oneoff", 4)];
     let imports = own.map(|(name, count)| import("quorate", name, count)).concat()
@@ -99,6 +100,10 @@ impl Entries for Pages {
 
     fn next(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
         MAP.after(&self.0, key).map(|entry| entry.key().into())
+    }
+
+    fn previous(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
+        MAP.range(&self.0, ..key).next_back().map(|entry| entry.key().into())
     }
 }
 

@@ -1,5 +1,6 @@
-//! The entries of a state as lines of JSON.
+//! The entries and alarms of a state as lines of JSON.
 
+use super::Alarm;
 use crate::{hex, text::utf8};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, Read};
@@ -52,14 +53,47 @@ impl StateEntry {
     }
 }
 
-/// Passes on the key and the value in each line that is not empty.
+/// What a line says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Line {
+    /// A key with its value.
+    Entry(Vec<u8>, Vec<u8>),
+    /// An alarm.
+    Alarm(Alarm),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AlarmLine {
+    alarm: String,
+    at_ms: u64,
+}
+
+impl Line {
+    fn parse(text: &[u8]) -> Option<Self> {
+        if let Some((key, value)) = serde_json::from_slice(text).ok().and_then(StateEntry::bytes) {
+            return Some(Self::Entry(key, value));
+        }
+        let AlarmLine { alarm: name, at_ms } = serde_json::from_slice(text).ok()?;
+        Some(Self::Alarm(Alarm { name, at_ms }))
+    }
+
+    /// The line, with its end.
+    #[must_use]
+    pub fn into_json(self) -> String {
+        let json = match self {
+            Self::Entry(key, value) => serde_json::to_string(&StateEntry::new(&key, &value)),
+            Self::Alarm(Alarm { name, at_ms }) => serde_json::to_string(&AlarmLine { alarm: name, at_ms }),
+        };
+        json.expect("plain data serialises") + "\n"
+    }
+}
+
+/// Passes on each line that is not empty.
 ///
 /// # Errors
-/// When reading fails, a line is no entry, or `each` fails.
-pub fn read_lines(
-    mut input: impl BufRead,
-    mut each: impl FnMut(Vec<u8>, Vec<u8>) -> io::Result<()>,
-) -> io::Result<()> {
+/// When reading fails, a line is neither an entry nor an alarm, or `each` fails.
+pub fn read_lines(mut input: impl BufRead, mut each: impl FnMut(Line) -> io::Result<()>) -> io::Result<()> {
     let mut wide = Vec::new();
     let is_wide = matches!(input.fill_buf()?, [0xff | 0xfe, ..]);
     if is_wide && input.by_ref().take(WIDE_BYTES_MAX).read_to_end(&mut wide)? as u64 == WIDE_BYTES_MAX {
@@ -79,10 +113,9 @@ pub fn read_lines(
         if text.trim_ascii().is_empty() {
             continue;
         }
-        let entry = serde_json::from_slice(&text).ok().and_then(StateEntry::bytes);
         let wrong = || format!("line {number} is no entry such as {{\"key\": \"ada\", \"value\": \"70\"}}");
-        let (key, value) = entry.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, wrong()))?;
-        each(key, value).map_err(|error| io::Error::new(error.kind(), format!("line {number}: {error}")))?;
+        let parsed = Line::parse(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, wrong()))?;
+        each(parsed).map_err(|error| io::Error::new(error.kind(), format!("line {number}: {error}")))?;
     }
     Ok(())
 }

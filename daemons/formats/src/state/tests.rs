@@ -35,6 +35,7 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         is_untidy: false,
         restored: 9,
     };
+    let alarm = Alarm { name: "n".into(), at_ms: 33 };
     let orders = vec![
         Order::Call(Call { id, accepted_ms: 25, attempt: Attempt::Again, content: Some(content) }),
         Order::Install(install.clone()),
@@ -45,6 +46,9 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         Order::Stage(Staged { upload: 26, entries: entries.clone(), answers: vec![(id, kept)] }),
         Order::Switch(Switch { upload: 27, origin: Some(origin), is_forced: false }),
         Order::Upload(ModulePart { module: [31; 32], index: 32, bytes: "p".into() }),
+        Order::Ring,
+        Order::Alarms((alarm.clone(), 34)),
+        Order::StageAlarms((35, vec![alarm.clone()])),
     ];
     let replies = vec![
         Reply::Answered(Answered { fate, head: Some(head), answer: answer.clone() }),
@@ -58,6 +62,13 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         Reply::Refused((status, Refusal::GoesBack(28))),
         Reply::Entries(StateEntries { count: 29, bytes: 30, entries }),
         Reply::Invalid,
+        Reply::Rung(Some(Rung {
+            alarm: alarm.clone(),
+            request: [36; 16],
+            version: 37,
+            error: Some("e".into()),
+        })),
+        Reply::Alarms(Alarms { count: 38, can_ring: true, time_ms: 39, listed: vec![alarm] }),
     ];
     (orders, replies)
 }
@@ -97,17 +108,20 @@ proptest! {
 fn lines_of_entries_can_be_saved_by_any_editor() {
     let read = |file: &[u8]| {
         let mut entries = Vec::new();
-        let each = |key, value| {
-            entries.push((key, value));
+        let each = |line| {
+            entries.push(line);
             Ok(())
         };
         read_lines(file, each).map(|()| entries).map_err(|error| error.to_string())
     };
-    let text = "{\"key\":\"ü\",\"value\":\"1\"}\r\n\n {\"key_hex\":\"ff\",\"value\":\"\"}";
+    let text = "{\"key\":\"ü\",\"value\":\"1\"}\r\n\n {\"key_hex\":\"ff\",\"value\":\"\"}\n{\"alarm\":\"a\",\"at_ms\":7}";
+    let alarm = Line::Alarm(Alarm { name: "a".into(), at_ms: 7 });
+    let lines = vec![Line::Entry("ü".into(), "1".into()), Line::Entry(vec![0xff], Vec::new()), alarm];
+    let written: String = lines.iter().cloned().map(Line::into_json).collect();
     let marked = format!("\u{feff}{text}\n\n");
     let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for file in [text.as_bytes(), marked.as_bytes(), &wide] {
-        assert_eq!(read(file), Ok(vec![("ü".into(), "1".into()), (vec![0xff], Vec::new())]));
+    for file in [text.as_bytes(), marked.as_bytes(), &wide, written.as_bytes()] {
+        assert_eq!(read(file), Ok(lines.clone()));
     }
     assert!(read(b"\n{\"key\":\"a\"}").is_err_and(|error| error.starts_with("line 2 is no entry")));
 }

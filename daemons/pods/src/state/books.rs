@@ -1,24 +1,25 @@
 //! Where everything is in the pages of a state, and how answers are kept.
 //!
-//! A state has two *sides*, each with entries and answers. One is live, and a restore fills the other one.
+//! A state has two *sides*, each with entries, alarms and answers. One is live, and a restore fills the other one.
 //!
 //! Answers are kept in the order of their calls. The oldest leave when their time has passed, or when there is no room. Long
 //! ones may fill only half of the room, and leave earlier than the fate of their calls. Time passes only by small steps, so
 //! a jump of the clocks removes nothing.
 
-use super::first;
+use super::{first, schedule::Schedule};
+use crate::call::Effects;
 use bytes::Bytes;
 use quorate_formats::{
     encoded,
     encoding::Encoded,
     function::Answer,
-    state::{CallId, Code, Fate, Kept, Release, STATE_BYTES_MAX, StateEntries, Status},
+    state::{Alarm, CallId, Code, Fate, Kept, Release, STATE_BYTES_MAX, StateEntries, Status},
 };
 use quorate_pbft::{Context, Limits, SortedMap, State};
 use quorate_request::Settings;
-use quorate_wasm::{Changes, Entries, Rule};
+use quorate_wasm::{Entries, Rule};
 use sha2::{Digest as _, Sha256};
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::Bound};
 
 /// The page with the [`Books`].
 const BOOKS: u64 = 0;
@@ -43,6 +44,7 @@ struct Maps {
     queue: SortedMap,
     /// Those with a long answer.
     long: SortedMap,
+    alarms: Schedule,
 }
 
 impl Maps {
@@ -52,7 +54,14 @@ impl Maps {
             SortedMap::new(number << 24..(number + 1) << 24)
         }
         let first = if is_second { 5 } else { 1 };
-        Self { entries: map(first), answers: map(first + 1), queue: map(first + 2), long: map(first + 3) }
+        let alarms = Schedule(map(if is_second { 10 } else { 9 }));
+        Self {
+            entries: map(first),
+            answers: map(first + 1),
+            queue: map(first + 2),
+            long: map(first + 3),
+            alarms,
+        }
     }
 }
 
@@ -99,7 +108,7 @@ encoded! {
     #[derive(Copy, Default)]
     pub(super) struct Side {
         is_second: bool,
-        /// The number of entries, and the length of their keys and values.
+        /// The number of entries, and the length of their keys and values and of the alarms.
         entries: u64,
         bytes: u64,
         /// The number of the next answer.
@@ -202,12 +211,16 @@ impl Side {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.entries == 0 && self.answer_bytes == 0
+        self.bytes == 0 && self.answer_bytes == 0
+    }
+
+    pub(super) fn alarms(&self) -> Schedule {
+        self.maps().alarms
     }
 
     /// The entries as they are now. A copy of the state shares its memory.
     pub(super) fn before(&self, state: &State) -> Box<dyn Entries> {
-        Box::new(Before(self.maps().entries, state.clone()))
+        Box::new(Before { entries: self.maps().entries, alarms: self.alarms(), state: state.clone() })
     }
 
     pub(super) fn list(&self, state: &State, from: &[u8]) -> StateEntries {
@@ -219,9 +232,9 @@ impl Side {
     }
 
     /// The numbers after some changes; `None` if they have no room.
-    pub(super) fn after(&self, changes: &Changes, state: &State) -> Option<Self> {
+    pub(super) fn after(&self, changes: &Effects, state: &State) -> Option<Self> {
         let mut after = *self;
-        for (key, value) in changes {
+        for (key, value) in &changes.entries {
             let length = |value: &[u8]| (key.len() + value.len()) as u64;
             if let Some(former) = self.maps().entries.get(state, key) {
                 (after.entries, after.bytes) = (after.entries - 1, after.bytes - length(&former));
@@ -230,18 +243,23 @@ impl Side {
                 (after.entries, after.bytes) = (after.entries + 1, after.bytes + length(value));
             }
         }
+        for (name, at_ms) in &changes.alarms {
+            let bytes = |at_ms: Option<u64>| at_ms.map_or(0, |_| Schedule::bytes_of(name));
+            after.bytes = after.bytes + bytes(*at_ms) - bytes(self.alarms().time_of(name, state));
+        }
         (after.bytes <= STATE_BYTES_MAX.max(self.bytes)).then_some(after)
     }
 
-    /// Changes the entries, and returns whether they had room.
-    pub(super) fn apply(&mut self, changes: &Changes, state: &mut State) -> bool {
+    /// Changes the entries and alarms, and returns whether they had room.
+    pub(super) fn apply(&mut self, changes: &Effects, state: &mut State) -> bool {
         let Some(after) = self.after(changes, state) else { return false };
-        for (key, value) in changes {
+        for (key, value) in &changes.entries {
             match value {
                 Some(value) => self.maps().entries.insert(state, key, value),
                 None => _ = self.maps().entries.remove(state, key),
             }
         }
+        changes.alarms.iter().for_each(|(name, at_ms)| self.alarms().change(name, *at_ms, state));
         *self = after;
         true
     }
@@ -325,11 +343,13 @@ impl Side {
         forgotten.inspect(|kept| self.forgotten_ms = self.forgotten_ms.max(kept.accepted_ms)).is_some()
     }
 
-    /// Removes some of its entries and answers.
+    /// Removes some of its entries, alarms and answers.
     pub(super) fn clear_some(&mut self, state: &mut State) {
         for _ in 0..16 {
             let some = some_entries(self.maps().entries, state, &[]);
-            self.apply(&some.into_iter().map(|(key, _)| (key.into(), None)).collect(), state);
+            let alarms = self.alarms().from(&Alarm::default(), state).take(256);
+            let entries = some.into_iter().map(|(key, _)| (key.into(), None)).collect();
+            self.apply(&Effects { entries, alarms: alarms.map(|alarm| (alarm.name, None)).collect() }, state);
         }
         let _ = (0..10_000).all(|_| self.forget_oldest(u64::MAX, state));
         if self.is_empty() {
@@ -352,16 +372,29 @@ pub(super) fn some_entries(entries: SortedMap, state: &State, from: &[u8]) -> Ve
     some
 }
 
-/// The entries of a map as they were before a call.
+/// A side as it was before a call.
 #[derive(Debug)]
-pub(super) struct Before(pub(super) SortedMap, pub(super) State);
+struct Before {
+    entries: SortedMap,
+    alarms: Schedule,
+    state: State,
+}
 
 impl Entries for Before {
     fn get(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        self.0.get(&self.1, key)
+        self.entries.get(&self.state, key)
     }
 
     fn next(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        self.0.after(&self.1, key).map(|entry| entry.key().into())
+        self.entries.after(&self.state, key).map(|entry| entry.key().into())
+    }
+
+    fn previous(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
+        let end = if key.is_empty() { Bound::Unbounded } else { Bound::Excluded(key) };
+        self.entries.range(&self.state, (Bound::Unbounded, end)).next_back().map(|entry| entry.key().into())
+    }
+
+    fn alarm(&self, name: &str) -> Option<u64> {
+        self.alarms.time_of(name, &self.state)
     }
 }

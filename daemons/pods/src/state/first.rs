@@ -3,7 +3,7 @@
 
 use super::{
     StateModule,
-    books::{Before, CODE, MODULE, some_entries},
+    books::{CODE, MODULE, Side, some_entries},
 };
 use crate::call::{Executed, execute, limits_of};
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use quorate_formats::function::{
 };
 use quorate_formats::{encoding::Encoded, state::STATE_BYTES_MAX};
 use quorate_pbft::{Context, SortedMap, State};
-use quorate_wasm::{CallError, Changes, Entries, Input, Module, Rule, Signature, Surroundings, World};
+use quorate_wasm::{CallError, Changes, Input, Module, Rule, Signature, Surroundings, World};
 use sha2::{Digest as _, Sha256};
 
 /// The page with the numbers about the state.
@@ -148,7 +148,7 @@ impl First<'_> {
             return (answer.to_bytes(), log);
         }
         let mut totals = Totals::of(state);
-        if !totals.apply(&changes, state) {
+        if !totals.apply(&changes.entries, state) {
             answer = Answer::Failed(CallError::StateFull { limit: STATE_BYTES_MAX }.to_bytes().into());
         }
         let answer = answer.to_bytes();
@@ -176,7 +176,7 @@ impl First<'_> {
         let seed = Sha256::new().chain_update(&self.0.set).chain_update(context.time.to_be_bytes());
         let seed = seed.chain_update(asked.id.to_bytes()).finalize().into();
         let around = Surroundings {
-            entries: Some(Box::new(Before(ENTRIES, state.clone()))),
+            entries: Some(Side::default().before(state)),
             caller: asked.caller.to_owned(),
             request: String::new(),
         };
@@ -201,7 +201,7 @@ impl First<'_> {
             && new.exports().get(MIGRATE) == Some(&Signature::Bytes)
         {
             let from = former.version.to_string();
-            let entries = Some(Box::new(Before(ENTRIES, state.clone())) as Box<dyn Entries>);
+            let entries = Some(Side::default().before(state));
             let around = Surroundings { entries, ..Surroundings::default() };
             let world = World { time: context.time, seed: code.module };
             let input = Input::Bytes(from.as_bytes());

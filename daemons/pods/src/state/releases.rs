@@ -8,13 +8,13 @@ use super::{
     books::{Books, CODE, MODULE, PAST, Side, VARIABLES, WRITERS, name_of},
     modules::bytes_of,
 };
-use crate::call::limits_of;
+use crate::call::{Effects, limits_of};
 use quorate_formats::{
     encoding::Encoded,
-    state::{Code, Install, MIGRATE, Refusal, Release, Reply},
+    state::{Code, Install, MIGRATE, RULES_OF_ALARMS, Refusal, Release, Reply},
 };
 use quorate_pbft::{Context, State};
-use quorate_wasm::{Changes, Input, Module, Signature, Surroundings, World};
+use quorate_wasm::{Input, Module, Signature, Surroundings, World};
 use sha2::{Digest as _, Sha256};
 
 pub(super) fn migrates(module: &Module) -> bool {
@@ -28,13 +28,14 @@ pub(super) fn migration(
     from: u32,
     side: &Side,
     state: &State,
-) -> Result<Changes, Refusal> {
+) -> Result<Effects, Refusal> {
     let around = Surroundings { entries: Some(side.before(state)), ..Surroundings::default() };
     let (world, from) = (World { time: context.time, seed: code.module }, from.to_string());
     let called =
         module.call_within(&world, MIGRATE, Input::Bytes(from.as_bytes()), &limits_of(&code.limits), around);
     called.outcome.map_err(|error| Refusal::Migration(error.to_bytes().into()))?;
-    side.after(&called.changes, state).map(|_| called.changes).ok_or(Refusal::TooLarge)
+    let changes = Effects { entries: called.changes, alarms: called.alarms };
+    side.after(&changes, state).map(|_| changes).ok_or(Refusal::TooLarge)
 }
 
 impl StateModule {
@@ -52,7 +53,7 @@ impl StateModule {
                 Err(refusal) => return Reply::Refused((books.status(), refusal)),
             };
             books.live.apply(&changes, state);
-            if !changes.is_empty() {
+            if !changes.entries.is_empty() {
                 (books.migrations, books.migrated) = (books.migrations + 1, version);
             } else if install.is_forced {
                 books.migrated = 0;
@@ -98,14 +99,15 @@ impl StateModule {
         install: &Install,
         books: &Books,
         state: &State,
-    ) -> Result<(Module, Changes), Refusal> {
+    ) -> Result<(Module, Effects), Refusal> {
         let Release { version, code, rule, .. } = install.release;
         let bytes = bytes_of(&code.module, &install.module, state);
         let is_whole = Sha256::digest(&bytes)[..] == code.module;
         let module = is_whole.then(|| self.compile(&bytes, rule, code.environment, &install.variables));
-        let module = module.flatten().ok_or(Refusal::Unusable)?;
+        let is_known = |module: &Module| context.version >= RULES_OF_ALARMS || !module.has_later_imports();
+        let module = module.flatten().filter(is_known).ok_or(Refusal::Unusable)?;
         let former = books.release.filter(|former| former.code.module != code.module && !books.is_waiting);
-        let Some(former) = former else { return Ok((module, Changes::new())) };
+        let Some(former) = former else { return Ok((module, Effects::default())) };
         if migrates(&module) {
             let changes = migration(context, (&module, &code), former.version, &books.live, state)?;
             return Ok((module, changes));
@@ -125,7 +127,7 @@ impl StateModule {
         };
         match crossed.filter(|migrated| *migrated != 0 && !install.is_forced) {
             Some(migrated) => Err(Refusal::GoesBack(migrated)),
-            None => Ok((module, Changes::new())),
+            None => Ok((module, Effects::default())),
         }
     }
 }

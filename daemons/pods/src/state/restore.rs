@@ -1,6 +1,6 @@
 //! Replaces a state by a saved one.
 //!
-//! The worker stages the saved entries and answers beside the live ones, in ordinary operations, while calls go on. One more
+//! The worker stages the saved entries, alarms and answers beside the live ones, in ordinary operations, while calls go on. One more
 //! operation switches to them, so a restore that breaks off changes nothing.
 
 use super::{
@@ -9,10 +9,13 @@ use super::{
     modules,
     releases::{migrates, migration},
 };
+use crate::call::Effects;
 use bytes::Bytes;
 use quorate_formats::{
     backup,
-    state::{CallId, Fate, Kept, Origin, RULES, Refusal, Reply, STATE_BYTES_MAX, Staged, Status, Switch},
+    state::{
+        Alarm, CallId, Fate, Kept, Origin, RULES, Refusal, Reply, STATE_BYTES_MAX, Staged, Status, Switch,
+    },
 };
 use quorate_pbft::{Context, State};
 use std::io;
@@ -70,6 +73,10 @@ impl Saved {
         std::iter::successors(list(&[]), move |some| list(&[&some.last()?.0[..], &[0]].concat())).flatten()
     }
 
+    pub(crate) fn alarms(&self) -> impl Iterator<Item = Alarm> {
+        self.books.live.alarms().from(&Alarm::default(), &self.state)
+    }
+
     pub(crate) fn answers(&self) -> impl Iterator<Item = (CallId, Kept)> {
         self.books.live.all_kept(&self.state)
     }
@@ -84,13 +91,14 @@ pub(super) fn tidy(books: &mut Books, state: &mut State) -> Reply {
     Reply::Done(Status { is_untidy: status.is_untidy || has_expired, ..status })
 }
 
-pub(super) fn stage(part: Staged, books: &mut Books, state: &mut State) -> Reply {
+pub(super) fn stage(part: Staged, alarms: Vec<Alarm>, books: &mut Books, state: &mut State) -> Reply {
     if books.upload != part.upload && !books.spare.is_empty() {
         return Reply::Refused((books.status(), Refusal::Interrupted));
     }
     books.upload = part.upload;
-    let changes = part.entries.into_iter().map(|(key, value)| (key.into(), Some(value.into())));
-    if !books.spare.apply(&changes.collect(), state) {
+    let entries = part.entries.into_iter().map(|(key, value)| (key.into(), Some(value.into()))).collect();
+    let alarms = alarms.into_iter().map(|alarm| (alarm.name, Some(alarm.at_ms))).collect();
+    if !books.spare.apply(&Effects { entries, alarms }, state) {
         return Reply::Refused((books.status(), Refusal::TooLarge));
     }
     let room = books.room();

@@ -146,6 +146,7 @@ impl Service for Invoke {
         tokio::spawn(async move {
             tokio::select! {
                 () = stream.run(requests) => {}
+                _ = stream.send_alarm_logs() => {}
                 _ = ended.wait_for(|ended| *ended) => {}
             }
         });
@@ -165,7 +166,7 @@ struct Stream {
 struct Gone;
 
 impl Stream {
-    async fn run(self, mut requests: Streaming<InvokeRequest>) {
+    async fn run(&self, mut requests: Streaming<InvokeRequest>) {
         let mut running: FuturesUnordered<BoxFuture<'static, proto::Outcome>> = FuturesUnordered::new();
         loop {
             let mut done = Vec::new();
@@ -198,6 +199,17 @@ impl Stream {
         }
     }
 
+    async fn send_alarm_logs(&self) -> Gone {
+        let Some(keepers) = self.executor.keepers() else { return std::future::pending().await };
+        while let Ok(place) = self.to.reserve().await {
+            place.send(Ok(InvokeResponse {
+                outcomes: Vec::new(),
+                alarm_log: Some(keepers.alarm_log().await),
+            }));
+        }
+        Gone
+    }
+
     /// Starts an operation, which has its slot until it ends.
     fn start(&self, operation: proto::Operation, slot: Slot) -> BoxFuture<'static, proto::Outcome> {
         let (executor, program) = (Arc::clone(&self.executor), self.program.clone());
@@ -217,7 +229,7 @@ impl Stream {
 
     async fn send(&self, outcomes: Vec<proto::Outcome>) -> Result<(), Gone> {
         for outcomes in proto::split(outcomes, proto::Outcome::bytes) {
-            self.to.send(Ok(InvokeResponse { outcomes })).await.map_err(|_| Gone)?;
+            self.to.send(Ok(InvokeResponse { outcomes, alarm_log: None })).await.map_err(|_| Gone)?;
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! The worker of a module with state. It passes orders on to its replicas, and decides nothing.
 
+mod alarms;
 mod restore;
 mod service;
 
@@ -10,6 +11,7 @@ use super::{
     replicated::{Proof, Replicas},
 };
 use crate::{call::reason, program::module_of};
+use alarms::Bell;
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
@@ -60,6 +62,7 @@ pub(super) struct Keepers {
     /// Taken by a restore or the upload of a module, and by what would remove their parts.
     spare_side: tokio::sync::Mutex<()>,
     restored: Notify,
+    bell: Bell,
 }
 
 type Failed = (Kind, String);
@@ -84,7 +87,7 @@ impl Keepers {
             is_forced: settings.switch.is_some_and(|switch| switch.is_forced),
             is_successor: set_number(&spec.set) > 0,
         };
-        let (writers, calls, spare_side, restored) = Default::default();
+        let (writers, calls, spare_side, restored, bell) = Default::default();
         Ok(Self {
             replicas,
             install,
@@ -93,6 +96,7 @@ impl Keepers {
             calls,
             spare_side,
             restored,
+            bell,
         })
     }
 
@@ -212,7 +216,14 @@ impl Keepers {
         }
         let _in_flight = self.calls.read().await;
         let options = Options { receipt: asked.receipt, ..Options::default() };
-        outcome(asked.tag, call.attempt, self.submit(asked.state_call.clone(), options, patience).await?)
+        let replied = self.submit(asked.state_call.clone(), options, patience).await?;
+        if matches!(
+            replied.0,
+            Reply::Answered(Answered { fate: Fate::Changed, .. }) | Reply::Unanswered(Fate::Changed)
+        ) {
+            self.bell.changed.notify_one();
+        }
+        outcome(asked.tag, call.attempt, replied)
     }
 }
 

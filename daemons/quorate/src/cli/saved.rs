@@ -174,7 +174,7 @@ async fn newest(
 fn changed_ms(path: &Path) -> io::Result<Option<u64>> {
     let mut file = io::BufReader::new(std::fs::File::open(path)?);
     if !backup::is_saved_state(&mut file)? {
-        return quorate_formats::state::read_lines(file, |_, _| Ok(())).map(|()| None);
+        return quorate_formats::state::read_lines(file, |_| Ok(())).map(|()| None);
     }
     Ok(Some(Saved::read(file)?.origin().changed_ms))
 }

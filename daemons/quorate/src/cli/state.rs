@@ -101,8 +101,10 @@ fn row(entry: &StateEntry) -> [String; 2] {
 pub(super) fn read(path: &Path) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Failure> {
     let mut entries = BTreeMap::new();
     let read = fs::File::open(path).and_then(|file| {
-        read_lines(io::BufReader::new(file), |key, value| {
-            entries.insert(key, value);
+        read_lines(io::BufReader::new(file), |line| {
+            if let quorate_formats::state::Line::Entry(key, value) = line {
+                entries.insert(key, value);
+            }
             Ok(())
         })
     });

@@ -8,7 +8,7 @@ use crate::{
 };
 use quorate_formats::function::Function;
 use quorate_records::set::{MemberState, SetRecord, SetState};
-use quorate_transport::tls::Name;
+use quorate_transport::{proto::AlarmLog, tls::Name};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// A worker set and the connection to its worker.
@@ -61,6 +61,16 @@ impl EventLoop {
             set.worker = None;
         }
         tracing::info!(set = %connected.set, "disconnected from a worker set");
+    }
+
+    pub(super) fn on_alarm_log(&self, set: &str, log: &AlarmLog) {
+        if let Some((name, _)) = self.sets.get(set).and_then(|set| set.function.version()) {
+            self.context.logs.add(
+                (&name, log.version),
+                (log.request.parse().unwrap_or_default(), ""),
+                &log.text,
+            );
+        }
     }
 
     pub(super) fn on_sets(&mut self, records: Vec<SetRecord>) {

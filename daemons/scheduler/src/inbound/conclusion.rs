@@ -76,12 +76,12 @@ impl Inbound {
         work: Box<Work>,
         accepted: Instant,
         failure: Failure,
-        room: Capacity,
+        capacity: Capacity,
     ) {
         let (this, ticket) = (Arc::clone(self), ticket.clone());
         tokio::spawn(async move {
             this.finish(&ticket, work, accepted, Err(failure)).await;
-            drop(room);
+            drop(capacity);
         });
     }
 

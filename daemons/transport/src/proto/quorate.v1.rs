@@ -49,10 +49,23 @@ pub struct Operation {
     #[prost(bool, tag = "16")]
     pub alone: bool,
 }
+/// It has either outcomes or the log of an alarm.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InvokeResponse {
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<Outcome>,
+    #[prost(message, optional, tag = "2")]
+    pub alarm_log: ::core::option::Option<AlarmLog>,
+}
+/// What a function with state has written to its log when an alarm called it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlarmLog {
+    #[prost(string, tag = "1")]
+    pub request: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub text: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Outcome {

@@ -5,10 +5,10 @@ use crate::state::Saved;
 use bytes::{Buf, Bytes};
 use quorate_formats::{
     backup,
-    state::{Order, Origin, Reply, Staged, Status as StateStatus, Switch, read_lines},
+    state::{Alarm, Line, Order, Origin, Reply, Staged, Status as StateStatus, Switch, read_lines},
 };
 use quorate_transport::proto::RestorePart;
-use quorate_wasm::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_wasm::{ALARM_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use std::io::{self, BufReader, Read};
 use tokio::{runtime::Handle, sync::mpsc, task::spawn_blocking};
 use tonic::{Status, Streaming};
@@ -35,10 +35,13 @@ impl Keepers {
         let (upload, is_forced, (to, mut parts)) = (first.upload, first.forced, mpsc::channel(1));
         let file = Upload { part: first, file, runtime: Handle::current() };
         let reading = spawn_blocking(move || {
-            read(file, Parts { part: Staged { upload, ..Staged::default() }, bytes: 0, to })
+            read(
+                file,
+                Parts { part: Staged { upload, ..Staged::default() }, alarms: Vec::new(), bytes: 0, to },
+            )
         });
         while let Some(part) = parts.recv().await {
-            match order(Order::Stage(part)).await? {
+            match order(part).await? {
                 Reply::Done(_) => {}
                 refused => return Ok(refused),
             }
@@ -51,6 +54,7 @@ impl Keepers {
             order(Order::Switch(Switch { upload, origin, is_forced })).await
         };
         self.restored.notify_one();
+        self.bell.changed.notify_one();
         Ok(match reply? {
             Reply::Done(status) => {
                 // If too many replicas are lost now, the others must not offer the former state.
@@ -71,6 +75,7 @@ fn read(file: Upload, mut parts: Parts) -> io::Result<Option<Origin>> {
     let origin = if backup::is_saved_state(&mut file)? {
         let saved = Saved::read(file)?;
         saved.entries().try_for_each(|(key, value)| parts.entry(key, value))?;
+        saved.alarms().try_for_each(|alarm| parts.alarm(alarm))?;
         for (id, kept) in saved.answers() {
             let bytes = kept.answer.as_ref().map_or(0, Bytes::len);
             parts.part.answers.push((id, kept));
@@ -79,9 +84,12 @@ fn read(file: Upload, mut parts: Parts) -> io::Result<Option<Origin>> {
         Some(saved.origin())
     } else {
         let mut is_empty = true;
-        read_lines(file, |key, value| {
+        read_lines(file, |line| {
             is_empty = false;
-            parts.entry(key.into(), value.into())
+            match line {
+                Line::Entry(key, value) => parts.entry(key.into(), value.into()),
+                Line::Alarm(alarm) => parts.alarm(alarm),
+            }
         })?;
         if is_empty {
             return Err(io::Error::other(
@@ -113,8 +121,9 @@ impl Read for Upload {
 /// The next part for the replicas.
 struct Parts {
     part: Staged,
+    alarms: Vec<Alarm>,
     bytes: usize,
-    to: mpsc::Sender<Staged>,
+    to: mpsc::Sender<Order>,
 }
 
 impl Parts {
@@ -129,16 +138,28 @@ impl Parts {
         self.grown(bytes)
     }
 
+    fn alarm(&mut self, alarm: Alarm) -> io::Result<()> {
+        let bytes = alarm.name.len();
+        if !(1..=ALARM_BYTES_MAX).contains(&bytes) {
+            return Err(io::Error::other(format!("the name of an alarm has 1 to {ALARM_BYTES_MAX} bytes")));
+        }
+        self.alarms.push(alarm);
+        self.grown(bytes)
+    }
+
     fn grown(&mut self, bytes: usize) -> io::Result<()> {
         self.bytes += bytes + FRAME_BYTES;
         if self.bytes < PART_BYTES { Ok(()) } else { self.send() }
     }
 
     fn send(&mut self) -> io::Result<()> {
-        let next = Staged { upload: self.part.upload, ..Staged::default() };
+        let upload = self.part.upload;
+        let part = std::mem::replace(&mut self.part, Staged { upload, ..Staged::default() });
+        let alarms = Some(std::mem::take(&mut self.alarms)).filter(|alarms| !alarms.is_empty());
         self.bytes = 0;
-        self.to
-            .blocking_send(std::mem::replace(&mut self.part, next))
-            .map_err(|_| io::ErrorKind::BrokenPipe.into())
+        let mut orders =
+            [Order::Stage(part)].into_iter().chain(alarms.map(|alarms| Order::StageAlarms((upload, alarms))));
+        orders
+            .try_for_each(|order| self.to.blocking_send(order).map_err(|_| io::ErrorKind::BrokenPipe.into()))
     }
 }

@@ -41,7 +41,9 @@ impl States for StatesService {
                     .with_module(install, async |install| self.0.order(&Order::Try(install), false).await)
                     .await
             }
-            Some(order @ (Order::Status | Order::List(_))) => self.0.order(&order, true).await,
+            Some(order @ (Order::Status | Order::List(_) | Order::Alarms(_))) => {
+                self.0.order(&order, true).await
+            }
             _ => return Err(Status::invalid_argument("this order would change the state")),
         };
         reply.map(|reply| told(&reply)).map_err(|(_, detail)| Status::unavailable(detail))

@@ -1,0 +1,60 @@
+//! Rings each alarm once.
+//!
+//! One operation removes an alarm and calls the module with it, so both happen or neither does. The order names no alarm, and the
+//! agreed time decides, so it can be sent too early and too often.
+
+use super::{StateModule, books::Books};
+use crate::call::{Effects, limits_of};
+use bytes::Bytes;
+use quorate_formats::state::{ALARMS_LISTED_MAX, Alarm, Alarms, Release, Reply, Rung, STATE_BYTES_MAX};
+use quorate_pbft::{Context, State};
+use quorate_wasm::{CallError, Module, Surroundings, World};
+use sha2::{Digest as _, Sha256};
+use std::sync::Arc;
+
+impl StateModule {
+    pub(super) fn ring(&self, context: &Context, books: &mut Books, state: &mut State) -> (Reply, Bytes) {
+        let earliest = books.live.alarms().from(&Alarm::default(), state).next();
+        let due = earliest.filter(|alarm| alarm.at_ms <= books.time_ms);
+        let (Some(alarm), Some((release, module))) = (due, self.ringer(books, state)) else {
+            return (Reply::Rung(None), Bytes::new());
+        };
+        let removal = Effects { alarms: [(alarm.name.clone(), None)].into(), ..Effects::default() };
+        books.live.apply(&removal, state);
+        let position = books.position.unwrap_or(0) + 1;
+        (books.position, books.changed_ms) = (Some(position), books.time_ms);
+
+        let seed = Sha256::new().chain_update(&self.set).chain_update(context.time.to_be_bytes());
+        let seed: [u8; 32] = seed.chain_update(position.to_be_bytes()).finalize().into();
+        let id = *Sha256::digest(seed).first_chunk().expect("a digest is longer");
+        let request = uuid::Uuid::new_v8(id);
+        let entries = Some(books.live.before(state));
+        let around = Surroundings { entries, caller: String::new(), request: request.to_string() };
+        let _place = self.room.enter_ordered(&release.code.limits);
+        let world = World { time: context.time, seed };
+        let called = module.ring(&world, &alarm.name, &limits_of(&release.code.limits), around);
+        let has_room = books.live.apply(&Effects { entries: called.changes, alarms: called.alarms }, state);
+        let error =
+            called.outcome.err().or((!has_room).then_some(CallError::StateFull { limit: STATE_BYTES_MAX }));
+        let error = error.map(|error| error.to_bytes().into());
+        let rung = Rung { alarm, request: request.into_bytes(), version: release.version, error };
+        (Reply::Rung(Some(rung)), called.log.into())
+    }
+
+    pub(super) fn alarms(&self, (from, most): &(Alarm, u32), books: &Books, state: &State) -> Reply {
+        let alarms = books.live.alarms();
+        Reply::Alarms(Alarms {
+            count: alarms.count(state),
+            can_ring: self.ringer(books, state).is_some(),
+            time_ms: books.time_ms,
+            listed: alarms.from(from, state).take(ALARMS_LISTED_MAX.min(*most) as usize).collect(),
+        })
+    }
+
+    /// The current version, if alarms can call it.
+    fn ringer(&self, books: &Books, state: &State) -> Option<(Release, Arc<Module>)> {
+        let release = books.release.filter(|_| !books.is_waiting)?;
+        let module = self.module(release.code.module, release.rule, release.code.environment, state)?;
+        module.has_alarm().then_some((release, module))
+    }
+}

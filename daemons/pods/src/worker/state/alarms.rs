@@ -1,0 +1,104 @@
+//! Tells the replicas when to look for an alarm that is due. They decide by the agreed time, and ring each one once.
+
+use super::{Keepers, PATIENCE, UPKEEP};
+use crate::call::reason;
+use bytes::Bytes;
+use futures::future::join_all;
+use quorate_formats::{
+    encoding::Encoded,
+    state::{Alarm, Alarms, Order, Reply, Rung},
+};
+use quorate_pbft::Options;
+use quorate_transport::proto::AlarmLog;
+use std::time::{Duration, SystemTime};
+use tokio::{
+    sync::{Mutex, Notify, mpsc},
+    time::{sleep, timeout},
+};
+use uuid::Uuid;
+
+/// How many alarms are rung at once, so that they share a batch. Calls wait for that many at most.
+const AT_ONCE: u32 = 16;
+/// The pause between two looks at the alarms, unless some have rung.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How many logs of alarms wait for a scheduler. Further alarms wait, too.
+const LOGS_MAX: usize = 256;
+
+/// What a worker needs for the alarms of its state.
+pub(super) struct Bell {
+    /// Is notified when the state has changed.
+    pub(super) changed: Notify,
+    logs: mpsc::Sender<AlarmLog>,
+    unsent: Mutex<mpsc::Receiver<AlarmLog>>,
+}
+
+impl Default for Bell {
+    fn default() -> Self {
+        let (logs, unsent) = mpsc::channel(LOGS_MAX);
+        Self { changed: Notify::new(), logs, unsent: Mutex::new(unsent) }
+    }
+}
+
+impl Keepers {
+    /// Lets the replicas ring their alarms. Never returns.
+    pub(in crate::worker) async fn ring_alarms(&self) {
+        loop {
+            let Alarms { listed: earliest, time_ms, .. } =
+                match self.order(&Order::Alarms((Alarm::default(), AT_ONCE)), true).await {
+                    Ok(Reply::Alarms(alarms)) if alarms.can_ring => alarms,
+                    // Another version comes with another worker, unless a former one has asked for it.
+                    Ok(Reply::Alarms(_)) => {
+                        sleep(UPKEEP).await;
+                        continue;
+                    }
+                    _ => {
+                        sleep(10 * PAUSE).await;
+                        continue;
+                    }
+                };
+            let now =
+                SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().max(Duration::from_millis(time_ms));
+            let wait = |alarm: &Alarm| Duration::from_millis(alarm.at_ms).saturating_sub(now);
+            let due = earliest.iter().filter(|alarm| wait(alarm).is_zero());
+            if join_all(due.map(|_| self.ring()).collect::<Vec<_>>()).await.contains(&true) {
+                continue;
+            }
+            // Clocks can be set meanwhile, and a call that a former worker has submitted can set an alarm.
+            let first = earliest.first().map_or(UPKEEP, wait).min(UPKEEP);
+            let changed = async {
+                sleep(PAUSE).await;
+                self.bell.changed.notified().await;
+            };
+            // If the first one is due here, the clocks of the replicas are behind.
+            let _ = timeout(if first.is_zero() { PAUSE } else { first }, changed).await;
+        }
+    }
+
+    /// Whether an alarm has rung.
+    async fn ring(&self) -> bool {
+        let in_flight = self.calls.read().await;
+        let replied = self.submit(Order::Ring.to_bytes(), Options::default(), PATIENCE).await;
+        drop(in_flight);
+        let Ok((Reply::Rung(Some(rung)), _, log)) = replied else { return false };
+        if let Some(log) = logged(rung, &log) {
+            self.bell.logs.send(log).await.expect("the bell has the receiver");
+        }
+        true
+    }
+
+    /// The next log of an alarm, which only one scheduler receives.
+    pub(in crate::worker) async fn alarm_log(&self) -> AlarmLog {
+        self.bell.unsent.lock().await.recv().await.expect("the bell has the sender")
+    }
+}
+
+/// What the function has written, and its error, of which no caller hears.
+fn logged(Rung { alarm, request, version, error }: Rung, log: &Bytes) -> Option<AlarmLog> {
+    let mut text = log.to_vec();
+    if let Some((kind, detail)) = error.as_deref().map(reason) {
+        let end = if text.last().is_none_or(|last| *last == b'\n') { "" } else { "\n" };
+        text.extend(format!("{end}the alarm {:?} has failed: {detail} ({kind})\n", alarm.name).into_bytes());
+    }
+    let request = Uuid::from_bytes(request).to_string();
+    (!text.is_empty()).then(|| AlarmLog { request, version, text: text.into() })
+}
