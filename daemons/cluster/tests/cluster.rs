@@ -302,6 +302,7 @@ async fn a_removed_function_leaves_only_its_public_keys() {
     let engine = Arc::clone(&service.engine);
     let module = Bytes::from_static(b"code");
     let version = NewVersion {
+        amends: None,
         rule: 2,
         function: ExportedFunction {
             shape: quorate_request::Shape { export: "price".into(), operands: 1, ..Default::default() },

@@ -142,7 +142,8 @@ fn default_data() -> PathBuf {
 
 /// The most similar name, for a suggestion. The same key in another section beats another key of the same
 /// section.
-fn nearest<'a>(written: &str, names: impl IntoIterator<Item = &'a str>) -> Option<String> {
+#[must_use]
+pub fn nearest<'a>(written: &str, names: impl IntoIterator<Item = &'a str>) -> Option<String> {
     let is_elsewhere = |name: &str| name.rsplit('.').next() == written.rsplit('.').next();
     names
         .into_iter()

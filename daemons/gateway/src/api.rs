@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-pub use quorate_formats::state::StateEntry;
+pub use quorate_formats::state::{Alarm, StateEntry};
 pub use quorate_records::{
     deployed::RefusedVersion,
     fault::{InjectedFault, Injection},
@@ -342,6 +342,72 @@ pub struct DeployedFunction {
     /// After a deployment, the versions that it has removed, because the modules of a function have 128 MiB at most.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed: Vec<u32>,
+    /// After a deployment, an amendment or the choice of a version, the settings that differ from those of the former one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changed: Vec<SettingChange>,
+}
+
+impl DeployedFunction {
+    /// The version that new requests call.
+    #[must_use]
+    pub fn current(&self) -> Option<&FunctionVersion> {
+        self.versions.iter().find(|version| version.version == self.current)
+    }
+
+    /// The names of its environment variables.
+    #[must_use]
+    pub fn variables(&self) -> &[String] {
+        self.current().and_then(|version| version.environment.as_ref()).map_or(&[], |known| &known.variables)
+    }
+}
+
+/// A setting in which two versions differ.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+pub struct SettingChange {
+    /// The name of the setting or limit, or `variables`. Their names are listed, which are the same if only values differ.
+    #[schema(example = "public")]
+    pub setting: String,
+    /// Its former value.
+    pub from: String,
+    /// Its new value.
+    pub to: String,
+}
+
+/// What is to change in the current version of a function. Everything else stays as it is.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Amendment {
+    /// The media type of the output; the empty text removes it.
+    pub content_type: Option<String>,
+    /// Whether anyone can send requests to the program.
+    pub public: Option<bool>,
+    /// The MiB in which the replicas of a module with state keep answers.
+    pub answers_mib: Option<u16>,
+    /// Fuel for each call.
+    pub fuel: Option<u32>,
+    /// Bytes of memory for each call.
+    pub memory: Option<u32>,
+    /// Bytes of input of each call.
+    pub input: Option<u32>,
+    /// Bytes of output of each call.
+    pub output: Option<u32>,
+    /// The new value of each environment variable, or null to remove it.
+    #[schema(value_type = BTreeMap<String, Option<String>>)]
+    pub environment: serde_json::Value,
+}
+
+/// Some alarms of a module's state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+pub struct AlarmPart {
+    /// The alarms, the earliest first.
+    pub alarms: Vec<Alarm>,
+    /// Where the next part begins: the value for `from`. Absent after the last one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// The number of all alarms.
+    pub count: u64,
+    /// Whether the current version exports `_alarm`. Otherwise, they wait for one that does.
+    pub can_ring: bool,
 }
 
 /// The size of a state.

@@ -97,6 +97,7 @@ mod tests {
         let store = engine.store();
         let deploy = async |module: &'static [u8]| {
             let new = NewVersion {
+                amends: None,
                 rule: 2,
                 function: ExportedFunction::default(),
                 functions: Vec::new(),

@@ -4,13 +4,14 @@
 //! redirects and proxies would need longer only to start.
 
 mod error;
+mod functions;
 mod states;
 
 pub use error::ClientError;
 
 use crate::api::{
-    Answer, Chosen, DeadMessage, DeployedFunction, Deployment, FaultStatus, Injection, LogPart, Problem,
-    ProcessStatus, QueueStatus, Redriven, Scale, ScalingStatus, StatePart, Status, Submission,
+    Answer, DeadMessage, FaultStatus, Injection, Problem, ProcessStatus, QueueStatus, Redriven, Scale,
+    ScalingStatus, Status, Submission,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -22,11 +23,10 @@ use hyper::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, LOCATION, RETRY_AFTER},
 };
 use hyper_util::rt::TokioIo;
-use quorate_formats::environment::VariableChanges;
 use quorate_transport::tls::public;
 use rustls::pki_types::ServerName;
 use serde::de::DeserializeOwned;
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -58,16 +58,8 @@ const WAIT: Duration = Duration::from_secs(25);
 /// Time after the end of a `?wait=` until the response counts as lost.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// A connection over which a module is uploaded may be this slow, in bytes per second.
-const UPLOAD_RATE: u32 = 64 << 10;
-
 /// The body of a request.
 type Sent = UnsyncBoxBody<Bytes, std::io::Error>;
-
-/// How long the upload of a module may take.
-fn upload_time(module: &Bytes) -> Duration {
-    GRACE * 4 + Duration::from_secs(1) * u32::try_from(module.len()).unwrap_or(u32::MAX) / UPLOAD_RATE
-}
 
 /// A client that connects when it sends the first request, and reconnects when the connection breaks.
 pub struct Client {
@@ -84,6 +76,8 @@ pub struct Client {
     connection: Option<SendRequest<Sent>>,
     /// How long the last response asked to wait before another request.
     retry_after: Option<Duration>,
+    /// The request that the last response has named in its `Location`.
+    located: Option<Uuid>,
 }
 
 impl Client {
@@ -121,6 +115,7 @@ impl Client {
             credentials: None,
             connection: None,
             retry_after: None,
+            located: None,
         })
     }
 
@@ -267,7 +262,8 @@ impl Client {
         }
         let pause = text(response.headers(), RETRY_AFTER).and_then(|pause| pause.trim().parse().ok());
         self.retry_after = pause.map(Duration::from_secs);
-
+        self.located =
+            text(response.headers(), LOCATION).and_then(|path| path.rsplit('/').next()?.parse().ok());
         Ok(response)
     }
 
@@ -331,9 +327,40 @@ impl Client {
         timeline: bool,
         patience: Duration,
     ) -> Result<Answer, ClientError> {
+        let body = serde_json::to_vec(submission).expect("plain strings and numbers serialise");
+        self.outcome(None, body.into(), timeline, patience).await
+    }
+
+    /// Calls a deployed function with its input, and waits for its result as [`calculate`](Self::calculate) does.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn invoke(
+        &mut self,
+        name: &str,
+        input: Bytes,
+        receipt: bool,
+        patience: Duration,
+    ) -> Result<Answer, ClientError> {
+        self.outcome(
+            Some(&format!("/v1/functions/{}?receipt={receipt}", escaped(name))),
+            input,
+            false,
+            patience,
+        )
+        .await
+    }
+
+    /// Sends a body to the path of a function, or else as a submission, and waits for the end of that request.
+    async fn outcome(
+        &mut self,
+        function: Option<&str>,
+        body: Bytes,
+        timeline: bool,
+        patience: Duration,
+    ) -> Result<Answer, ClientError> {
         let started = Instant::now();
         let key = ("idempotency-key", Uuid::now_v7().to_string());
-        let body = Bytes::from(serde_json::to_vec(submission).expect("plain strings and numbers serialise"));
         let mut id: Option<Uuid> = None;
         let mut away_since: Option<Instant> = None;
         loop {
@@ -342,7 +369,7 @@ impl Client {
             let options = format!("?wait={}&timeline={timeline}", wait.as_secs_f64());
             let answered = match id {
                 None => {
-                    let path = format!("/v1/expressions{options}");
+                    let path = function.map_or_else(|| format!("/v1/expressions{options}"), str::to_owned);
                     let key = std::slice::from_ref(&key);
                     self.send(Method::POST, &path, key, body.clone(), wait + GRACE).await
                 }
@@ -351,7 +378,13 @@ impl Client {
                     self.send(Method::GET, &path, &[], Bytes::new(), wait + GRACE).await
                 }
             };
-            let answer = answered.and_then(|(status, body)| self.understand::<Answer>(status, &body));
+            let answer = answered.and_then(|(status, body)| match self.located {
+                // The response to the repeat of a call may be the bare output.
+                Some(located) if id.is_none() && function.is_some() && status.is_success() => {
+                    Ok(Answer::accepted(located))
+                }
+                _ => self.understand(status, &body),
+            });
             match answer {
                 Ok(Answer { status: Status::Accepted, id: accepted, unknown, .. }) => {
                     id = Some(accepted);
@@ -486,124 +519,6 @@ impl Client {
         self.call(Method::POST, &path, Bytes::new(), GRACE).await
     }
 
-    /// Deploys a module as the current version of a function.
-    ///
-    /// # Errors
-    /// When the module can't be a function.
-    pub async fn deploy(&mut self, module: Bytes, how: &Deployment) -> Result<DeployedFunction, ClientError> {
-        self.deploy_with(module, how, &VariableChanges::default()).await
-    }
-
-    /// Like [`deploy`](Self::deploy), with changes of the environment variables that the current version has.
-    ///
-    /// # Errors
-    /// When the module can't be a function, or a variable can't be used.
-    pub async fn deploy_with(
-        &mut self,
-        module: Bytes,
-        how: &Deployment,
-        changes: &VariableChanges,
-    ) -> Result<DeployedFunction, ClientError> {
-        let path = format!("/v1/functions?{}", query(how));
-        let patience = upload_time(&module) + if how.dry_run { WAIT * 2 } else { Duration::ZERO };
-        if changes.is_empty() {
-            return self.call(Method::POST, &path, module, patience).await;
-        }
-        let boundary = Uuid::now_v7().simple().to_string();
-        let content_type = ("content-type", format!("multipart/form-data; boundary={boundary}"));
-        let form = form(&boundary, &module, changes);
-        let (status, body) = self.send(Method::POST, &path, &[content_type], form, patience).await?;
-        self.understand(status, &body)
-    }
-
-    /// Lists the deployed functions.
-    ///
-    /// # Errors
-    /// When the platform does not answer.
-    pub async fn functions(&mut self) -> Result<Vec<DeployedFunction>, ClientError> {
-        self.call(Method::GET, "/v1/functions", Bytes::new(), GRACE).await
-    }
-
-    /// Returns a deployed function.
-    ///
-    /// # Errors
-    /// When the function does not exist, or the platform does not answer.
-    pub async fn function(&mut self, name: &str) -> Result<DeployedFunction, ClientError> {
-        self.call(Method::GET, &format!("/v1/functions/{}", escaped(name)), Bytes::new(), GRACE).await
-    }
-
-    /// Returns what a function wrote to its log after the `next` of an earlier answer, or 0. If there is nothing yet, waits
-    /// for it, but not longer than proxies allow. Retries while the platform restarts.
-    ///
-    /// # Errors
-    /// When the function does not exist, or the platform does not answer.
-    pub async fn logs(&mut self, name: &str, after: u64, wait: Duration) -> Result<LogPart, ClientError> {
-        let wait = wait.min(WAIT);
-        let path = format!("/v1/functions/{}/logs?after={after}&wait={}", escaped(name), wait.as_secs());
-        let mut away_since: Option<Instant> = None;
-        loop {
-            match self.call(Method::GET, &path, Bytes::new(), wait + GRACE).await {
-                Err(error) if error.is_passing() => {
-                    if away_since.get_or_insert_with(Instant::now).elapsed() >= AWAY {
-                        return Err(error);
-                    }
-                    sleep(RETRY_EVERY).await;
-                }
-                answered => return answered,
-            }
-        }
-    }
-
-    /// Returns the first entries of a function's state whose keys begin with `prefix`, or those after the `next` of an
-    /// earlier answer.
-    ///
-    /// # Errors
-    /// When the function does not exist or keeps no state, or the platform does not answer.
-    pub async fn state(
-        &mut self,
-        name: &str,
-        prefix: &str,
-        from: Option<&str>,
-    ) -> Result<StatePart, ClientError> {
-        let from = from.map(|from| format!("&from={from}")).unwrap_or_default();
-        let path = format!("/v1/functions/{}/state?prefix={}{from}", escaped(name), escaped(prefix));
-        self.call(Method::GET, &path, Bytes::new(), WAIT + GRACE).await
-    }
-
-    /// Makes a version current.
-    ///
-    /// # Errors
-    /// When the version does not exist, or the platform does not answer.
-    pub async fn choose(&mut self, name: &str, chosen: &Chosen) -> Result<DeployedFunction, ClientError> {
-        let body = serde_json::to_vec(chosen).expect("a number serialises");
-        self.call(Method::PUT, &format!("/v1/functions/{}/current", escaped(name)), body.into(), WAIT).await
-    }
-
-    /// Removes a function, or one version of it.
-    ///
-    /// # Errors
-    /// When it does not exist, or the version is current.
-    pub async fn remove(&mut self, name: &str, version: Option<u32>) -> Result<(), ClientError> {
-        let version = version.map(|version| format!("/versions/{version}")).unwrap_or_default();
-        self.delete(&format!("/v1/functions/{}{version}", escaped(name))).await
-    }
-
-    /// Removes a function with the state that it keeps.
-    ///
-    /// # Errors
-    /// When it does not exist, or the platform does not answer.
-    pub async fn remove_with_state(&mut self, name: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/v1/functions/{}?delete_state=true", escaped(name))).await
-    }
-
-    async fn delete(&mut self, path: &str) -> Result<(), ClientError> {
-        let (status, body) = self.send(Method::DELETE, path, &[], Bytes::new(), GRACE).await?;
-        if status.is_success() {
-            return Ok(());
-        }
-        Err(self.understand::<serde::de::IgnoredAny>(status, &body).expect_err("the status is no success"))
-    }
-
     /// Sets a function's number of worker sets.
     ///
     /// # Errors
@@ -613,16 +528,6 @@ impl Client {
         let path = format!("/v1/functions/{}/scale", escaped(function));
         self.call(Method::PUT, &path, body.into(), GRACE * 2).await
     }
-}
-
-/// A form with a module and changes of its environment variables. A random boundary is no part of either.
-fn form(boundary: &str, module: &[u8], changes: &VariableChanges) -> Bytes {
-    let changes: BTreeMap<_, _> = changes.iter().collect();
-    let changes = serde_json::to_vec(&changes).expect("texts serialise");
-    let field = |name| format!("--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n");
-    let (first, second) = (field("environment"), field("module"));
-    let end = format!("\r\n--{boundary}--\r\n");
-    [first.as_bytes(), &changes, b"\r\n", second.as_bytes(), module, end.as_bytes()].concat().into()
 }
 
 /// The fields of a struct as a query string.

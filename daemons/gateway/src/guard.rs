@@ -33,6 +33,7 @@ pub(crate) async fn around(State(gateway): State<Arc<Gateway>>, request: Request
         Method::GET => "GET",
         Method::POST => "POST",
         Method::PUT => "PUT",
+        Method::PATCH => "PATCH",
         Method::DELETE => "DELETE",
         // Clients can send any method, and each label value would create a time series.
         _ => "other",

@@ -34,7 +34,7 @@ mod waiters;
 
 pub use access::AccessError;
 pub use gateway::Injector;
-pub use routes::OPENAPI;
+pub use routes::{OPENAPI, programs::program_variables};
 
 use access::Access;
 use admission::Admission;

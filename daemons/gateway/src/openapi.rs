@@ -14,7 +14,7 @@ use utoipa::{
         title = "Quorate",
         description = "A serverless platform for functions in WebAssembly and for exact arithmetic. Replicas agree on every result, so that it is right even when some of them lie.",
     ),
-    components(schemas(NumberOrText, routes::functions::DeploymentForm))
+    components(schemas(NumberOrText, routes::deployment::DeploymentForm))
 )]
 pub(crate) struct Document;
 

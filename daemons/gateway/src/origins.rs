@@ -29,7 +29,7 @@ pub(super) fn cors(origins: &[String]) -> CorsLayer {
     let last = HeaderName::from_static("last-event-id");
     CorsLayer::new()
         .allow_origin(AllowOrigin::list(origins))
-        .allow_methods([Method::GET, Method::POST, Method::PUT, Method::DELETE])
+        .allow_methods([Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE])
         .allow_headers([header::AUTHORIZATION, header::CONTENT_TYPE, key, last])
         .expose_headers([header::LOCATION, header::RETRY_AFTER])
         .max_age(REMEMBER)

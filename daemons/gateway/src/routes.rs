@@ -2,10 +2,12 @@
 
 mod backups;
 mod calls;
+mod changes;
+pub(crate) mod deployment;
 mod environment;
 mod expressions;
 mod faults;
-pub(crate) mod functions;
+mod functions;
 mod logs;
 mod page;
 mod platform;
@@ -50,10 +52,11 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
         routes!(scaling::scaling_history),
         routes!(platform::dead_letters),
         routes!(platform::redrive),
-        routes!(functions::functions, functions::deploy),
-        routes!(functions::function, calls::call, functions::remove),
+        routes!(functions::functions, deployment::deploy),
+        routes!(functions::function, calls::call, deployment::amend, functions::remove),
         routes!(logs::logs),
         routes!(state::state),
+        routes!(state::alarms),
         routes!(backups::save, backups::restore),
         routes!(functions::choose),
         routes!(functions::remove_version),

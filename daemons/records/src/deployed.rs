@@ -198,7 +198,7 @@ pub async fn watch(store: &dyn Store) -> Result<Watch, StoreError> {
 ///
 /// # Errors
 /// When the store can't be reached, or [`StoreError::Conflict`] if the current version has got other environment
-/// variables. The deployment then has no visible effect and can be retried.
+/// variables, or is not the one that the new one amends. The deployment then has no visible effect and can be retried.
 pub async fn deploy(
     store: &dyn Store,
     name: &str,
@@ -224,7 +224,12 @@ pub async fn deploy(
             name: normal_name(name).into_owned(),
             ..FunctionRecord::default()
         });
-        if deployed.environment().map(|environment| &environment.digest) != new.environment.former.as_ref() {
+        let is_overtaken =
+            new.amends.is_some_and(|amended| (deployed.current, deployed.next) != (amended, None));
+        if is_overtaken
+            || deployed.environment().map(|environment| &environment.digest)
+                != new.environment.former.as_ref()
+        {
             return (Some(deployed).filter(|deployed| deployed.latest > 0), None);
         }
         let state = deployed.state();

@@ -3,14 +3,14 @@
 //! A call is a request like any other, whose expression calls the function with the body: `greet(input)`.
 
 use super::requests::{
-    accepted, identity, location, seconds, submit, take_result, text_of, unknown, waiting,
+    accepted, identity, location, meant, seconds, submit, take_result, text_of, unknown, waiting,
 };
 use crate::api::{Parameter, Problem};
 use crate::{
     access::Caller,
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{MALFORMED_BODY, MALFORMED_PARAMETER, WRONG_OPERANDS},
+    problem::{MALFORMED_BODY, MALFORMED_PARAMETER, UNKNOWN_FUNCTION, WRONG_OPERANDS},
     submission::check_signers,
 };
 use axum::{
@@ -76,7 +76,12 @@ pub(super) async fn call(
     let wait = waiting(options.wait, gateway.config.timeouts.wait)?;
     let identity = identity(&headers)?;
     let name = normal_name(&name);
-    let callee = identity.callee(&gateway, &name).await?.ok_or_else(|| unknown(&name))?;
+    let Some(callee) = identity.callee(&gateway, &name).await? else {
+        let advised = meant(&gateway, &name)
+            .await
+            .map(|meant| format!("no function `{name:.80}` was deployed; {meant}"));
+        return Err(advised.map_or_else(|| unknown(&name), |detail| UNKNOWN_FUNCTION.with(detail)));
+    };
     let (bytes_max, limit) = if callee.shape.is_text {
         (usize::try_from(callee.limits.input).unwrap_or(usize::MAX), "the function's limit of input")
     } else {

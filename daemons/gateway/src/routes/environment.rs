@@ -17,7 +17,7 @@ use quorate_formats::environment::{SealedEnvironment, VariableChanges};
 use quorate_records::deployed::{self, NewEnvironment, StoredEnvironment};
 use quorate_transport::proto::{SealRequest, SealResponse, VariableChange};
 use quorate_wasm::{MODULE_BYTES_MAX, ModuleError};
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, fmt::Display, time::Duration};
 use tonic::Code;
 
 /// What a form may have besides the module. In JSON, a character can take six bytes.
@@ -58,7 +58,10 @@ async fn parse(form: Bytes, boundary: String) -> Result<(Bytes, VariableChanges)
     while let Some(field) = form.next_field().await.map_err(malformed)? {
         match field.name() {
             Some("module") => module = Some(field.bytes().await.map_err(malformed)?),
-            Some("environment") => changes = parse_changes(&field.bytes().await.map_err(malformed)?)?,
+            Some("environment") => {
+                let text = field.bytes().await.map_err(malformed)?;
+                changes = changes_of(serde_json::from_slice(&text).map_err(malformed_changes)?)?;
+            }
             _ => return Err(MALFORMED_BODY.with("the form has the fields `module` and `environment` only")),
         }
     }
@@ -66,21 +69,19 @@ async fn parse(form: Bytes, boundary: String) -> Result<(Bytes, VariableChanges)
     Ok((module, changes))
 }
 
+fn malformed_changes(why: impl Display) -> Problem {
+    MALFORMED_BODY.with(format!("`environment`: {why}; expected {{\"NAME\": \"value\", \"FORMER\": null}}"))
+}
+
 /// Reads `{"NAME": "value", "FORMER": null}`. Errors contain no value.
-fn parse_changes(text: &[u8]) -> Result<VariableChanges, Problem> {
-    let malformed = |why: String| {
-        MALFORMED_BODY
-            .with(format!("`environment`: {why}; expected {{\"NAME\": \"value\", \"FORMER\": null}}"))
-    };
-    let serde_json::Value::Object(changes) =
-        serde_json::from_slice(text).map_err(|error| malformed(error.to_string()))?
-    else {
-        return Err(malformed("this is no object".into()));
+pub(super) fn changes_of(given: serde_json::Value) -> Result<VariableChanges, Problem> {
+    let serde_json::Value::Object(changes) = given else {
+        return Err(malformed_changes("this is no object"));
     };
     let change = |(name, value)| match value {
         serde_json::Value::Null => Ok((name, None)),
         serde_json::Value::String(value) => Ok((name, Some(value))),
-        _ => Err(malformed("a value is neither a text nor null".into())),
+        _ => Err(malformed_changes("a value is neither a text nor null")),
     };
     changes.into_iter().map(change).collect()
 }

@@ -1,7 +1,7 @@
 //! The routes for expressions: submit, read, follow, and fetch receipts.
 
 use super::requests::{
-    Identity, LOOK_EVERY, accepted, existing, finished, identity, millis, seconds, submit, text_of,
+    Identity, LOOK_EVERY, accepted, existing, finished, identity, meant, millis, seconds, submit, text_of,
     unfinished, waiting,
 };
 use crate::api::{Answer, Problem, Status, VerifiedReceipt};
@@ -129,7 +129,12 @@ async fn read_request(
             }
             Err(refused) => return Err(refused.problem),
         };
-        let callee = identity.callee(gateway, &unknown).await?.ok_or(problem)?;
+        let Some(callee) = identity.callee(gateway, &unknown).await? else {
+            let advised = meant(gateway, &unknown)
+                .await
+                .map(|meant| format!("there is no function `{unknown:.80}`; {meant}"));
+            return Err(Problem { detail: advised.unwrap_or(problem.detail), ..problem });
+        };
         functions.insert(unknown, callee);
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     entries::parsed,
     extract::Path,
     gateway::Gateway,
-    problem::{MALFORMED_BODY, UNAVAILABLE, UNKNOWN_FUNCTION, UNKNOWN_QUEUE},
+    problem::{KEEPS_STATE, MALFORMED_BODY, UNAVAILABLE, UNKNOWN_FUNCTION, UNKNOWN_QUEUE},
     storage::disk_left,
 };
 use axum::{Json, body::Body, extract::State, http::HeaderMap, response::Response};
@@ -207,6 +207,7 @@ pub(super) async fn redrive(
         (status = 200, description = "The new number, limited by sets_min and sets_max", body = Scale),
         (status = 400, description = "The body is malformed", body = Problem, content_type = "application/problem+json"),
         (status = 404, description = "No such function", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "The function keeps state, and has exactly one set", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "The cluster service is not available", body = Problem, content_type = "application/problem+json"),
     ),
 )]
@@ -220,6 +221,12 @@ pub(super) async fn scale(
     let function = gateway.callable(&function).await?;
     let wanted: Scale = serde_json::from_slice(&body)
         .map_err(|error| MALFORMED_BODY.with(format!("{error}; expected {{\"desired\": 2}}")))?;
+    if function.keeps_state() && wanted.desired != 1 {
+        return Err(KEEPS_STATE.with(
+            "a function with state has exactly one worker set, whose replicas order all of its calls; to divide the \
+             load, deploy the module under several names",
+        ));
+    }
     let desired = timeout(SCALE_TIMEOUT, gateway.scale(function, wanted.desired))
         .await
         .map_err(|_| UNAVAILABLE.with("the cluster service did not answer in time"))??;

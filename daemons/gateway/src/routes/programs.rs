@@ -8,6 +8,7 @@ mod answer;
 mod variables;
 
 pub(crate) use address::Address;
+pub use variables::program_variables;
 
 use super::repeats::{BODY, VARIABLES, digests};
 use super::requests::{accepted, existing, identity, location, submit, take_result, text_of, unknown};
@@ -23,7 +24,7 @@ use crate::{
     storage::Priority,
 };
 use axum::{
-    body::HttpBody as _,
+    body::{Bytes, HttpBody as _},
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
     response::Response,
@@ -150,6 +151,43 @@ impl<'a> Exchange<'a> {
         Ok(Self { gateway, address, head, arrived, caller, stranger, has_api })
     }
 
+    /// The request that calls the program. `key` is its `Idempotency-Key`.
+    fn request(
+        &self,
+        callee: Callee,
+        version: &Version,
+        key: Option<&str>,
+        body: Bytes,
+    ) -> Result<quorate_request::Request, Problem> {
+        let Self { gateway, address, head, caller, .. } = self;
+        let own = version.environment.as_ref().map_or(&[][..], |environment| &environment.variables);
+        let variables = variables::of(
+            &gateway.config.gateway,
+            address,
+            head,
+            (own, version.settings.public),
+            caller,
+            body.len(),
+        );
+        let visit = Visit {
+            secret: (!self.has_api).then(secret).transpose()?,
+            digests: key.iter().flat_map(|key| digests(key, &variables, &body, self.stranger)).collect(),
+        };
+        let text = |bytes: Vec<u8>| Value::from_text(bytes).to_string();
+        Ok(quorate_request::Request {
+            expression: format!("{}({VARIABLES}, {BODY})", address.name),
+            parameters: [(VARIABLES.into(), text(variables.into())), (BODY.into(), text(body.into()))].into(),
+            functions: [(
+                address.name.clone(),
+                Callee { shape: callee.shape.clone().for_request(), ..callee },
+            )]
+            .into(),
+            caller: caller.clone(),
+            visit: Some(visit),
+            ..quorate_request::Request::default()
+        })
+    }
+
     /// Submits the request, and waits for its end as long as its sender wants to.
     async fn submit(
         &self,
@@ -184,35 +222,7 @@ impl<'a> Exchange<'a> {
         let bodies = own_room.as_ref().unwrap_or(&gateway.bodies);
         let body = bodies.read_as_sent(headers, body, (bytes_max, "the function's limit of input")).await?;
 
-        let request = {
-            let variables = variables::of(
-                &gateway.config.gateway,
-                self.address,
-                self.head,
-                version,
-                &self.caller,
-                body.len(),
-            );
-            let visit = Visit {
-                secret: (!self.has_api).then(secret).transpose()?,
-                digests: identity
-                    .key
-                    .iter()
-                    .flat_map(|key| digests(key, &variables, &body, self.stranger))
-                    .collect(),
-            };
-            let text = |bytes: Vec<u8>| Value::from_text(bytes).to_string();
-            quorate_request::Request {
-                expression: format!("{name}({VARIABLES}, {BODY})"),
-                parameters: [(VARIABLES.into(), text(variables.into())), (BODY.into(), text(body.into()))]
-                    .into(),
-                functions: [(name.clone(), Callee { shape: callee.shape.clone().for_request(), ..callee })]
-                    .into(),
-                caller: self.caller.clone(),
-                visit: Some(visit),
-                ..quorate_request::Request::default()
-            }
-        };
+        let request = self.request(callee, version, identity.key.as_deref(), body)?;
         let is_forgotten = self.is_forgotten();
         let priority = if is_forgotten && wait == Some(longest) {
             Priority::Stranger

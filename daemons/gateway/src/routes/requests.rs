@@ -1,7 +1,7 @@
 //! What all routes that make requests have in common: accepting one, waiting for its end, and its result.
 
 use super::repeats::difference;
-use crate::api::{Answer, Problem};
+use crate::api::{Answer, FunctionVersion, Problem};
 use crate::{
     access::bearer,
     admission::Place,
@@ -17,10 +17,11 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use quorate_config::parse_time;
+use quorate_config::{nearest, parse_time};
 use quorate_dag::{Limits, Value};
 use quorate_engines::records::{Created, Lookup, NewRecord};
 use quorate_formats::function::is_free_name;
+use quorate_records::deployed::{self, FunctionRecord};
 use quorate_request::{Callee, Record, Request};
 use ring::digest::{Context, SHA256};
 use serde::Deserialize;
@@ -297,6 +298,28 @@ pub(super) fn unknown(name: &str) -> Problem {
     let hint =
         meant.map(|meant| format!("; names have small letters and `_`, as in `{meant}`")).unwrap_or_default();
     UNKNOWN_FUNCTION.with(format!("no function `{name:.80}` was deployed{hint}"))
+}
+
+/// Advice for somebody who has called a function that does not exist: a similar one, or those of the same module.
+pub(super) async fn meant(gateway: &Gateway, name: &str) -> Option<String> {
+    let (store, module) = (gateway.engine.store(), deployed::module_of(name));
+    let own = deployed::find(store, module).await.ok()?;
+    let records = match own.clone() {
+        Some(own) => vec![own],
+        None => deployed::all(store).await.ok()?,
+    };
+    let called = |deployed: FunctionRecord| {
+        let current = FunctionVersion::from(deployed.version(deployed.current)?.clone());
+        Some(current.called(&deployed.name).into_iter().map(|(name, _)| name).collect::<Vec<_>>())
+    };
+    let names: Vec<_> = records.into_iter().filter_map(called).flatten().collect();
+    // The name of a module would make all of its functions look alike.
+    let export = |name| if own.is_some() { deployed::export_of(name) } else { name };
+    let written = export(name).get(..export(name).floor_char_boundary(80))?;
+    match nearest(written, names.iter().map(|name| export(name))) {
+        Some(near) => Some(format!("did you mean `{}`?", names.iter().find(|name| export(name) == near)?)),
+        None => own.is_some().then(|| format!("`{module}` has {}", names.join(", "))),
+    }
 }
 
 pub(super) fn millis(time: Duration) -> u64 {

@@ -1,7 +1,7 @@
-//! The state of modules that keep one: the route that reads it, and the change to another version.
+//! The state of modules that keep one: the routes that read it, and the change to another version.
 
 use super::requests::unknown;
-use crate::api::{Problem, StateEntry, StatePart, StateSize};
+use crate::api::{Alarm, AlarmPart, Problem, StateEntry, StatePart, StateSize};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
@@ -12,9 +12,10 @@ use crate::{
 use axum::{Json, extract::State};
 use bytes::Bytes;
 use quorate_formats::{
+    encoding::Encoded,
     function::Function,
     hex,
-    state::{Code, Install, Order, Release, Reply, StateEntries},
+    state::{ALARMS_LISTED_MAX, Alarms, Code, Install, Order, Release, Reply, StateEntries},
 };
 use quorate_process::retry::AGAIN;
 use quorate_records::{
@@ -71,6 +72,45 @@ pub(super) async fn state(
         (Reply::Entries(listed), _) => Ok(Json(part(listed, prefix.as_bytes()))),
         _ => Err(UNAVAILABLE.with("the replicas have no state yet")),
     }
+}
+
+/// Query parameters.
+#[derive(Clone, Debug, Default, Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct AlarmOptions {
+    /// Continues after an earlier answer, whose `next` this is.
+    #[serde(default)]
+    from: Option<String>,
+}
+
+/// Returns the alarms of a module's state.
+#[utoipa::path(
+    get, path = "/v1/functions/{function}/alarms", security(("token" = ["deploy"]), ("token" = ["read"])),
+    tag = "functions",
+    params(("function" = String, Path, description = "Its name"), AlarmOptions),
+    responses(
+        (status = 200, description = "The earliest alarms", body = AlarmPart),
+        (status = 404, description = "No such function, or it keeps no state", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "Not available; retry after `Retry-After`", body = Problem, content_type = "application/problem+json"),
+    ),
+)]
+pub(super) async fn alarms(
+    State(gateway): State<Arc<Gateway>>,
+    Path(name): Path<String>,
+    Query(AlarmOptions { from }): Query<AlarmOptions>,
+) -> Result<Json<AlarmPart>, Problem> {
+    let (deployed, function) = gateway.state_of(&name).await?;
+    let from = from.map_or(Some(Alarm::default()), |from| Alarm::from_slice(&hex::decode(&from)?));
+    let from = from.ok_or_else(|| MALFORMED_QUERY.with("`from` is no `next` of an answer"))?;
+    let (Reply::Alarms(Alarms { count, can_ring, listed: mut alarms, .. }), _) =
+        gateway.ask(&deployed, function, &Order::Alarms((from, ALARMS_LISTED_MAX))).await?
+    else {
+        return Err(UNAVAILABLE.with("the replicas have no state yet"));
+    };
+    let is_full = alarms.len() == ALARMS_LISTED_MAX as usize;
+    let next = alarms.pop_if(|_| is_full).map(|next| hex::encode(&next.to_bytes()));
+    Ok(Json(AlarmPart { alarms, next, count, can_ring }))
 }
 
 fn part(listed: StateEntries, prefix: &[u8]) -> StatePart {

@@ -174,6 +174,8 @@ pub struct NewVersion<'a> {
     pub module: &'a Bytes,
     /// See [`FunctionRecord::switch`].
     pub switch: Switch,
+    /// The version from which it has its module and settings, and which must still be current.
+    pub amends: Option<u32>,
 }
 
 /// The environment variables of a new version, which follow from those of the current one.

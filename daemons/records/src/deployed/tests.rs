@@ -16,6 +16,7 @@ fn function(export: &str) -> ExportedFunction {
 
 fn new(module: &Bytes) -> NewVersion<'_> {
     NewVersion {
+        amends: None,
         function: function("f"),
         functions: Vec::new(),
         settings: Settings::default(),
@@ -248,4 +249,20 @@ fn versions_that_never_ran_make_room_before_one_that_a_roll_back_could_choose() 
         FunctionRecord { current: 2, next: Some(5), versions, untried, ..FunctionRecord::default() };
     assert_eq!(record.make_room(2), [version(3)]);
     assert_eq!(record.untried, [4, 5].into());
+}
+
+#[tokio::test]
+async fn an_amendment_does_not_undo_a_deployment_that_has_come_first() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
+    let (first, second) = (Bytes::from("first"), Bytes::from("second"));
+    for module in [&first, &second] {
+        deploy(engine.store(), "f", &new(module)).await.expect("deployed");
+    }
+    let amended = |version, module| NewVersion { amends: Some(version), rule: 1, ..new(module) };
+    assert!(matches!(
+        deploy(engine.store(), "f", &amended(1, &first)).await,
+        Err(StoreError::Conflict { .. })
+    ));
+    assert_eq!(deploy(engine.store(), "f", &amended(2, &second)).await.expect("it is current").version, 3);
 }

@@ -5,21 +5,46 @@ use super::{
     answer::OF_THE_CONNECTION,
 };
 use crate::{
+    api::Problem,
     forwarded::{self, Peer},
     origins,
+    problem::MALFORMED_PATH,
 };
-use axum::http::{HeaderName, header, request::Parts};
+use axum::http::{HeaderName, HeaderValue, header, request::Parts};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_config::GatewayConfig;
-use quorate_records::deployed::Version;
 use quorate_transport::token::PREFIX;
-use std::fmt::Write;
+use std::{fmt::Write, net::Ipv4Addr};
 
-/// A line for each variable. `caller` is the name of the request's token, and `length` that of its body.
+/// A line for each variable that a gateway on this machine would give to a public program for a request. Its path is that below
+/// the program's, and `own` are the names of the program's own variables.
+///
+/// # Errors
+/// When the path is malformed.
+pub fn program_variables(
+    name: &str,
+    mut head: Parts,
+    own: &[String],
+    caller: &str,
+    length: usize,
+) -> Result<String, Problem> {
+    let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
+    let name = utf8_percent_encode(name, NON_ALPHANUMERIC).to_string().replace("%5F", "_");
+    head.uri =
+        format!("/f/{name}{target}").parse().map_err(|error| MALFORMED_PATH.with(format!("{error}")))?;
+    head.headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
+    head.extensions.insert(Peer { address: (Ipv4Addr::LOCALHOST, 0).into(), has_tls: false });
+    let address = Address::of_path(head.uri.path(), &head.headers)?;
+    Ok(of(&GatewayConfig::default(), &address, &head, (own, true), caller, length))
+}
+
+/// A line for each variable. `own` are the names of the program's own ones, `caller` is that of the request's token, and `length`
+/// is that of its body.
 pub(super) fn of(
     config: &GatewayConfig,
     address: &Address,
     head: &Parts,
-    version: &Version,
+    (own, is_public): (&[String], bool),
     caller: &str,
     length: usize,
 ) -> String {
@@ -28,7 +53,6 @@ pub(super) fn of(
     let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
     let mut lines = String::new();
     // A deployment can have variables with the names that are only a custom of web servers.
-    let own = version.environment.as_ref().map_or(&[][..], |environment| &environment.variables);
     let mut set = |variable: &str, value: &str| {
         if !own.iter().any(|name| name == variable) {
             writeln!(lines, "{variable}={value}").expect("it is a text");
@@ -62,7 +86,7 @@ pub(super) fn of(
         let value = values.collect::<Vec<_>>().join(if name == header::COOKIE { "; " } else { ", " });
         let is_hidden = match *name {
             // Only a public program has a login of its own, and no program gets one of the platform's tokens.
-            header::AUTHORIZATION => !version.settings.public || !caller.is_empty() || value.contains(PREFIX),
+            header::AUTHORIZATION => !is_public || !caller.is_empty() || value.contains(PREFIX),
             header::COOKIE => is_from_neighbour(config, head),
             _ => false,
         };

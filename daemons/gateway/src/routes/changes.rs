@@ -1,0 +1,55 @@
+//! The settings in which two versions of a function differ, so that none changes in silence.
+
+use crate::api::{FunctionLimits, SettingChange, Settings};
+use quorate_records::deployed::{NewVersion, Version};
+
+/// What a version has besides its module.
+pub(super) struct Described<'a> {
+    settings: &'a Settings,
+    limits: FunctionLimits,
+    /// The digest of the variables, and their names.
+    variables: Option<(&'a str, &'a [String])>,
+}
+
+impl<'a> Described<'a> {
+    pub(super) fn of(version: &'a Version) -> Self {
+        let variables = version.environment.as_ref().map(|stored| (&*stored.digest, &*stored.variables));
+        Self { settings: &version.settings, limits: version.limits, variables }
+    }
+
+    pub(super) fn of_new(version: &'a NewVersion<'_>) -> Self {
+        let variables =
+            version.environment.sealed.as_ref().map(|sealed| (&*sealed.digest, &*sealed.variables));
+        Self { settings: &version.settings, limits: version.limits, variables }
+    }
+
+    /// Each setting with its value.
+    fn values(&self) -> [(&'static str, String); 7] {
+        let Settings { content_type, public, answers_mib: _ } = self.settings;
+        let FunctionLimits { fuel, memory, input, output } = self.limits;
+        [
+            ("public", public.to_string()),
+            ("content_type", content_type.as_deref().unwrap_or("none").to_owned()),
+            ("answers_mib", (self.settings.answer_bytes_max() >> 20).to_string()),
+            ("fuel", fuel.to_string()),
+            ("memory", memory.to_string()),
+            ("input", input.to_string()),
+            ("output", output.to_string()),
+        ]
+    }
+
+    fn names(&self) -> String {
+        self.variables.map_or_else(|| "none".to_owned(), |(_, names)| names.join(", "))
+    }
+
+    pub(super) fn changes(&self, next: &Self) -> Vec<SettingChange> {
+        let pairs = self.values().into_iter().zip(next.values());
+        let settings =
+            pairs.filter(|(from, to)| from != to).map(|((setting, from), (_, to))| (setting, from, to));
+        let variables = (self.variables != next.variables).then(|| ("variables", self.names(), next.names()));
+        settings
+            .chain(variables)
+            .map(|(setting, from, to)| SettingChange { setting: setting.into(), from, to })
+            .collect()
+    }
+}

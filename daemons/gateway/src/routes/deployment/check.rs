@@ -1,0 +1,165 @@
+//! Whether a module can be deployed with the settings that were asked for.
+
+use crate::{
+    api::{Deployment, FunctionLimits, Problem},
+    problem::{self, NOT_DEPLOYABLE},
+};
+use bytes::Bytes;
+use quorate_config::Config;
+use quorate_formats::function::{ALL_FUNCTIONS, NAME_MAX, is_free_name, state::MIGRATE};
+use quorate_records::deployed::ExportedFunction;
+use quorate_request::Shape;
+use quorate_wasm::{Module, Rule, Signature};
+
+/// The most room for kept answers. The memory and the disk of a replica have to hold them beside the entries.
+const ANSWERS_MIB_MAX: u16 = 512;
+
+pub(super) struct CheckedModule {
+    pub(super) name: String,
+    /// The function; nothing for a module that keeps state.
+    pub(super) function: ExportedFunction,
+    /// All functions of such a module.
+    pub(super) functions: Vec<ExportedFunction>,
+    pub(super) limits: FunctionLimits,
+}
+
+/// What each call may use: what the deployment says, and else what the configuration does.
+fn limits(how: &Deployment, default: FunctionLimits) -> Result<FunctionLimits, Problem> {
+    let limit = |name: &str, given: Option<u32>, default: u32, most: u32| match given {
+        Some(given) if !(1..=most).contains(&given) => {
+            Err(NOT_DEPLOYABLE.with(format!("{name} is {given}, but must be from 1 to {most}")))
+        }
+        given => Ok(given.unwrap_or(default)),
+    };
+    let most = FunctionLimits::MOST;
+    Ok(FunctionLimits {
+        fuel: limit("fuel", how.fuel, default.fuel, most.fuel)?,
+        memory: limit("memory", how.memory, default.memory, most.memory)?,
+        input: limit("input", how.input, default.input, most.input)?,
+        output: limit("output", how.output, default.output, most.output)?,
+    })
+}
+
+/// Whether a text is a media type, such as `text/plain; charset=utf-8`.
+fn is_media_type(text: &str) -> bool {
+    let (kind, parameters) = text.split_once(';').unwrap_or((text, ""));
+    let token = |part: &str| {
+        let sign = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte);
+        !part.is_empty() && part.bytes().all(sign)
+    };
+    text.len() <= 255
+        && kind.trim_end().split_once('/').is_some_and(|(kind, subtype)| token(kind) && token(subtype))
+        && parameters.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+}
+
+fn exported(export: &str, signature: &Signature) -> ExportedFunction {
+    let operands = match signature {
+        Signature::Numbers { operands, .. } => {
+            u8::try_from(operands.len()).expect("functions have up to 16 operands")
+        }
+        Signature::Bytes | Signature::Measure { .. } => 1,
+    };
+    let (is_text, returns_number) =
+        (!matches!(signature, Signature::Numbers { .. }), matches!(signature, Signature::Measure { .. }));
+    ExportedFunction {
+        shape: Shape { export: export.to_owned(), operands, is_text, returns_number },
+        signature: signature.to_string(),
+    }
+}
+
+pub(super) fn check(
+    bytes: &Bytes,
+    rule: Rule,
+    how: Deployment,
+    config: &Config,
+) -> Result<CheckedModule, Problem> {
+    let module = Module::with_rule(bytes, rule).map_err(|error| problem::of_module(&error))?;
+    let exports = module.exports();
+    if let Some(name) = exports.keys().find(|name| name.len() > usize::from(u8::MAX)) {
+        return Err(NOT_DEPLOYABLE.with(format!("the function's name `{name:.20}…` is over 255 bytes")));
+    }
+    let (name, function, functions) = if module.keeps_state() {
+        let functions = exports.iter().filter(|(name, _)| *name != MIGRATE);
+        let functions: Vec<_> = functions.map(|(name, signature)| exported(name, signature)).collect();
+        let name = how.name.clone().ok_or_else(|| {
+            NOT_DEPLOYABLE.with("the module keeps state, so it needs a name of its own: `name` (`--name`)")
+        })?;
+        if how.export.is_some() || functions.is_empty() {
+            return Err(
+                NOT_DEPLOYABLE.with("a module that keeps state is deployed with all of its functions")
+            );
+        }
+        (name, ExportedFunction::default(), functions)
+    } else {
+        let (export, signature) = chosen(&module, how.export.as_deref())?;
+        (how.name.clone().unwrap_or_else(|| export.clone()), exported(export, signature), Vec::new())
+    };
+    let is_program = exports.contains_key("_start");
+    if how.settings.public && !is_program {
+        return Err(NOT_DEPLOYABLE.with("this is no program, and only programs can be public"));
+    }
+    if how
+        .settings
+        .answers_mib
+        .is_some_and(|mib| !module.keeps_state() || !(1..=ANSWERS_MIB_MAX).contains(&mib))
+    {
+        let detail =
+            format!("answers_mib is for modules that keep state, and must be from 1 to {ANSWERS_MIB_MAX}");
+        return Err(NOT_DEPLOYABLE.with(detail));
+    }
+    if let Some(content_type) = &how.settings.content_type {
+        let returns_text =
+            |function: &ExportedFunction| function.shape.is_text && !function.shape.returns_number;
+        if !functions.iter().chain([&function]).any(returns_text) {
+            return Err(NOT_DEPLOYABLE.with("the function returns a number, which has no content type"));
+        }
+        if !is_media_type(content_type) {
+            return Err(NOT_DEPLOYABLE.with(format!(
+                "`{content_type:.80}` is no content type; expected one such as `application/json`"
+            )));
+        }
+    }
+    if !is_free_name(&name) {
+        return Err(NOT_DEPLOYABLE.with(format!(
+            "`{name:.80}` can't name a function: use up to {NAME_MAX} small letters, digits and `_` (letters \
+             outside a-z count more), and neither `{ALL_FUNCTIONS}` nor the name of a built-in function; `name` \
+             (`--name`) gives it another one"
+        )));
+    }
+    let limits = limits(&how, config.call_limits(&name))?;
+    if module.memory_bytes() > limits.memory.into() {
+        return Err(NOT_DEPLOYABLE.with(format!(
+            "each call begins with {} bytes of memory, but may have only {}; `memory` (`--memory`) allows up to {}",
+            module.memory_bytes(),
+            limits.memory,
+            FunctionLimits::MOST.memory
+        )));
+    }
+    Ok(CheckedModule { name, function, functions, limits })
+}
+
+/// The function of a module that is deployed: the one with this name, or the only one.
+fn chosen<'a>(module: &'a Module, export: Option<&str>) -> Result<(&'a String, &'a Signature), Problem> {
+    let exports = module.exports();
+    let named = || {
+        let all: Vec<_> = exports.iter().map(|(name, signature)| format!("`{name}{signature}`")).collect();
+        format!("the module has {}", all.join(", "))
+    };
+    let found = match export {
+        Some(export) => module.export(export),
+        None if exports.len() == 1 => exports.first_key_value(),
+        None => {
+            return Err(
+                NOT_DEPLOYABLE.with(format!("{}: say which one, with `export` (`--export`)", named()))
+            );
+        }
+    };
+    let (export, signature) = found.ok_or_else(|| {
+        NOT_DEPLOYABLE.with(format!("there is no function `{:.80}`: {}", export.unwrap_or_default(), named()))
+    })?;
+    if matches!(signature, Signature::Numbers { operands, .. } if operands.is_empty()) {
+        let detail = format!("`{export}{signature}` takes no operands, so its result would never change");
+        return Err(NOT_DEPLOYABLE.with(detail));
+    }
+    Ok((export, signature))
+}
