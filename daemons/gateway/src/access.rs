@@ -191,8 +191,13 @@ impl Access {
 
     /// Whether the client that sent these headers may read the logs of functions.
     pub(super) fn may_read_logs(&self, headers: &HeaderMap, now: Instant) -> bool {
+        self.allows(headers, LOGS, now)
+    }
+
+    /// Whether the client that sent these headers has one of `scopes`. This does not count towards its rate.
+    pub(super) fn allows(&self, headers: &HeaderMap, scopes: &[Scope], now: Instant) -> bool {
         self.tokens(now).is_none_or(|(tokens, _)| {
-            bearer(headers).and_then(|text| tokens.find(text)).is_some_and(|token| token.allows(LOGS))
+            bearer(headers).and_then(|text| tokens.find(text)).is_some_and(|token| token.allows(scopes))
         })
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     history::ScalingHistory,
     metrics::Metrics,
     problem,
+    recent::Recent,
     replicas::Replicas,
     storage::Storage,
     waiters::Waiters,
@@ -23,7 +24,11 @@ use quorate_process::shutdown::Shutdown;
 use quorate_records::states::States;
 use quorate_request::Failure;
 use quorate_transport::network::Network;
-use std::{sync::Arc, time::Instant};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Instant,
+};
 use tower_http::cors::CorsLayer;
 
 /// Makes a pod fail.
@@ -49,8 +54,11 @@ pub(crate) struct Gateway {
     pub(crate) cors: CorsLayer,
     pub(crate) metrics: Metrics,
     pub(crate) scaling_history: Arc<ScalingHistory>,
+    pub(crate) recent: Arc<Recent>,
     /// For faults on demand, if the platform was started for them.
     pub(crate) injector: Option<Injector>,
+    /// The replicas that were told to lie, each with its process at that time. Only those of existing sets stay.
+    pub(crate) liars: Mutex<BTreeMap<String, Option<u32>>>,
     /// True from when load balancers have to stop sending requests.
     pub(crate) leaving: Shutdown,
     pub(crate) shutdown: Shutdown,

@@ -25,6 +25,7 @@ pub mod monitor;
 pub mod openapi;
 mod origins;
 mod problem;
+mod recent;
 mod replicas;
 mod routes;
 mod serve;
@@ -51,8 +52,9 @@ use quorate_engines::{
 use quorate_process::shutdown::{Running, Shutdown};
 use quorate_records::states::States;
 use quorate_transport::{network::Network, tls::TlsError};
+use recent::Recent;
 use replicas::Replicas;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use storage::Storage;
 use tokio::net::TcpListener;
 use waiters::Waiters;
@@ -126,7 +128,8 @@ async fn prepare(
     let outbound = QueueName::outbound(&instance);
     let hints = engine.queue(&outbound).await?;
     let admission = Arc::new(Admission::new(config.limits.accepted, serve::connections_max()));
-    let waiters = Arc::new(Waiters::new(Arc::clone(&admission)));
+    let recent = Arc::new(Recent::default());
+    let waiters = Arc::new(Waiters::new(Arc::clone(&admission), Arc::clone(&recent)));
     if let Some(transactions) = &engine.transactions {
         transactions.listen(&outbound, Arc::downgrade(&waiters) as _);
     }
@@ -146,7 +149,9 @@ async fn prepare(
         metrics: Metrics::new(),
         waiters: Arc::clone(&waiters),
         scaling_history: Arc::clone(&scaling_history),
+        recent,
         injector,
+        liars: Mutex::default(),
         leaving,
         shutdown: shutdown.clone(),
         config,

@@ -13,10 +13,12 @@ mod page;
 mod platform;
 mod play;
 pub(crate) mod programs;
+mod recent;
 mod repeats;
 mod requests;
 mod scaling;
 mod state;
+mod token;
 
 use crate::{access::RouteScopes, api::Problem, gateway::Gateway, guard::around, openapi::Document, problem};
 use axum::{
@@ -44,6 +46,8 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
         routes!(expressions::get_graph),
         routes!(expressions::get_receipt),
         routes!(expressions::get_signatures),
+        routes!(recent::recent_requests),
+        routes!(token::token),
         routes!(platform::status),
         routes!(faults::faults),
         routes!(faults::proof),
@@ -79,7 +83,8 @@ pub(crate) fn all(accepts_faults: bool) -> (Router<Arc<Gateway>>, RouteScopes) {
         ("/f/{function}/{*path}", any(programs::post_to_program), None),
         ("/openapi.json", get(openapi_json), None),
     ];
-    let play = accepts_faults.then(|| ("/v1/inject", post(play::inject), Some(Scope::Admin)));
+    let play =
+        accepts_faults.then(|| ("/v1/inject", post(play::inject).get(play::liars), Some(Scope::Admin)));
     for (path, handler, scope) in others.into_iter().chain(play) {
         router = router.route(path, handler);
         scopes.add(path, scope);

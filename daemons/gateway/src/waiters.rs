@@ -1,7 +1,7 @@
 //! Wakes HTTP requests that wait for a result: by the notifications on this gateway's outbound queue, or directly with
 //! the outcome, if the scheduler is in the same process.
 
-use crate::admission::Admission;
+use crate::{admission::Admission, recent::Recent};
 use quorate_engines::{Listener, queue::Queue};
 use quorate_process::shutdown::Shutdown;
 use quorate_request::Outcome;
@@ -28,6 +28,7 @@ pub(super) struct Waiters {
     /// The ids that HTTP requests wait for. An entry exists as long as a [`Waiter`] for it.
     waiting: Mutex<HashMap<Uuid, watch::Sender<Option<Outcome>>>>,
     admission: Arc<Admission>,
+    recent: Arc<Recent>,
 }
 
 /// Waits for notifications about one id. A notification between two waits is not missed.
@@ -38,8 +39,8 @@ pub(super) struct Waiter {
 }
 
 impl Waiters {
-    pub(super) fn new(admission: Arc<Admission>) -> Self {
-        Self { waiting: Mutex::default(), admission }
+    pub(super) fn new(admission: Arc<Admission>, recent: Arc<Recent>) -> Self {
+        Self { waiting: Mutex::default(), admission, recent }
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, watch::Sender<Option<Outcome>>>> {
@@ -55,6 +56,7 @@ impl Waiters {
 
     fn wake(&self, id: Uuid, outcome: Option<&Outcome>) {
         self.admission.ended(id);
+        self.recent.ended(id, outcome);
         if let Some(waiting) = self.lock().get(&id) {
             waiting.send_modify(|known| *known = outcome.cloned().or(known.take()));
         }
@@ -142,7 +144,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_waiter_of_a_request_is_woken_and_the_last_clears_up() {
-        let waiters = Arc::new(Waiters::new(Arc::new(Admission::new(1, 1))));
+        let waiters = Arc::new(Waiters::new(Arc::new(Admission::new(1, 1)), Arc::default()));
         let (id, other) = (Uuid::now_v7(), Uuid::now_v7());
         let (mut first, mut second) = (waiters.register(id), waiters.register(id));
         let third = waiters.register(other);
@@ -158,7 +160,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_hint_before_the_wait_is_not_missed() {
-        let waiters = Arc::new(Waiters::new(Arc::new(Admission::new(1, 1))));
+        let waiters = Arc::new(Waiters::new(Arc::new(Admission::new(1, 1)), Arc::default()));
         let id = Uuid::now_v7();
         let mut waiter = waiters.register(id);
         waiters.wake(id, None);

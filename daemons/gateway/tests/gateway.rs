@@ -9,6 +9,7 @@ mod page;
 mod pages;
 mod proxied;
 mod proxies;
+mod recent;
 mod shares;
 mod tokens;
 

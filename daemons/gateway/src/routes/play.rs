@@ -10,7 +10,10 @@ use crate::{
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use futures::future::join_all;
 use quorate_records::set::{SETS, SetRecord};
-use std::sync::Arc;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, MutexGuard, PoisonError},
+};
 
 /// The end of a target that stands for the set's current primary.
 const PRIMARY: &str = "-primary";
@@ -47,10 +50,28 @@ pub(super) async fn inject(
     tracing::warn!(pod = injection.target, ?how, "a fault is injected");
     let inject = gateway.injector.as_ref().expect("the route exists only with it");
     inject(injection.clone());
+    if let Some(replica) = set.member(&injection.target).filter(|_| how == InjectedFault::Lie) {
+        gateway.liars(&sets).insert(replica.pod.clone(), replica.pid);
+    }
     Ok(Json(injection))
 }
 
+/// Lists the replicas that were told to lie, and have been neither replaced nor restarted since.
+pub(super) async fn liars(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<Injection>>, Problem> {
+    let (sets, _) = gateway.engine.store().list(SETS).await?;
+    let sets: Vec<SetRecord> = parsed(&sets).collect();
+    let told = |pod: &String| Injection { how: InjectedFault::Lie, target: pod.clone() };
+    Ok(Json(gateway.liars(&sets).keys().map(told).collect()))
+}
+
 impl Gateway {
+    /// The replicas of these sets that were told to lie. Another process of the same name has not heard that.
+    fn liars(&self, sets: &[SetRecord]) -> MutexGuard<'_, BTreeMap<String, Option<u32>>> {
+        let mut liars = self.liars.lock().unwrap_or_else(PoisonError::into_inner);
+        liars.retain(|pod, pid| sets.iter().filter_map(|set| set.member(pod)).any(|now| now.pid == *pid));
+        liars
+    }
+
     /// The pod that leads a set's replicas; `None` during a view change, and without replicas.
     async fn primary(&self, set: &SetRecord) -> Option<String> {
         let leads = set.replicas.iter().map(|replica| async move {

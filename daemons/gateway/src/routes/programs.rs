@@ -297,8 +297,10 @@ impl<'a> Exchange<'a> {
                 } else {
                     ""
                 };
+                gateway.recent.answered(id, Err(&problem));
                 Problem { detail: problem.detail + kept, id: Some(id), ..problem }
             })?;
+        gateway.recent.answered(id, Ok(response.status()));
         let answered = response.headers_mut();
         if self.has_api && !self.is_forgotten() {
             answered.entry(header::CONTENT_LOCATION).or_insert_with(|| location(headers, id));

@@ -152,7 +152,10 @@ pub(super) async fn submit(
         gateway.admission.ended(id);
     }
     let record = match created? {
-        Created::New => Record { id, request, accepted_ms, deadline_ms, expires_ms, outcome: None },
+        Created::New => {
+            gateway.recent.accepted(id);
+            Record { id, request, accepted_ms, deadline_ms, expires_ms, outcome: None }
+        }
         Created::Existing(record) => {
             if let Some(difference) = difference(&record.request, &request, &key.unwrap_or_default()) {
                 return Err(KEY_REUSED.with(format!("this key was used before {difference}")));
@@ -163,10 +166,10 @@ pub(super) async fn submit(
         Created::Expired => return Err(EXPIRED.with(format!("request {id} has expired"))),
     };
     tracing::debug!(request = %id, repeated = !is_new, "accepted");
-    match waiter {
-        Some((waiter, until)) => finished(gateway, waiter, record, until).await,
-        None => Ok(record),
-    }
+    let Some((waiter, until)) = waiter else { return Ok(record) };
+    let record = finished(gateway, waiter, record, until).await?;
+    gateway.recent.read(&record, records);
+    Ok(record)
 }
 
 /// The identity of a new request. With an `Idempotency-Key`, its id is derived from the client's token and the key. A

@@ -54,6 +54,7 @@ async fn each_scope_permits_only_its_routes() {
         (Method::GET, receipt.as_str(), "", [404, 404, 404]),
         (Method::GET, "/v1/status", "", [403, 200, 200]),
         (Method::GET, "/v1/faults", "", [403, 200, 200]),
+        (Method::GET, "/v1/requests", "", [403, 200, 200]),
         (Method::GET, "/v1/queues", "", [403, 200, 200]),
         (Method::GET, "/metrics", "", [403, 200, 200]),
         (Method::GET, "/v1/functions/price/logs", "", [403, 404, 404]),
@@ -69,6 +70,20 @@ async fn each_scope_permits_only_its_routes() {
             assert_eq!(answered, expected, "{method} {path} with {token}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_client_learns_what_its_token_allows() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("tokens.json");
+    let [submit, _, admin, _] = tokens(&path);
+    let bench = Fixture::idle(|config| config.gateway.tokens = Some(path)).await;
+    let of = async |token| bench.send_with(Method::GET, "/v1/token", &bearer(token), "").await.1;
+    assert_eq!(of(&submit).await, r#"{"name":"submit","scopes":["submit"]}"#);
+    assert_eq!(of(&admin).await, r#"{"name":"admin","scopes":["submit","read","deploy","admin"]}"#);
+    assert_eq!(problem(&of("wrong").await).status, 401);
+    let (_, open) = Fixture::idle(|_| {}).await.send(Method::GET, "/v1/token", "").await;
+    assert_eq!(open, r#"{"scopes":["submit","read","deploy","admin"]}"#);
 }
 
 #[tokio::test]
