@@ -1,4 +1,5 @@
 // Uses the gateway's page as a visitor does: page.cjs QUORATE CHROMIUM
+// With SCREENSHOTS=FOLDER, it saves a picture of each state there. `page.png` is the one for the documentation.
 const assert = require("node:assert/strict");
 const { execFileSync, spawn } = require("node:child_process");
 const fs = require("node:fs");
@@ -11,27 +12,31 @@ const { chromium } = require("playwright-core");
 const [quorate, executablePath] = process.argv.slice(2).map((file) => path.resolve(file));
 const FUNCTIONS = 1000;
 const PATIENCE_MS = 30_000;
-const MODULE = path.join(__dirname, "../examples/functions/c/greet.wasm");
+const MARKUP = "<img src=x onerror=alert(1)>";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "quorate-page-"));
-let browser, platform, guarded;
+const started = [];
+let browser, platform;
 
 /** Starts a platform, and waits for its URL. */
 async function up(name, ...options) {
   const data = path.join(folder, name);
-  const child = spawn(quorate, ["up", "--data", data, "--listen", "127.0.0.1:0", ...options], { cwd: folder });
+  const listen = options.includes("--listen") ? [] : ["--listen", "127.0.0.1:0"];
+  const child = spawn(quorate, ["up", "--data", data, ...listen, ...options], { cwd: folder });
   child.stderr.pipe(process.stderr);
   const ended = new Promise((done, fail) => child.once("exit", done).once("error", fail));
+  const stop = () => (child.kill("SIGTERM"), ended);
+  started.push(stop);
   const [url] = await Promise.race([
     new Promise((done) => readline.createInterface(child.stdout).once("line", (line) => done([line]))),
     ended.then((code) => Promise.reject(new Error(`quorate up has ended with ${code}`))),
   ]);
-  return { data, url, stop: () => (child.kill("SIGTERM"), ended) };
+  return { data, url, stop };
 }
 
 /** Opens the page. Its own errors, and whatever its security policy refuses, fail the test. */
 async function open({ url }, options = {}) {
-  const context = await browser.newContext({ acceptDownloads: true, ...options });
+  const context = await browser.newContext({ acceptDownloads: true, viewport: { width: 1280, height: 900 }, ...options });
   context.setDefaultTimeout(PATIENCE_MS);
   const page = await context.newPage();
   page.wrong = [];
@@ -42,13 +47,18 @@ async function open({ url }, options = {}) {
   return page;
 }
 
+async function picture(page, name, fullPage = true) {
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: path.join(process.env.SCREENSHOTS, `${name}.png`), fullPage });
+}
+
 async function close(page) {
+  assert.equal(await page.locator("img").count(), 0);
   assert.deepEqual(page.wrong, []);
   await page.context().close();
 }
 
 async function compute(page, expression) {
-  await page.getByLabel("Expression").fill(expression);
+  await page.getByLabel("Expression", { exact: true }).fill(expression);
   await page.getByRole("button", { name: "Compute" }).click();
 }
 
@@ -59,6 +69,43 @@ async function answers(page, expression, result) {
 
 const request = async (on, route, options) => (await fetch(`${on.url}${route}`, options)).json();
 
+const post = (on, route, body, headers) => fetch(`${on.url}${route}`, { method: "POST", body, headers });
+
+async function deploy(on, example, query, headers) {
+  const module = fs.readFileSync(path.join(__dirname, `../examples/functions/${example}.wasm`));
+  const response = await post(on, `/v1/functions?${query}`, module, headers);
+  assert.equal(response.status, 201, await response.text());
+}
+
+/** A platform of its own for one test, with the example that keeps state. */
+async function bank(t, ...options) {
+  const own = await up(`bank-${started.length}`, ...options);
+  t.after(own.stop);
+  await deploy(own, "state/account", "name=account");
+  return own;
+}
+
+/** Calls a function in its form, and returns the entry with its answer. */
+async function call(page, name, input) {
+  const form = page.getByRole("form", { name, exact: true });
+  await form.getByLabel("Input").fill(input);
+  await form.getByRole("button", { name: "Call" }).click();
+  return page.locator(".function", { has: form }).locator(".answers li").first();
+}
+
+/** Saves a receipt, and returns what `quorate verify` says about it. */
+async function verify(page, button, ...options) {
+  const saved = page.waitForEvent("download");
+  await button.click();
+  const receipt = path.join(folder, "receipt.json");
+  await (await saved).saveAs(receipt);
+  return execFileSync(quorate, ["verify", receipt, ...options], { encoding: "utf8" });
+}
+
+const pod = (page, set, name) => page.locator(".set", { hasText: set }).getByRole("button", { name });
+
+const figure = (page, name, value) => page.locator("#figures div", { hasText: new RegExp(`^${name}${value}$`) });
+
 before(async () => {
   browser = await chromium.launch({ executablePath, args: ["--no-sandbox"] });
   platform = await up("open", "--play");
@@ -66,8 +113,175 @@ before(async () => {
 
 after(async () => {
   await browser?.close();
-  await Promise.all([platform?.stop(), guarded?.stop()]);
+  await Promise.all(started.map((stop) => stop()));
   fs.rmSync(folder, { recursive: true });
+});
+
+test("an empty platform says what it is for, has no chart, and shows a deployment at once", async (t) => {
+  const empty = await up("empty");
+  t.after(empty.stop);
+  const page = await open(empty);
+  await page.getByText(`quorate deploy --url ${empty.url}`).waitFor();
+  await page.getByText("This gateway has accepted no request").waitFor();
+  assert.match(await page.getByRole("heading", { level: 2 }).first().textContent(), /^Deploy a function/);
+  assert.ok(await page.locator("#load").isHidden());
+  await picture(page, "empty");
+  await deploy(empty, "rust/price", "name=price");
+  const form = page.getByRole("form", { name: "price" });
+  for (const operand of await form.waitFor().then(() => form.getByRole("textbox").all())) await operand.fill("3");
+  await form.getByRole("button", { name: "Call" }).click();
+  await page.locator(".answers").getByText(/Signed by [34] of 4 replicas/).waitFor();
+  assert.equal(await page.getByRole("heading", { level: 2 }).first().textContent(), "Your functions");
+  await page.getByRole("img", { name: /^price-/ }).waitFor();
+  assert.equal(await page.locator("#load-of option").count(), 1);
+  await close(page);
+});
+
+test("each call has a receipt, also a refused one, and the state follows calls from anywhere", async (t) => {
+  const own = await bank(t);
+  const page = await open(own);
+  await page.getByText("It keeps nothing yet.").waitFor();
+  const opened = await call(page, "account.open", "ada");
+  await opened.getByText('{"balance":100}').waitFor();
+  assert.match(await verify(page, opened.getByRole("button", { name: "Save the receipt" })), /account\.open.*balance/s);
+  await page.getByRole("row", { name: "ada 100" }).waitFor();
+  const refused = await call(page, "account.open", "ada");
+  await refused.getByText("ada already has an account").waitFor();
+  assert.match(await verify(page, refused.getByRole("button", { name: "Save the receipt" }), "--refusal"), /ada already has an account/);
+  await post(own, "/v1/functions/account.open", MARKUP);
+  await page.getByRole("row", { name: `${MARKUP} 100` }).waitFor();
+  await (await call(page, "account.open", MARKUP)).getByText(`${MARKUP} already has`).waitFor();
+  await page.locator("#requests").getByText(`${MARKUP} already has`).waitFor();
+  await answers(page, 'account.balance("ada") * 2', "200");
+  await picture(page, "calls");
+  await close(page);
+});
+
+test("state is paged and searched, with alarms beside it", async (t) => {
+  const own = await bank(t);
+  const names = Array.from({ length: 24 }, (_, number) => `${number < 12 ? "a" : "ü&"}/${String(number).padStart(2, "0")}`);
+  await Promise.all(names.map((name) => post(own, "/v1/functions/account.open?wait=30", name)));
+  const page = await open(own);
+  const shows = async (caption, keys) => {
+    await page.locator(".pager").getByText(caption).waitFor();
+    assert.deepEqual(await page.locator(".state").first().locator("tbody th").allTextContents(), keys);
+  };
+  const [previous, next] = ["Previous", "Next"].map((name) => page.getByRole("button", { name }));
+  await shows(/^1 to 10 of 24 entries/, names.slice(0, 10));
+  assert.ok(await previous.isDisabled());
+  await next.click();
+  await shows(/^11 to 20 of/, names.slice(10, 20));
+  await previous.click();
+  await shows(/^1 to 10 of/, names.slice(0, 10));
+  assert.equal(await page.getByRole("heading", { name: "Alarms" }).count(), 0);
+  const search = page.getByLabel("Keys that begin with");
+  await search.fill("zoe");
+  await shows("No key begins like this", []);
+  const alarms = [{ name: "hold/7", at_ms: Date.UTC(2100, 0, 15) }, { name: MARKUP, at_ms: 2 ** 63 }];
+  await page.route("**/account/alarms", (route) => route.fulfill({ json: { count: 9, alarms } }));
+  await search.fill("ü&");
+  await shows("Matches 1 to 10", names.slice(12, 22));
+  await next.click();
+  await shows("Matches 11 to 12", names.slice(22));
+  assert.ok(await next.isDisabled());
+  await page.getByRole("row", { name: /hold\/7 .*2100/ }).waitFor();
+  await page.getByText("and 7 later ones").waitFor();
+  await picture(page, "state");
+  await close(page);
+});
+
+test("versions, public programs and logs with times appear while the page is open", async (t) => {
+  const own = await up("versions");
+  t.after(own.stop);
+  await deploy(own, "rust/words", "name=words");
+  const page = await open(own);
+  await page.getByText("It has written nothing.").waitFor();
+  await page.getByLabel("Input").fill("to be or not to be");
+  await deploy(own, "rust/words", "name=words&content_type=text/plain");
+  await page.locator("summary", { hasText: "words version 2" }).waitFor();
+  await page.getByRole("row", { name: /^2 current .*text\/plain/ }).waitFor();
+  // What was typed is still there.
+  await page.getByLabel("Input").press("Enter");
+  const entry = page.locator(".log li", { hasText: /v2.*4 different words/ });
+  assert.ok(Math.abs(Date.parse(await entry.locator("time").getAttribute("datetime")) - Date.now()) < 60_000);
+  await request(own, "/v1/functions/words/current", { method: "PUT", body: '{"version": 1}' });
+  await page.getByRole("row", { name: /^1 current/ }).waitFor();
+  await deploy(own, "rust/hello", "name=hello");
+  await page.locator("summary", { hasText: /hello.*program, not public/ }).click();
+  await deploy(own, "rust/hello", "name=hello&public=true");
+  await page.locator("summary", { hasText: "public program" }).waitFor();
+  await page.getByText(`Anyone can send HTTP requests to ${own.url}/f/hello`).waitFor();
+  // Its record is removed with the answer.
+  await fetch(`${own.url}/f/hello/secret`);
+  await page.locator("#requests li", { hasText: /\/f\/hello.*status 400/ }).waitFor();
+  // It writes no headers.
+  await fetch(`${own.url}/f/words`);
+  await page.locator("#requests li", { hasText: /\/f\/words.*failed.*malformed-answer/ }).waitFor();
+  await picture(page, "versions");
+  await fetch(`${own.url}/v1/functions/words`, { method: "DELETE" });
+  await page.locator("summary", { hasText: "words" }).waitFor({ state: "detached" });
+  await close(page);
+});
+
+test("requests that end after their 202 are counted and listed, with what failed", async (t) => {
+  const own = await bank(t);
+  const page = await open(own);
+  await figure(page, "requests ended", 0).waitFor();
+  for (const name of ["open", "balance"]) assert.equal((await post(own, `/v1/functions/account.${name}`, name)).status, 202);
+  await figure(page, "requests ended", 2).waitFor();
+  await figure(page, "requests a second", "(?!0\\.0).*").waitFor();
+  await figure(page, "mean time to answer", ".*s").waitFor();
+  await page.locator("#requests li[data-status=done]", { hasText: "account.open" }).waitFor();
+  await page.getByLabel("Only those that failed (1)").check();
+  assert.match(await page.locator("#requests li").textContent(), /account\.balance.*failed.*balance has no account/);
+  await close(page);
+});
+
+test("a call says that a replica lied and was outvoted, and the liar is not green", async (t) => {
+  const own = await bank(t, "--play");
+  await post(own, "/v1/functions/account.open?wait=30", "bob");
+  const page = await open(own);
+  await page.getByRole("row", { name: "bob 100" }).waitFor();
+  await call(page, "account.open", "ada");
+  await page.getByRole("row", { name: "ada 100" }).waitFor();
+  await figure(page, "requests ended", 2).waitFor();
+  await page.waitForResponse("**/v1/requests");
+  // As `quorate inject` does it, so the page has to ask who lies.
+  await post(own, "/v1/inject", '{"how": "lie", "target": "account-s1-0-replica-0"}');
+  const color = (name) => pod(page, "account", name).locator(".dot").evaluate((dot) => getComputedStyle(dot).backgroundColor);
+  assert.notEqual(await color("0, lies"), await color("worker"));
+  await picture(page, "liar");
+  const answer = await call(page, "account.transfer", '{"from": "ada", "to": "bob", "amount": 30}');
+  await answer.getByText('{"balance":70}').waitFor();
+  const lie = "Replica 0 of account-s1-0 lied and was outvoted.";
+  await answer.getByText(lie).waitFor();
+  await answer.getByText("Signed by 3 of 4 replicas: 1, 2, 3").waitFor();
+  await page.locator("#requests li", { hasText: "account.transfer" }).getByText(lie).waitFor();
+  assert.equal(await page.locator(".answers .lie:visible").count(), 1);
+  await page.locator("#sets").getByText(`${lie} Another replica took its place in`).waitFor();
+  await pod(page, "account", / 0$/).waitFor();
+  assert.deepEqual(await request(own, "/v1/inject"), []);
+  await page.getByRole("row", { name: "bob 130" }).waitFor();
+  await picture(page, "page", false);
+  await close(page);
+});
+
+test("a platform that was stopped is not said to restart, and the page goes on with it", async (t) => {
+  const own = await bank(t, "--play");
+  const page = await open(own);
+  await pod(page, "account", /^worker$/).click();
+  await page.getByRole("button", { name: "Kill" }).waitFor();
+  await own.stop();
+  await page.getByText("It was stopped, or can't be reached.").waitFor();
+  assert.equal(await page.locator("#state").textContent(), "No answer");
+  assert.equal(await page.getByRole("button", { name: "Kill" }).count(), 0);
+  const answer = await call(page, "account.open", "ada");
+  await answer.getByText("The platform does not answer").waitFor();
+  await picture(page, "stopped");
+  t.after((await up(path.basename(own.data), "--listen", new URL(own.url).host)).stop);
+  await page.getByText("Running", { exact: true }).waitFor();
+  await page.getByRole("row", { name: "ada 100" }).waitFor();
+  await close(page);
 });
 
 test("an expression is answered, with its graph, its signers and a receipt that others can check", async () => {
@@ -78,23 +292,19 @@ test("an expression is answered, with its graph, its signers and a receipt that 
   await page.getByText("8 × 2 = 16 ran on mul-0", { exact: false }).waitFor();
   assert.ok((await page.locator(".signers .signed").count()) >= 3);
   await page.getByText("Signed by at least 3 of 4 replicas").click();
-  const saved = page.waitForEvent("download");
-  await page.getByRole("button", { name: "Save the receipt" }).click();
-  const receipt = path.join(folder, "receipt.json");
-  await (await saved).saveAs(receipt);
-  assert.match(execFileSync(quorate, ["verify", receipt], { encoding: "utf8" }), /^\(\(3\+5\)\*\(4\/2\)\) = 16\n/);
+  assert.match(await verify(page, page.getByRole("button", { name: "Save the receipt" })), /^\(\(3\+5\)\*\(4\/2\)\) = 16\n/);
   await close(page);
 });
 
 test("names get fields for their values, and errors are marked in the text", async () => {
   const page = await open(platform);
-  await page.getByLabel("Expression").fill("a*(b+1)");
+  await page.getByLabel("Expression", { exact: true }).fill("a*(b+1)");
   await page.getByLabel("a =").fill("2");
   await page.getByLabel("b =").fill("1/3");
   await page.getByRole("button", { name: "Compute" }).click();
   await page.locator("#answer .result", { hasText: "= 8/3" }).waitFor();
   await compute(page, "1 + 2/(3-3)");
-  await page.getByText("division by zero").waitFor();
+  await page.locator("#answer").getByText("division by zero").waitFor();
   assert.equal(await page.locator("#answer mark").textContent(), "/");
   await page.locator(".node[data-state=failed]").waitFor();
   await close(page);
@@ -102,11 +312,9 @@ test("names get fields for their values, and errors are marked in the text", asy
 
 test("markup in an expression stays text", async () => {
   const page = await open(platform);
-  const markup = "<img src=x onerror=alert(1)>";
-  await compute(page, `1 + "${markup}"`);
+  await compute(page, `1 + "${MARKUP}"`);
   await page.locator("#answer .error").waitFor();
-  assert.ok((await page.locator("#answer .marked").textContent()).includes(markup));
-  assert.equal(await page.locator("#answer img").count(), 0);
+  assert.ok((await page.locator("#answer .marked").textContent()).includes(MARKUP));
   await close(page);
 });
 
@@ -127,11 +335,14 @@ test("a replica that lies in the page is found by the others, and no answer is w
   await page.locator(".set", { hasText: "mul-0" }).getByRole("button", { name: "replica" }).first().click();
   await page.getByRole("button", { name: "Let it lie" }).click();
   await page.getByText("It lies from now on").waitFor();
-  // Not every operation needs every replica.
-  const found = page.getByText(/mul-0-replica-\d, .* of mul-0, lied/);
-  for (let more = 0; more < 50 && !(await found.isVisible()); more += 1) await answers(page, "2*21", "42");
-  await found.waitFor();
-  await page.getByText(/Its whole worker set was replaced in/).waitFor();
+  await pod(page, "mul-0", "lies").waitFor();
+  await answers(page, "2*21", "42");
+  await page.getByRole("button", { name: /^2 × 21/ }).click();
+  await page.locator("#answer").getByText(/Replica \d of mul-0 lied and was outvoted/).waitFor();
+  await page.locator(".signers").getByText(/replica \d lied and was outvoted/).waitFor();
+  await page.getByText(/mul-0-replica-\d, .* of mul-0, lied/).waitFor();
+  await page.locator("#faults").getByText(/Its whole worker set was replaced in/).waitFor();
+  await picture(page, "expression");
   await answers(page, "3*14", "42");
   await close(page);
 });
@@ -149,7 +360,7 @@ test("the page goes on by itself after the control plane was restarted", async (
 
 test("the keyboard is enough", async () => {
   const page = await open(platform);
-  await page.getByLabel("Expression").focus();
+  await page.getByLabel("Expression", { exact: true }).focus();
   await page.keyboard.press("Control+A");
   await page.keyboard.type("ma");
   await page.keyboard.press("ArrowDown");
@@ -161,66 +372,83 @@ test("the keyboard is enough", async () => {
 });
 
 test("a thousand deployed functions are offered, found and called", async () => {
-  const module = fs.readFileSync(MODULE);
-  const deploy = (number) =>
-    request(platform, `/v1/functions?name=greet_${number}`, { method: "POST", body: module });
   for (let number = 0; number < FUNCTIONS; number += 10) {
-    await Promise.all(Array.from({ length: 10 }, (_, more) => deploy(number + more)));
+    await Promise.all(Array.from({ length: 10 }, (_, more) => deploy(platform, "c/greet", `name=greet_${number + more}`)));
   }
   const page = await open(platform);
   await page.getByLabel(`Find one of ${FUNCTIONS} functions`).fill("greet_777");
   await page.locator("summary", { hasText: "greet_777" }).click();
-  await page.getByLabel("Input").fill('{"name": "Ada"}');
-  await page.getByRole("button", { name: "Call" }).click();
-  await page.locator(".answers output", { hasText: "Ada" }).waitFor();
-  await page.getByLabel("Expression").fill("greet_99");
+  await (await call(page, "greet_777", '{"name": "Ada"}')).locator("output", { hasText: "Ada" }).waitFor();
+  await picture(page, "thousand");
+  await page.getByLabel("Expression", { exact: true }).fill("greet_99");
   await page.getByRole("option", { name: "greet_990" }).waitFor();
   await close(page);
 });
 
-test("a function that keeps state shows it", async () => {
-  const body = fs.readFileSync(path.join(__dirname, "../examples/functions/c/account.wasm"));
-  await request(platform, "/v1/functions?name=account", { method: "POST", body });
-  const page = await open(platform);
-  await page.getByLabel("Find one of").fill("account");
-  await page.locator("summary", { hasText: "account keeps state" }).click();
-  const form = page.locator("h4", { hasText: "account.open" }).locator("xpath=following-sibling::form[1]");
-  await form.getByLabel("Input").fill("ada 70");
-  await form.getByRole("button", { name: "Call" }).click();
-  await page.getByRole("row", { name: "ada 70" }).waitFor();
-  await answers(page, 'account.balance("ada") * 2', "140");
-  await close(page);
-});
-
-test("nothing is wider than a phone, in the light and in the dark", async () => {
+test("nothing is wider than a phone, in the light and in the dark", async (t) => {
+  const own = await bank(t, "--play");
   for (const colorScheme of ["light", "dark"]) {
-    const page = await open(platform, { viewport: { width: 360, height: 740 }, colorScheme });
+    const page = await open(own, { viewport: { width: 360, height: 740 }, colorScheme });
+    await (await call(page, "account.open", colorScheme.repeat(20))).getByText("Signed by").waitFor();
     await answers(page, "1+2+3+4+5+6+7+8", "36");
     await page.locator(".node[data-state=done]").nth(6).waitFor();
     const [width, inner] = await page.evaluate(() => [document.documentElement.scrollWidth, innerWidth]);
     assert.ok(width <= inner, `${width} > ${inner}`);
+    await picture(page, `phone-${colorScheme}`);
     await close(page);
   }
 });
 
-test("a platform with tokens asks for one, refuses a wrong one, and is not played with", async () => {
-  const make = ["tokens", "make", "visitor", "--scope", "submit", "--scope", "read", "--data", path.join(folder, "guarded")];
-  const token = execFileSync(quorate, make, { encoding: "utf8", cwd: folder }).trim();
-  guarded = await up("guarded");
-  const page = await open(guarded);
-  const use = async (text) => {
-    await page.getByLabel("Token", { exact: true }).fill(text);
-    await page.getByRole("button", { name: "Use it" }).click();
+test("a platform with tokens asks for one, refuses a wrong one, and offers only what a token allows", async (t) => {
+  const make = (scopes) => {
+    const options = [...scopes.split("-").flatMap((scope) => ["--scope", scope]), "--data", path.join(folder, "guarded")];
+    return execFileSync(quorate, ["tokens", "make", scopes, ...options], { encoding: "utf8", cwd: folder }).trim();
   };
-  await use("wrong");
-  await page.getByText("The platform does not know this token").waitFor();
-  await use(token);
-  await answers(page, "1+2", "3");
-  await page.locator(".pod").first().click();
-  await page.getByText(/add-0-worker: /).waitFor();
+  const offered = {
+    submit: ["Compute"],
+    read: [],
+    deploy: [],
+    "submit-read": ["Call", "Compute"],
+    admin: ["Call", "Compute", "Kill"],
+  };
+  const tokens = Object.fromEntries(Object.keys(offered).map((scopes) => [scopes, make(scopes)]));
+  const guarded = await up("guarded", "--play");
+  t.after(guarded.stop);
+  const admin = { authorization: `Bearer ${tokens.admin}` };
+  await deploy(guarded, "state/account", "name=account", admin);
+  await post(guarded, "/v1/functions/account.open?wait=30", "ada", admin);
+  for (const [scopes, buttons] of Object.entries(offered)) {
+    const page = await open(guarded);
+    page.on("response", (response) => response.status() === 403 && page.wrong.push(`${scopes}: ${response.url()}`));
+    const use = async (text) => {
+      await page.getByLabel("Token", { exact: true }).fill(text);
+      await page.getByRole("button", { name: "Use it" }).click();
+    };
+    await use("wrong");
+    await page.getByText("The platform does not know this token").waitFor();
+    await picture(page, "token");
+    await use(tokens[scopes]);
+    await page.getByText("Running", { exact: true }).waitFor();
+    if (scopes !== "submit") await page.getByRole("row", { name: "ada 100" }).waitFor();
+    if (buttons.includes("Compute")) await answers(page, 'account.balance("ada")', "100");
+    const mayRead = /read|admin/.test(scopes);
+    assert.equal(await page.locator("#requests").getByText("by admin").first().isVisible(), mayRead, scopes);
+    if (mayRead) await pod(page, "account", "worker").click();
+    for (const name of offered.admin) {
+      assert.equal((await page.getByRole("button", { name, exact: true }).count()) > 0, buttons.includes(name), `${scopes}: ${name}`);
+    }
+    assert.equal(await page.evaluate(() => localStorage.length + document.cookie.length), 0);
+    await picture(page, `token-${scopes}`);
+    await close(page);
+  }
+});
+
+test("a platform that was not started for it is not played with", async (t) => {
+  const own = await bank(t);
+  const page = await open(own);
+  await pod(page, "account", "worker").click();
+  await page.getByText(/account-s1-0-worker: /).waitFor();
   assert.equal(await page.getByRole("button", { name: "Kill" }).count(), 0);
-  assert.equal(await page.evaluate(() => localStorage.length + document.cookie.length), 0);
-  const inject = { method: "POST", headers: { authorization: `Bearer ${token}` }, body: "{}" };
-  assert.equal((await request(guarded, "/v1/inject", inject)).status, 404);
+  assert.equal((await request(own, "/v1/inject")).status, 404);
   await close(page);
 });

@@ -10,6 +10,8 @@ const PATIENCE_MS = 10_000;
 /** The pause before a request is repeated while the control plane restarts. */
 const RETRY_MS = 300;
 
+const SILENT = "the platform does not answer";
+
 /** An answer that says what is wrong (RFC 9457). */
 export class Problem extends Error {
   constructor(problem) {
@@ -21,22 +23,25 @@ export class Problem extends Error {
 /** The gateway does not answer, or its proxy says so. */
 export class Away extends Error {}
 
+/** The visitor's token; `null` without one. */
+export const token = () => sessionStorage.getItem(TOKEN);
+
 const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 
 /** Sends one request, and returns its response. Asks for a token if one is missing. */
 async function exchange(path, { method = "GET", body, headers = {}, wait = 0 } = {}) {
   for (;;) {
-    const token = sessionStorage.getItem(TOKEN);
+    const sent = token();
     let response;
     try {
       response = await fetch(path, {
         method,
         body,
-        headers: { accept: "application/json, */*;q=0.5", ...headers, ...(token && { authorization: `Bearer ${token}` }) },
+        headers: { accept: "application/json, */*;q=0.5", ...headers, ...(sent && { authorization: `Bearer ${sent}` }) },
         signal: AbortSignal.timeout(PATIENCE_MS + wait * 1000),
       });
-    } catch (error) {
-      throw new Away(error.message);
+    } catch {
+      throw new Away(SILENT);
     }
     if (response.ok) return response;
     const text = await response.text().catch(() => "");
@@ -46,7 +51,7 @@ async function exchange(path, { method = "GET", body, headers = {}, wait = 0 } =
     } catch {
       throw new Away(`status ${response.status}`);
     }
-    if (response.status === 401) await ask(token);
+    if (response.status === 401) await ask(sent);
     else throw new Problem(problem);
   }
 }
@@ -54,11 +59,10 @@ async function exchange(path, { method = "GET", body, headers = {}, wait = 0 } =
 /** Sends a request and returns the response's body: parsed JSON, or a text as it is if the caller wants it `raw`. */
 export async function call(path, options) {
   const response = await exchange(path, options);
-  const text = await response.text().catch((error) => {
-    throw new Away(error.message);
+  const text = await response.text().catch(() => {
+    throw new Away(SILENT);
   });
-  // What is only accepted has no body of its own yet.
-  return options?.raw && response.status !== 202 ? text : JSON.parse(text);
+  return options?.raw ? text : JSON.parse(text);
 }
 
 /**
@@ -85,7 +89,7 @@ let asking = null;
 
 /** Asks for a token. `refused` is the one that was just sent; another request may have replaced it meanwhile. */
 function ask(refused) {
-  if (sessionStorage.getItem(TOKEN) !== refused) return Promise.resolve();
+  if (token() !== refused) return Promise.resolve();
   if (asking) return asking;
   const [dialog, form, field, why] = ["token-dialog", "token-form", "token", "token-refused"].map(byId);
   why.hidden = !refused;
@@ -95,7 +99,6 @@ function ask(refused) {
     form.onsubmit = (event) => {
       event.preventDefault();
       sessionStorage.setItem(TOKEN, field.value.trim());
-      byId("sign-out").hidden = false;
       dialog.close();
       asking = null;
       done();
@@ -113,7 +116,15 @@ export function signOut() {
   location.reload();
 }
 
-export const hasToken = () => sessionStorage.getItem(TOKEN) !== null;
+/** Submits an expression. Asks for a receipt, and does without one if a function has no replicas that could sign it. */
+export async function submit(submission, receipt = true) {
+  try {
+    return await persist("v1/expressions?wait=0.4&timeline=true", { method: "POST", body: JSON.stringify({ ...submission, receipt }) });
+  } catch (error) {
+    if (error.kind !== "receipt-unavailable" || !receipt) throw error;
+    return submit(submission, false);
+  }
+}
 
 /**
  * Waits for the end of a request that was accepted, and returns its answer. Meanwhile, `show` is called each second with

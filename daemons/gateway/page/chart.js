@@ -1,7 +1,7 @@
 // The last hour of one function: its load, the forecast, its workers and the waiting time, with the reason of each change.
 
 import { call } from "./api.js";
-import { byId, count, el, list, setText, span, svg } from "./dom.js";
+import { byId, count, el, list, moment, span, svg } from "./dom.js";
 
 const HOUR_MS = 3_600_000;
 const HEIGHT = 240;
@@ -21,31 +21,33 @@ const REASONS = {
   hold: "ordered by hand, or needed a moment ago",
 };
 
-const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "short" });
 const select = byId("load-of");
 /** Until the visitor has chosen a function, the chart shows one that has workers. */
 let isChosen = false;
+/** The function whose chart is drawn. */
+let charted;
+/** Whether that chart spans so little time that each second changes it. */
+let isYoung = false;
 
-/** Offers the functions that the autoscaler has observed, those with load first. */
+/** Offers the functions that have had a worker, those with load first. */
 export function offerCharts(scaling) {
-  const names = [...scaling].sort((a, b) => b.ready - a.ready || a.function.localeCompare(b.function));
-  const before = select.value;
-  list(select, names, (one) => one.function, (one) => el("option", {}, one.function), () => {});
-  select.value = isChosen ? before : names[0]?.function;
-  byId("load").querySelector(".row").hidden = names.length === 0;
+  const used = scaling.filter((one) => one.ready > 0 || one.start_ms != null || one.function === charted);
+  const names = used.sort((a, b) => b.ready - a.ready || b.observed - a.observed || a.function.localeCompare(b.function));
+  const before = names.find((one) => one.function === select.value && (isChosen || one.ready > 0));
+  list(select, names, (one) => one.function, (one) => el("option", {}, one.function));
+  select.value = (before ?? names[0])?.function;
+  byId("load").hidden = names.length === 0;
 }
 
-/** Draws the chart of the chosen function. */
-export async function showChart() {
-  const box = byId("chart");
-  if (!select.value) {
-    await call("v1/scaling"); // a token may not allow to know
-    box.replaceChildren(el("p", { class: "quiet" }, "Nothing has happened yet. The chart begins with the first request."));
-    return;
-  }
+/** Draws the chart of the chosen function, if that is another one or the chart is old. */
+export async function showChart(isOld) {
   const name = select.value;
+  if (!name || (name === charted && !isOld && !isYoung)) return;
   const decisions = await call(`v1/scaling/history?function=${encodeURIComponent(name)}`);
-  if (name === select.value) box.replaceChildren(...draw(name, decisions));
+  if (name !== select.value) return;
+  charted = name;
+  isYoung = decisions[0]?.at_ms > Date.now() - 60_000;
+  byId("chart").replaceChildren(...draw(name, decisions));
 }
 
 /** The next round number that is at least as large: 1, 1.5, 2, 3, … */
@@ -57,7 +59,7 @@ function round(most) {
 function draw(name, decisions) {
   // The platform's clock, which may differ from this one. Its last decision still applies.
   const ends = Math.max(Date.now(), decisions.at(-1)?.at_ms ?? 0);
-  const begins = Math.max(ends - HOUR_MS, Math.min(decisions[0]?.at_ms ?? ends, ends - 60_000));
+  const begins = Math.max(ends - HOUR_MS, Math.min(decisions[0]?.at_ms ?? ends, ends - 5000));
   const points = decisions.map((one) => ({ ...one, at_ms: Math.max(one.at_ms, begins) }));
   if (points.length) points.push({ ...points.at(-1), at_ms: ends, wait_ms: undefined });
   const most = round(Math.max(1, ...points.map((one) => Math.max(one.observed, one.forecast ?? 0, one.ready, one.desired))));
@@ -81,7 +83,7 @@ function draw(name, decisions) {
   ]);
   const times = [0, 0.5, 1].map((share) => {
     const anchor = ["start", "middle", "end"][share * 2];
-    return label(x(begins + share * (ends - begins)), HEIGHT - 6, clock.format(begins + share * (ends - begins)), anchor);
+    return label(x(begins + share * (ends - begins)), HEIGHT - 6, moment(begins + share * (ends - begins)), anchor);
   });
   const bars = points.filter((one) => one.wait_ms > 0).map((one) => {
     const height = Math.max(1, (one.wait_ms / longest) * (BOTTOM - TOP));
@@ -89,7 +91,7 @@ function draw(name, decisions) {
   });
   const marks = changes.flatMap((one) => [
     svg("line", { class: "grid", x1: x(one.at_ms), x2: x(one.at_ms), y1: TOP, y2: BOTTOM }),
-    svg("circle", { class: "change", cx: x(one.at_ms), cy: up(one.desired / most), r: 5 }, svg("title", {}, `${clock.format(one.at_ms)}: ${story(one)}`)),
+    svg("circle", { class: "change", cx: x(one.at_ms), cy: up(one.desired / most), r: 5 }, svg("title", {}, `${moment(one.at_ms)}: ${story(one)}`)),
   ]);
   const drawn = points.length > 0 && [
     svg("path", { class: "observed", d: `M${line((one) => one.observed)}V${BOTTOM}H${x(points[0].at_ms)}Z` }),
@@ -103,7 +105,7 @@ function draw(name, decisions) {
   return [
     svg("svg", { viewBox: `0 0 ${width} ${HEIGHT}`, role: "img", "aria-label": summary }, grid, times, drawn || []),
     el("ul", { class: "legend" }, legend("observed", "load, in busy slots"), legend("forecast", "its forecast"), legend("workers", "worker sets"), legend("waited", "waiting time (right)")),
-    el("ul", { class: "changes", "aria-label": "Changes" }, changes.reverse().map((one) => el("li", {}, el("time", {}, clock.format(one.at_ms)), ` ${story(one)}`))),
+    el("ul", { class: "changes", "aria-label": "Changes" }, changes.reverse().map((one) => el("li", {}, el("time", {}, moment(one.at_ms)), ` ${story(one)}`))),
   ];
 }
 
@@ -112,4 +114,5 @@ function legend(name, text) {
   return el("li", {}, svg("svg", { viewBox: "0 0 24 10", "aria-hidden": "true" }, sample), text);
 }
 
-select.addEventListener("change", () => ((isChosen = true), showChart()));
+// If this fails, the next look tries again, and says why.
+select.addEventListener("change", () => ((isChosen = true), showChart().catch(() => {})));

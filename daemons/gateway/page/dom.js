@@ -33,7 +33,7 @@ export function setText(element, text) {
  * Makes the children of `parent` those of `items`, and keeps the elements of items that stay, with their focus.
  * `create` makes an element once, and `update` changes it each time.
  */
-export function list(parent, items, keyOf, create, update) {
+export function list(parent, items, keyOf, create, update = () => {}) {
   const known = (parent.known ??= new Map());
   const keys = new Set(items.map(keyOf));
   for (const [key, element] of known) {
@@ -63,9 +63,48 @@ export function span(ms) {
   return ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`;
 }
 
-/** Offers `text` as a file. */
-export function save(name, text) {
-  const url = URL.createObjectURL(new Blob([text], { type: "application/json" }));
-  el("a", { href: url, download: name }).click();
-  setTimeout(() => URL.revokeObjectURL(url), 60_000);
+/** `312 bytes`, `1.5 KiB`, `12.0 MiB`. */
+export function bytes(number) {
+  if (number < 1024) return count(number, "byte");
+  return number < 1 << 20 ? `${(number / 1024).toFixed(1)} KiB` : `${(number / (1 << 20)).toFixed(1)} MiB`;
+}
+
+const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
+const date = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
+
+/** The time of day, with the date unless that is today. */
+export function moment(ms) {
+  const at = new Date(ms);
+  // A function can set an alarm for later than any date.
+  if (Number.isNaN(at.getTime())) return `${ms} ms after 1970`;
+  return (at.toDateString() === new Date().toDateString() ? clock : date).format(at);
+}
+
+/** The same as an element. */
+export const time = (ms) => el("time", { datetime: new Date(ms).toJSON(), title: new Date(ms).toJSON() }, moment(ms));
+
+/** A table with these columns, and an empty body. */
+export function table(kind, ...columns) {
+  return el("table", { class: kind }, el("thead", {}, el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)))), el("tbody"));
+}
+
+/** What stands in place of an answer. The style sheet shows its second part while the platform is away. */
+export function pending(text) {
+  return el("p", { class: "quiet" }, text, el("span", { class: "while-away" }, " The platform does not answer; this goes on when it is back."));
+}
+
+/** A button that offers the text which `read` fetches as a file, or says why it can't. */
+export function saveButton(label, name, read) {
+  const onclick = async () => {
+    try {
+      const url = URL.createObjectURL(new Blob([await read()], { type: "application/json" }));
+      el("a", { href: url, download: name }).click();
+      setTimeout(() => URL.revokeObjectURL(url), 60_000);
+      setText(button, label);
+    } catch (error) {
+      setText(button, `${label}: ${error.message}`);
+    }
+  };
+  const button = el("button", { type: "button", class: "small", onclick }, label);
+  return button;
 }

@@ -1,10 +1,12 @@
 // The form in which a visitor computes an expression: parameters and functions while typing, and the answer with its
 // graph and its receipt.
 
-import { finish, persist } from "./api.js";
-import { byId, count, el, save, span } from "./dom.js";
+import { finish, persist, submit } from "./api.js";
+import { byId, count, el, pending, span } from "./dom.js";
 import { functionsOf } from "./functions.js";
 import { Graph } from "./graph.js";
+import { lieNote } from "./lies.js";
+import { fullReceipt, verified } from "./receipt.js";
 
 /** Functions that are called by name. The operators need no explanation. */
 const BUILT_IN = [
@@ -115,12 +117,12 @@ async function compute() {
   graph?.stop();
   graph = null;
   graphBox.replaceChildren();
-  answer.replaceChildren(el("p", { class: "quiet" }, "Computing…"));
+  answer.replaceChildren(pending("Computing…"));
   try {
-    let done = await submit({ expression, parameters, receipt: true });
+    let done = await submit({ expression, parameters });
     if (isLatest() && done.status === "accepted") {
       const stored = "Accepted and stored. It will be answered even if something fails now…";
-      answer.replaceChildren(el("p", { class: "quiet" }, stored));
+      answer.replaceChildren(pending(stored));
       graph = await draw(done.id);
       done = await finish(done, (timeline) => (graph?.progress(timeline), isLatest()));
     }
@@ -130,59 +132,30 @@ async function compute() {
   }
 }
 
-/** Asks for a receipt, and does without one if a function has no replicas that could sign it. */
-async function submit(submission) {
-  try {
-    return await persist("v1/expressions?wait=0.4&timeline=true", { method: "POST", body: JSON.stringify(submission) });
-  } catch (error) {
-    if (error.kind !== "receipt-unavailable" || !submission.receipt) throw error;
-    return submit({ ...submission, receipt: false });
-  }
-}
-
 /** Draws the graph of a request; `null` if it is too large. */
 async function draw(id) {
   const plan = await persist(`v1/expressions/${id}/graph`).catch(() => null);
-  return plan && new Graph(graphBox, plan);
+  return plan && new Graph(graphBox, plan, id);
 }
 
 async function showResult(done, isLatest) {
   const result = done.result ?? `0x${done.result_hex}`;
   const facts = el("p", {}, `${count(done.nodes, "operation")}, ${span(done.elapsed_ms)}`);
-  answer.replaceChildren(el("p", { class: "result" }, el("span", { class: "equals" }, "= "), result), facts);
-  const [drawn, verified] = await Promise.all([
-    graph ?? draw(done.id),
-    persist(`v1/receipts/${done.id}/signatures`).catch(() => null),
-  ]);
+  answer.replaceChildren(el("p", { class: "result" }, el("span", { class: "equals" }, "= "), result), facts, lieNote(done.id));
+  const [drawn, proven] = await Promise.all([graph ?? draw(done.id), verified(done.id)]);
   if (!isLatest()) return;
   graph = drawn;
-  graph?.play(done.timeline ?? [], verified?.signatures);
-  if (!verified) {
+  graph?.play(done.timeline ?? [], proven?.signatures);
+  if (!proven) {
     if (done.nodes > 0) facts.append(". Functions without replicas took part, so nobody has signed it.");
-  } else if (verified.operations > 0) {
-    answer.append(receipt(done.id, verified));
+  } else if (proven.operations > 0) {
+    answer.append(fullReceipt(done.id, proven));
   }
 }
 
-/** What the receipt proves, in words. */
-function receipt(id, { signatures, sets, expression, result }) {
-  const least = Math.min(...signatures.map((signed) => signed.replicas.length));
-  const of = signatures[0].of;
-  const download = async () => save(`receipt-${id}.json`, await persist(`v1/receipts/${id}`, { raw: true }));
-  return el(
-    "details",
-    { class: "receipt" },
-    el("summary", {}, `Signed by at least ${least} of ${of} replicas for every operation`),
-    el(
-      "p",
-      {},
-      `The receipt of this answer is valid. It proves that ${expression} is ${result}: the operations follow from the expression, and `,
-      `the replicas of ${sets.join(", ")} signed each of them with its result. Any change would make it invalid.`,
-    ),
-    el("p", {}, "You need not believe this page. Save the receipt, and check it without the platform:"),
-    el("p", {}, el("code", {}, `quorate verify receipt-${id}.json --keys keys.json`)),
-    el("button", { type: "button", onclick: download }, "Save the receipt"),
-  );
+/** Lets the graph say what has become known about its replicas since. */
+export function retell() {
+  graph?.retell();
 }
 
 async function showError(error, expression, isLatest) {
@@ -190,6 +163,7 @@ async function showError(error, expression, isLatest) {
   if (error.span) answer.append(marked(expression, error.span));
   if (error.log) answer.append(el("pre", {}, error.log));
   if (!error.id) return;
+  answer.append(lieNote(error.id));
   const [drawn, request] = await Promise.all([
     graph ?? draw(error.id),
     persist(`v1/expressions/${error.id}?timeline=true`).catch(() => null),

@@ -1,14 +1,11 @@
 // What failed or lied, with the evidence and the repair.
 
 import { call } from "./api.js";
-import { byId, el, list, save, setText, span } from "./dom.js";
+import { byId, el, list, saveButton, setText, span, time } from "./dom.js";
 
 const SHOWN = 30;
 
 const WHO = { 1: "a worker", 2: "the primary", 3: "a backup", 4: "the control plane" };
-
-const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
-const date = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
 
 function what({ type, pod, set, how }) {
   if (type === 4) return "The control plane ended. Workers and replicas went on.";
@@ -22,7 +19,8 @@ function evidence(fault) {
   return fault.proven_by ? `${kinds}, proven by ${fault.proven_by}` : `${kinds}, seen by ${fault.accusers.join(", ")}`;
 }
 
-function repair({ type, done, alone, replaced_ms: ms }) {
+/** What was done about a fault, in words. */
+export function repair({ type, done, alone, replaced_ms: ms }) {
   if (done === "noted") return "Nothing was done, because one accusation is not enough.";
   const took = ms == null ? (type === 4 ? "" : ", not ready yet") : ` in ${span(ms)}`;
   if (alone) return `Another replica took its place${took}.`;
@@ -32,26 +30,24 @@ function repair({ type, done, alone, replaced_ms: ms }) {
 /** Shows the latest faults, as `/v1/faults` lists them, oldest first. */
 export function showFaults(faults) {
   const latest = faults.slice(-SHOWN).reverse();
-  const none = "Nothing has failed yet.";
+  const none = "No worker or replica has failed or lied yet.";
   list(
     byId("fault-list"),
     latest.length ? latest : [none],
-    (fault) => fault.id ?? fault,
+    (fault) => (fault.id ? `${fault.id} ${fault.proven_by}` : fault),
     (fault) => (fault.id ? newFault(fault) : el("li", { class: "quiet" }, fault)),
     (element, fault) => fault.id && updateFault(element, fault),
   );
 }
 
 function newFault(fault) {
-  const at = new Date(fault.at_ms);
-  const time = el("time", { datetime: at.toISOString(), title: date.format(at) }, clock.format(at));
-  const proof = async () => save(`proof-${fault.id}.json`, await call(`v1/faults/${fault.id}/proof`, { raw: true }));
+  const proof = () => call(`v1/faults/${fault.id}/proof`, { raw: true });
   return el(
     "li",
     {},
-    time,
+    time(fault.at_ms),
     el("p", {}, el("strong", {}, what(fault))),
-    el("p", {}, el("span"), " ", fault.proven_by && el("button", { type: "button", onclick: proof }, "Save the proof")),
+    el("p", {}, el("span"), " ", fault.proven_by && saveButton("Save the proof", `proof-${fault.id}.json`, proof)),
     el("p"),
   );
 }

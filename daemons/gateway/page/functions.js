@@ -1,18 +1,21 @@
-// The deployed functions: a form for each, with its last answers, its log and its state.
+// The deployed functions, each with its calls, its state, its log and its versions.
 
-import { call, finish, persist } from "./api.js";
-import { byId, count, el, list, setText, span } from "./dom.js";
+import { Calls } from "./calls.js";
+import { byId, count, el, list, setText } from "./dom.js";
+import { Log } from "./log.js";
+import { State } from "./state.js";
+import { Versions } from "./versions.js";
 
-/** The most functions that are listed at once. A filter finds the others. */
+/** The most functions that are listed at once, and the most that are listed without a filter. */
 const SHOWN = 30;
-const ANSWERS = 5;
-const LOG_ENTRIES = 20;
-const STATE_ENTRIES = 20;
+const FEW = 8;
 
+const [box, filter] = ["function-list", "function-filter"].map(byId);
 let deployed = [];
-let wanted = "";
 
 const current = ({ current, versions }) => versions.find((version) => version.version === current) ?? versions.at(-1);
+
+const keepsState = (deployed) => Boolean(current(deployed).functions);
 
 /** The functions of a module as requests call them, such as `account.open`, with their signatures. */
 export function functionsOf(deployed) {
@@ -21,130 +24,113 @@ export function functionsOf(deployed) {
   return functions.length ? functions.map(called) : [[deployed.name, signature]];
 }
 
-/** The types of a function's operands; `null` for a function of bytes. */
-function operands(signature) {
-  const types = signature.slice(1, signature.indexOf(")")).split(", ").filter(Boolean);
-  return types[0] === "bytes" ? null : types;
-}
-
 /** Shows the functions, as `/v1/functions` lists them. */
 export function showFunctions(functions) {
+  const wasEmpty = deployed.length === 0;
   deployed = functions;
+  byId("welcome").hidden = deployed.length > 0;
+  byId("deployed").hidden = deployed.length === 0;
+  filter.parentElement.hidden = deployed.length <= FEW && !filter.value;
+  setText(filter.previousElementSibling, `Find one of ${count(deployed.length, "function")}`);
   draw();
+  if (wasEmpty && deployed.length <= FEW) box.firstChild?.toggleAttribute("open", true);
+}
+
+/** Brings the open functions up to date. `requests` are the recent ones, if the visitor may see them. */
+export function refreshFunctions(requests) {
+  for (const { card } of box.children) card.refresh(requests);
+}
+
+/** Notes that any state may have changed. After a pause in which the page did not look, so may everything else. */
+export function doubtFunctions(isAfterPause) {
+  for (const { card } of box.children) card.doubt(isAfterPause);
 }
 
 function draw() {
-  const box = byId("function-list");
-  const fitting = deployed.filter(({ name }) => name.includes(wanted));
-  const some = fitting.slice(0, SHOWN);
-  const items = some.map((one) => ({ ...one, key: functionsOf(one).join() }));
-  if (deployed.length === 0) items.unshift({ key: "none", create: howTo });
-  if (deployed.length > SHOWN) items.unshift({ key: "filter", create: filter });
-  if (fitting.length > some.length) items.push({ key: "more", create: () => el("p", { class: "quiet" }) });
-  list(
-    box,
-    items,
-    (item) => item.key,
-    (item) => item.create?.() ?? newFunction(item),
-    (element, item) => {
-      if (item.key === "more") setText(element, `${count(fitting.length - some.length, "more function")}; type a part of the name.`);
-    },
-  );
+  const fitting = deployed.filter(({ name }) => name.includes(filter.value.trim()));
+  const create = (one) => {
+    const card = new Card(one);
+    return Object.assign(card.element, { card });
+  };
+  list(box, fitting.slice(0, SHOWN), (one) => `${one.name} ${keepsState(one)}`, create, ({ card }, one) => card.show(one));
+  const more = fitting.length > SHOWN ? `${count(fitting.length - SHOWN, "more function")}; type a part of the name.` : "";
+  setText(byId("function-note"), fitting.length ? more : "No function has such a name.");
 }
 
-function howTo() {
-  return el(
-    "p",
-    { class: "quiet" },
-    "None yet. ",
-    el("code", {}, "quorate deploy price.wasm"),
-    " deploys a WebAssembly module, and its functions appear here and in expressions.",
-  );
+/** What is not as it should be. */
+function troubles({ current, next, refused, stopped }) {
+  return [
+    stopped && `It waits for an operator: ${stopped}`,
+    next && `The replicas have not decided about version ${next} yet.`,
+    refused?.version > current && `The replicas have refused version ${refused.version}: ${refused.reason}`,
+  ].filter(Boolean);
 }
 
-function filter() {
-  const input = el("input", { type: "search", autocomplete: "off" });
-  input.addEventListener("input", () => ((wanted = input.value.trim()), draw()));
-  return el("label", { class: "row" }, `Find one of ${deployed.length} functions`, input);
-}
+class Card {
+  #name;
+  #badges = el("span", { class: "badges" });
+  #troubles = el("div");
+  #address;
+  #calls = new Calls(() => (this.doubt(), this.refresh()));
+  #state;
+  #log;
+  #versions = new Versions();
+  #version;
+  /** The ids of the function's recent requests that have ended. */
+  #ended;
 
-function newFunction(one) {
-  const { functions, version } = current(one);
-  const answers = el("ol", { class: "answers", "aria-live": "polite" });
-  const log = el("pre", { class: "log" }, "…");
-  const state = functions && el("table", { class: "state" });
-  const refresh = () => (showLog(one.name, log), state && showState(one.name, state));
-  const named = functionsOf(one);
-  const details = el(
-    "details",
-    { class: "function" },
-    el("summary", {}, el("strong", {}, one.name), functions ? " keeps state" : ` ${named[0][1]}`, el("small", {}, ` version ${version}`)),
-    named.map(([name, signature]) => [functions && el("h4", {}, name), newForm(name, signature, answers, refresh)]).flat(),
-    answers,
-    state && [el("h4", {}, "State"), state],
-    el("h4", {}, "Log"),
-    log,
-  );
-  details.addEventListener("toggle", () => details.open && refresh());
-  return details;
-}
+  constructor(deployed) {
+    this.#name = deployed.name;
+    this.#state = keepsState(deployed) ? new State(this.#name) : null;
+    this.#log = new Log(this.#name);
+    const url = new URL(`f/${encodeURIComponent(this.#name)}`, document.baseURI).href;
+    this.#address = el("p", {}, el("span"), el("code", {}, url));
+    this.element = el(
+      "details",
+      { class: "function", ontoggle: () => (this.doubt(), this.refresh()) },
+      el("summary", {}, el("strong", {}, this.#name), " ", this.#badges),
+      this.#troubles,
+      this.#address,
+      [this.#calls, this.#state, this.#log, this.#versions].map((part) => part?.element),
+    );
+  }
 
-/** A form that calls a function, and writes its answer at the top of a list. */
-function newForm(name, signature, answers, called) {
-  const types = operands(signature);
-  const fields = types
-    ? types.map((type, at) => el("label", {}, `${at + 1}. `, el("input", { placeholder: type, required: true, autocomplete: "off" })))
-    : [el("label", {}, "Input", el("textarea", { rows: 3 }))];
-  const form = el("form", {}, el("div", { class: "fields" }, fields), el("button", { type: "submit", class: "main" }, "Call"));
-  form.addEventListener("submit", async (event) => {
-    event.preventDefault();
-    const values = [...form.querySelectorAll("input, textarea")].map((input) => input.value);
-    const entry = el("li", {}, "Computing…");
-    answers.prepend(entry);
-    while (answers.children.length > ANSWERS) answers.lastChild.remove();
-    await answerWith(entry, name, types ? JSON.stringify(values) : values[0], values);
-    called();
-  });
-  return form;
-}
+  show(deployed) {
+    const { version, export: exported, functions = [], public: isPublic } = current(deployed);
+    const isProgram = [exported, ...functions.map(({ name }) => name)].includes("_start");
+    const badges = [
+      ["version", `version ${version}`],
+      this.#state && ["state", "keeps state"],
+      isProgram && (isPublic ? ["public", "public program"] : ["program", "program, not public"]),
+      deployed.stopped && ["refused", "stopped"],
+    ];
+    list(this.#badges, badges.filter(Boolean), String, ([kind, text]) => el("span", { class: "badge", "data-kind": kind }, text));
+    list(this.#troubles, troubles(deployed), String, (text) => el("p", { class: "error" }, text));
+    this.#address.hidden = !isProgram;
+    setText(this.#address.firstChild, isPublic ? "Anyone can send HTTP requests to " : "HTTP requests reach it at ");
+    this.#calls.show(functionsOf(deployed));
+    this.#versions.show(deployed);
+    // A new version may have migrated the state.
+    if (version !== this.#version) this.doubt();
+    this.#version = version;
+  }
 
-/** Calls a function, and writes its answer into an entry. */
-async function answerWith(entry, name, body, values) {
-  const began = performance.now();
-  const asked = values.join(", ");
-  const shown = asked.length > 60 ? `${asked.slice(0, 60)}…` : asked;
-  try {
-    const path = `v1/functions/${encodeURIComponent(name)}?wait=20`;
-    let result = await persist(path, { method: "POST", body, wait: 20, raw: true });
-    if (result.status === "accepted") {
-      const done = await finish(result);
-      result = done.result ?? done.result_hex;
+  doubt(isAfterPause) {
+    if (isAfterPause) this.#log.rewind();
+    this.#state?.touch();
+  }
+
+  refresh(requests) {
+    if (!this.element.open) return;
+    if (requests) {
+      const isOwn = (name) => name.split(".")[0] === this.#name;
+      const ended = requests.filter(({ status, functions }) => status !== "accepted" && functions.some(isOwn)).map(({ id }) => id);
+      if (this.#ended && ended.some((id) => !this.#ended.includes(id))) this.doubt();
+      this.#ended = ended;
     }
-    entry.replaceChildren(`${name}(${shown}) = `, el("output", {}, result), el("small", {}, ` ${span(performance.now() - began)}`));
-  } catch (error) {
-    entry.replaceChildren(`${name}(${shown}): `, el("span", { class: "error" }, error.message));
-    if (error.log) entry.append(el("pre", {}, error.log));
+    this.#state?.refresh();
+    this.#log.refresh();
   }
 }
 
-/** Shows the first entries that a function keeps. */
-async function showState(name, table) {
-  try {
-    const { entries, count: all } = await call(`v1/functions/${encodeURIComponent(name)}/state`);
-    const row = (one) => el("tr", {}, el("th", { scope: "row" }, one.key ?? one.key_hex), el("td", {}, one.value ?? one.value_hex));
-    const some = entries.slice(0, STATE_ENTRIES);
-    table.replaceChildren(el("caption", {}, `${some.length} of ${all} entries`), ...some.map(row));
-  } catch (error) {
-    table.replaceChildren(el("caption", {}, error.message));
-  }
-}
-
-async function showLog(name, log) {
-  try {
-    const { entries } = await call(`v1/functions/${encodeURIComponent(name)}/logs`);
-    const shown = ({ text, left_out }) => (left_out ? `(calls whose log is missing: ${left_out})\n` : text);
-    setText(log, entries.slice(-LOG_ENTRIES).map(shown).join("") || "It has written nothing.");
-  } catch (error) {
-    setText(log, error.message);
-  }
-}
+filter.addEventListener("input", draw);

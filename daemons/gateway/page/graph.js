@@ -1,6 +1,7 @@
 // Draws the operations of an expression: a row for each wave, and lines from operands to the operations that use them.
 
 import { count, el, setText, span, svg } from "./dom.js";
+import { hasLied } from "./lies.js";
 
 /** The most operations that are drawn. More would be a carpet. */
 const DRAWN = 64;
@@ -15,8 +16,9 @@ const short = (text) => (text.length > 14 ? `${text.slice(0, 13)}…` : text);
 const operandsOf = (node) => (node.operands ?? [node.left, node.right]).filter(Boolean);
 
 export class Graph {
-  /** Draws a graph as `/v1/expressions/{id}/graph` describes it, with all operations waiting. */
-  constructor(parent, graph) {
+  /** Draws the graph of a request as `/v1/expressions/{id}/graph` describes it, with all operations waiting. */
+  constructor(parent, graph, request) {
+    this.request = request;
     this.plan = graph;
     this.nodes = new Map();
     this.timers = [];
@@ -141,7 +143,13 @@ export class Graph {
   #choose(id) {
     this.chosen = this.chosen === id ? null : id;
     for (const [other, { box }] of this.nodes) box.setAttribute("aria-pressed", String(other === this.chosen));
-    this.detail.replaceChildren(...(this.chosen === null ? [] : this.#story(id)));
+    this.retell();
+  }
+
+  /** Tells the story of the chosen operation, if it is another one than before. */
+  retell() {
+    const story = this.chosen === null ? [] : this.#story(this.chosen);
+    if (story.map((part) => part.textContent).join("") !== this.detail.textContent) this.detail.replaceChildren(...story);
   }
 
   /** Who executed an operation, and who signed its result. */
@@ -153,8 +161,9 @@ export class Graph {
     const story = [el("p", {}, el("strong", {}, signed ? `${what} = ${signed.result}` : what), ` ran on ${run.set}. ${took}`)];
     if (signed) {
       const dots = Array.from({ length: signed.of }, (_, index) => {
-        const has = signed.replicas.includes(index);
-        return el("li", { class: has ? "signed" : "" }, `replica ${index}${has ? " signed" : " was not needed"}`);
+        if (signed.replicas.includes(index)) return el("li", { class: "signed" }, `replica ${index} signed`);
+        if (hasLied(this.request, run.set, index)) return el("li", { class: "lied" }, `replica ${index} lied and was outvoted`);
+        return el("li", {}, `replica ${index} is not in the receipt`);
       });
       story.push(el("ul", { class: "signers" }, dots));
     }

@@ -1,7 +1,9 @@
 // The platform now: its functions with their worker sets, and buttons that break them where the platform allows it.
 
 import { call } from "./api.js";
-import { byId, count, el, list, setText, span } from "./dom.js";
+import { byId, count, el, list, setText, time } from "./dom.js";
+import { repair } from "./faults.js";
+import { lieOf } from "./lies.js";
 
 /** The most worker sets that are shown at once. */
 const SHOWN = 40;
@@ -12,21 +14,39 @@ const FAULTS = [
   ["lie", "Let it lie", "makes it return wrong results"],
 ];
 
-const mayPlay = () => document.body.hasAttribute("data-play");
+/** How long a lie is shown beside the sets of its function. */
+const LIE_SHOWN_MS = 300_000;
+
+/** The end of a deployed function's name in the names of its sets. These sets come first. */
+const VERSION = /-[sv]\d+$/;
+
+/** A set that was replaced has a successor with another number. */
+const family = (set) => set.replace(/-\d+$/, "");
 
 let chosen = null;
 let shown = [];
 
-/** Shows the processes, as `/v1/status` lists them. */
-export function showSets(processes) {
+/** The state of a pod. A liar is as ready as the others, so that is not the word for it. */
+function stateOf({ pod, state }, lies, told) {
+  // Only in a set with state does a successor get the liar's name.
+  const fault = lies.findLast((fault) => fault.pod === pod && !(fault.alone && fault.replaced_ms != null));
+  if (state !== "ready") return state;
+  if (fault) return fault.done === "noted" ? "accused" : "lied";
+  return told.some(({ target }) => target === pod) ? "lies" : state;
+}
+
+/** Shows the processes, as `/v1/status` lists them, with the liars of `/v1/faults` and of `/v1/inject`. */
+export function showSets(processes, faults, told) {
+  const lies = faults.filter(({ how, at_ms }) => how === "lying" && at_ms > Date.now() - LIE_SHOWN_MS);
   const sets = new Map();
   for (const process of processes.filter((one) => one.set)) {
-    const set = sets.get(process.set) ?? { name: process.set, function: process.function, pods: [] };
+    const isOwn = (fault) => fault.done !== "noted" && family(fault.set) === family(process.set);
+    const set = sets.get(process.set) ?? { name: process.set, function: process.function, pods: [], lie: lies.findLast(isOwn) };
     sets.set(process.set, set);
-    set.pods.push(process);
+    set.pods.push({ ...process, state: stateOf(process, lies, told) });
   }
-  shown = [...sets.values()];
-  byId("play-hint").hidden = !mayPlay() || shown.length === 0;
+  shown = [...sets.values()].sort((a, b) => VERSION.test(b.function) - VERSION.test(a.function));
+  byId("play-hint").hidden = shown.length === 0;
   draw();
 }
 
@@ -50,17 +70,20 @@ function newSet(set) {
   return el(
     "article",
     { class: "set" },
-    el("h3", {}, set.function, el("small", {}, ` ${set.name}`)),
+    el("h3", {}, set.function.replace(VERSION, ""), el("small", {}, ` ${set.name}`)),
     el("div", { class: "pods" }),
+    el("div"),
     el("div", { class: "detail", "aria-live": "polite" }),
   );
 }
 
 function updateSet(element, set) {
-  const [, pods, detail] = element.children;
+  const [, pods, lie, detail] = element.children;
   list(pods, set.pods, (pod) => pod.pod, newPod, updatePod);
+  const said = (fault) => el("p", { class: "lie" }, time(fault.at_ms), ` ${lieOf(fault)} ${repair(fault)}`);
+  list(lie, set.lie ? [set.lie] : [], (fault) => `${fault.id} ${fault.replaced_ms}`, said);
   const pod = set.pods.find((one) => one.pod === chosen);
-  list(detail, pod ? [pod] : [], (one) => one.pod, newDetail, updateDetail);
+  list(detail, pod ? [pod] : [], (one) => `${one.pod} ${one.incarnation}`, newDetail, updateDetail);
 }
 
 const role = (pod) => (pod.daemon === "worker" ? "worker" : `${pod.primary ? "primary" : "replica"} ${pod.index}`);
@@ -83,7 +106,7 @@ function newDetail(pod) {
   const buttons = FAULTS.filter(([how]) => how !== "lie" || pod.daemon === "replica").map(([how, label, title]) =>
     el("button", { type: "button", class: "danger", title: `${label}: ${title}`, onclick: () => inject(how, pod.pod, status) }, label),
   );
-  return el("div", {}, el("p"), mayPlay() && el("div", { class: "row" }, buttons), status);
+  return el("div", {}, el("p"), el("div", { class: "row", "data-needs": "play" }, buttons), status);
 }
 
 function updateDetail(element, pod) {
@@ -97,7 +120,7 @@ function updateDetail(element, pod) {
 const DONE = {
   kill: "Killed. The others go on, and it will be started again.",
   stop: "Stopped. The platform will notice that it does not answer.",
-  lie: "It lies from now on. Compute with this function a few times, and the others will notice.",
+  lie: "It lies from now on. Call this function, and see it outvoted.",
 };
 
 async function inject(how, target, status) {
@@ -107,43 +130,4 @@ async function inject(how, target, status) {
   } catch (error) {
     setText(status, error.message);
   }
-}
-
-/** The sums and counts of a histogram in Prometheus' text format. */
-function totals(metrics, name) {
-  const sum = (what) => {
-    const lines = metrics.matchAll(new RegExp(`^${name}_${what}(?:\\{[^}]*\\})? ([^ \\n]+)`, "gm"));
-    return [...lines].reduce((total, [, value]) => total + Number(value), 0);
-  };
-  return { at: performance.now(), count: sum("count"), seconds: sum("sum") };
-}
-
-const before = [];
-
-/** Shows the key figures. Rates are those of the last ten seconds. */
-export function showFigures({ metrics, queues, scaling }) {
-  const now = totals(metrics, "quorate_expression_duration_seconds");
-  // Counters begin again after a restart.
-  if (before.length && now.count < before.at(-1).count) before.length = 0;
-  before.push(now);
-  while (before.length > 2 && now.at - before[1].at > 10_000) before.shift();
-  const since = before[0];
-  const answered = now.count - since.count;
-  const seconds = (now.at - since.at) / 1000;
-  const waiting = queues.reduce((sum, queue) => sum + queue.waiting, 0) + scaling.reduce((sum, one) => sum + one.waiting, 0);
-  const dead = queues.reduce((sum, queue) => sum + queue.dead, 0);
-  const figures = [
-    ["requests a second", seconds > 0 ? (answered / seconds).toFixed(answered / seconds < 10 ? 1 : 0) : "0.0"],
-    ["mean time to answer", answered > 0 ? span(((now.seconds - since.seconds) * 1000) / answered) : "–"],
-    ["waiting in queues", String(waiting)],
-    ["worker sets", String(scaling.reduce((sum, one) => sum + one.ready, 0))],
-    ...(dead > 0 ? [["dead letters", String(dead)]] : []),
-  ];
-  list(
-    byId("figures"),
-    figures,
-    ([name]) => name,
-    ([name]) => el("div", {}, el("dt", {}, name), el("dd")),
-    (element, [, value]) => setText(element.lastChild, value),
-  );
 }

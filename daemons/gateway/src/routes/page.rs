@@ -20,13 +20,22 @@ const FILES: &[(&str, &str, &str)] = &[
     ("page.css", "text/css; charset=utf-8", include_str!("../../page/page.css")),
     script("page.js", include_str!("../../page/page.js")),
     script("api.js", include_str!("../../page/api.js")),
+    script("calls.js", include_str!("../../page/calls.js")),
     script("chart.js", include_str!("../../page/chart.js")),
     script("dom.js", include_str!("../../page/dom.js")),
     script("expression.js", include_str!("../../page/expression.js")),
     script("faults.js", include_str!("../../page/faults.js")),
+    script("figures.js", include_str!("../../page/figures.js")),
     script("functions.js", include_str!("../../page/functions.js")),
     script("graph.js", include_str!("../../page/graph.js")),
+    script("lies.js", include_str!("../../page/lies.js")),
+    script("log.js", include_str!("../../page/log.js")),
     script("platform.js", include_str!("../../page/platform.js")),
+    script("receipt.js", include_str!("../../page/receipt.js")),
+    script("requests.js", include_str!("../../page/requests.js")),
+    script("scopes.js", include_str!("../../page/scopes.js")),
+    script("state.js", include_str!("../../page/state.js")),
+    script("versions.js", include_str!("../../page/versions.js")),
 ];
 
 const fn script(name: &'static str, text: &'static str) -> (&'static str, &'static str, &'static str) {

@@ -1,0 +1,41 @@
+// The versions of one function, newest first.
+
+import { bytes, el, list, setText, table, time } from "./dom.js";
+
+function settings({ public: isPublic, content_type, environment }) {
+  const variables = environment?.variables.length && `variables ${environment.variables.join(", ")}`;
+  return [isPublic && "public", content_type, variables].filter(Boolean).join("; ");
+}
+
+function role({ current, next, refused }, version) {
+  if (version === current) return "current";
+  if (version === next) return "next";
+  return version === refused?.version ? "refused" : "";
+}
+
+function row(one) {
+  return el(
+    "tr",
+    {},
+    el("th", { scope: "row" }, `${one.version} `, el("span", { class: "badge" })),
+    el("td", {}, time(one.deployed_ms)),
+    el("td", {}, el("code", { title: `SHA-256 ${one.sha256}` }, one.sha256.slice(0, 8)), " ", el("small", {}, bytes(one.bytes))),
+    el("td"),
+  );
+}
+
+export class Versions {
+  #table = table("versions", "Version", "Deployed", "Module", "Settings");
+
+  element = el("div", {}, el("h4", {}, "Versions"), el("div", { class: "tall", tabindex: 0 }, this.#table));
+
+  /** Shows those of a function, as `/v1/functions` lists it. */
+  show(deployed) {
+    const update = (row, one) => {
+      const badge = row.querySelector(".badge");
+      setText(badge, (badge.dataset.kind = role(deployed, one.version)));
+      setText(row.lastChild, settings(one) || "–");
+    };
+    list(this.#table.tBodies[0], deployed.versions.toReversed(), (one) => `${one.version} ${one.deployed_ms}`, row, update);
+  }
+}
