@@ -1,0 +1,145 @@
+//go:build !wasip1
+
+package quorate
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// The stand-in for the platform. There is one, so tests that use it can't run in parallel.
+var world struct {
+	entries       map[string]string
+	alarms        map[string]int64
+	time          time.Time
+	caller        string
+	calls         int
+	input, output []byte
+}
+
+func init() { Reset() }
+
+// Reset begins a test: without entries, alarms and caller, and with a clock that stands still.
+func Reset() {
+	world.entries, world.alarms = map[string]string{}, map[string]int64{}
+	world.time, world.caller = time.Now().Truncate(time.Millisecond), ""
+}
+
+// SetCaller sets what Caller returns in a test.
+func SetCaller(name string) { world.caller = name }
+
+// SetTime sets what Now returns in a test. No alarm rings.
+func SetTime(time time.Time) { world.time = time }
+
+// Call calls a function in a test as Run does on the platform, and returns its output. After an error or a panic,
+// entries and alarms are as they were before.
+func Call[T any](function func(string) (T, error), input string) (output string, err error) {
+	entries, alarms := maps.Clone(world.entries), maps.Clone(world.alarms)
+	defer func() {
+		if failure := recover(); failure != nil {
+			world.entries, world.alarms, err = entries, alarms, fmt.Errorf("%v", failure)
+		}
+	}()
+	world.input, world.output = []byte(input), nil
+	world.calls++
+	Run(function)
+	return string(world.output), nil
+}
+
+// Advance lets time pass in a test, and calls a handler for each alarm that becomes due, the earliest first. It
+// returns the first error of these calls.
+func Advance[T any](by time.Duration, handler func(string) (T, error)) (err error) {
+	end, caller := world.time.Add(by), world.caller
+	world.caller = ""
+	for atOnce := 0; len(world.alarms) > 0; atOnce++ {
+		name := slices.MinFunc(slices.Collect(maps.Keys(world.alarms)), func(a, b string) int {
+			return cmp.Or(cmp.Compare(world.alarms[a], world.alarms[b]), cmp.Compare(a, b))
+		})
+		if at := time.UnixMilli(world.alarms[name]); at.After(end) {
+			break
+		} else if at.After(world.time) {
+			world.time, atOnce = at, 0
+		} else if atOnce > 10_000 {
+			panic("alarms keep ringing while no time passes, now " + name)
+		}
+		delete(world.alarms, name)
+		_, failure := Call(handler, name)
+		err = cmp.Or(err, failure)
+	}
+	world.time, world.caller = end, caller
+	return err
+}
+
+// ReadVariables does nothing in a test, which sets variables with t.Setenv.
+func ReadVariables() {}
+
+func input() []byte       { return slices.Clone(world.input) }
+func output(bytes []byte) { world.output = append(world.output, bytes...) }
+func fail(message string) { panic(message) }
+func caller() string      { return world.caller }
+func request() string     { return fmt.Sprintf("00000000-0000-7000-8000-%012x", world.calls) }
+func now() time.Time      { return world.time }
+
+func limit(what string, length, least, most int) {
+	if length < least || length > most {
+		fail(fmt.Sprintf("%s has %d to %d bytes, not %d", what, least, most, length))
+	}
+}
+
+func get(key string) ([]byte, bool) {
+	limit("a key of the state", len(key), 1, 1024)
+	if value, found := world.entries[key]; found {
+		return []byte(value), true
+	}
+	return nil, false
+}
+
+func set(key string, value []byte) {
+	limit("a key of the state", len(key), 1, 1024)
+	limit("a value of the state", len(value), 0, 1<<20)
+	world.entries[key] = string(value)
+}
+
+func remove(key string) bool {
+	_, found := get(key)
+	delete(world.entries, key)
+	return found
+}
+
+func next(key string) (nearest string, found bool) {
+	for other := range world.entries {
+		if other > key && (!found || other < nearest) {
+			nearest, found = other, true
+		}
+	}
+	return nearest, found
+}
+
+func previous(key string) (nearest string, found bool) {
+	for other := range world.entries {
+		if (key == "" || other < key) && other > nearest {
+			nearest, found = other, true
+		}
+	}
+	return nearest, found
+}
+
+func getAlarm(name string) (int64, bool) {
+	limit("the name of an alarm", len(name), 1, 1000)
+	ms, found := world.alarms[name]
+	return ms, found
+}
+
+func setAlarm(name string, ms int64) {
+	limit("the name of an alarm", len(name), 1, 1000)
+	world.alarms[name] = ms
+}
+
+func deleteAlarm(name string) bool {
+	_, found := getAlarm(name)
+	delete(world.alarms, name)
+	return found
+}

@@ -1,0 +1,36 @@
+// What QuickJS runs before the snapshot.
+
+import { run, serve } from "./calls.js";
+
+function show(value) {
+  if (typeof value !== "object" || value instanceof Error) return String(value);
+  try {
+    return JSON.stringify(value);
+  } catch {
+    return String(value);
+  }
+}
+
+const log = (...values) => quorateHost.log(values.map(show).join(" "));
+globalThis.console = { log, debug: log, info: log, warn: log, error: log };
+
+// The generator of QuickJS is seeded before the snapshot, and would give each call the same numbers.
+Math.random = quorateHost.random;
+
+// A function refuses a call with a plain `Error`. Everything else is a mistake, whose author needs its place.
+function fail(error, isProgram) {
+  if (error?.constructor === Error && !isProgram) quorateHost.fail(error.message);
+  const place = /src\/[^\n)]+:\d+:\d+/.exec(error?.stack ?? "");
+  if (error?.stack) log(error.stack.trimEnd());
+  quorateHost.fail(place ? `${show(error)} at ${place[0]}` : show(error));
+}
+
+const script = await import("../../src/index.js").catch((error) => fail(error, true));
+
+globalThis.quorateRun = async (name) => {
+  try {
+    await (name === "default" ? serve(script.default) : run(script[name]));
+  } catch (error) {
+    fail(error, name === "default");
+  }
+};
