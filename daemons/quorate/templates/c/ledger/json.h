@@ -51,6 +51,23 @@ static inline char *json_take_string(const char **at) {
     return text;
 }
 
+static inline bool json_take_digits(const char **at) {
+    size_t digits = strspn(*at, "0123456789");
+    *at += digits;
+    return digits > 0;
+}
+
+// Passes a number, and returns whether there is one.
+static inline bool json_take_number(const char **at) {
+    if (**at == '-') ++*at;
+    if (**at == '0') ++*at;
+    else if (!json_take_digits(at)) return false;
+    if (**at == '.' && (++*at, !json_take_digits(at))) return false;
+    if (**at != 'e' && **at != 'E') return true;
+    *at += (*at)[1] == '+' || (*at)[1] == '-' ? 2 : 1;
+    return json_take_digits(at);
+}
+
 // Returns where the value of a member begins, or NULL.
 static inline const char *json_member(const char *at, const char *name) {
     const char *found = NULL;
@@ -60,9 +77,9 @@ static inline const char *json_member(const char *at, const char *name) {
         if (!key || !json_take(&at, ':')) return NULL;
         at += strspn(at, JSON_SPACE);
         if (!strcmp(key, name)) found = at;
-        size_t word = strspn(at, "+-.0123456789Eaeflnrstu"); // a number, true, false or null
-        if (word) at += word;
-        else if (!json_take_string(&at)) return NULL;
+        if (!strncmp(at, "true", 4) || !strncmp(at, "null", 4)) at += 4;
+        else if (!strncmp(at, "false", 5)) at += 5;
+        else if (*at == '"' ? !json_take_string(&at) : !json_take_number(&at)) return NULL;
     } while (json_take(&at, ','));
     return json_take(&at, '}') && !at[strspn(at, JSON_SPACE)] ? found : NULL;
 }
@@ -76,7 +93,7 @@ static inline char *json_string(const char *object, const char *name) {
 // Reads a member that is an integer, and returns whether there is one.
 static inline bool json_integer(const char *object, const char *name, long long *value) {
     const char *at = json_member(object, name);
-    if (!at || *at == '+') return false;
+    if (!at) return false;
     char *end;
     errno = 0;
     *value = strtoll(at, &end, 10);

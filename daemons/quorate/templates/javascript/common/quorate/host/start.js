@@ -20,8 +20,9 @@ Math.random = quorateHost.random;
 // A function refuses a call with a plain `Error`. Everything else is a mistake, whose author needs its place.
 function fail(error, isProgram) {
   if (error?.constructor === Error && !isProgram) quorateHost.fail(error.message);
-  const place = /src\/[^\n)]+:\d+:\d+/.exec(error?.stack ?? "");
-  if (error?.stack) log(error.stack.trimEnd());
+  const frames = String(error?.stack).split("\n").filter((frame) => frame.includes("src/"));
+  const place = /src\/.+:\d+:\d+/.exec(frames[0]);
+  if (frames.length > 1) log([show(error), ...frames].join("\n"));
   quorateHost.fail(place ? `${show(error)} at ${place[0]}` : show(error));
 }
 

@@ -15,6 +15,8 @@ thread_local! {
     /// The interpreter with the scripts. Taking it apart would take longer than a call.
     static CONTEXT: ManuallyDrop<Context> = {
         let runtime = Runtime::new().expect("there is memory");
+        // Within the 1 MiB of the module, so that endless recursion is an error with a line.
+        runtime.set_max_stack_size(896 << 10);
         runtime.set_loader(Scripts, Scripts);
         let context = Context::full(&runtime).expect("there is memory");
         context.with(|js| load(&js).catch(&js).unwrap_or_else(|error| fail(error)));
