@@ -41,7 +41,7 @@ pub(crate) struct Call {
     pub(crate) former_entries: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// The same for alarms.
     pub(crate) former_alarms: BTreeMap<String, Option<i64>>,
-    /// The length of all keys and values that the call has set.
+    /// The length of all keys, values and alarms that the call has set.
     pub(crate) bytes: usize,
 }
 
@@ -72,7 +72,17 @@ fn check_key(key: &[u8], least: usize) {
 
 fn check_alarm(name: &str) {
     limit((1..=ALARM_BYTES_MAX).contains(&name.len()), || {
-        format!("the name of an alarm has 1 to {ALARM_BYTES_MAX} bytes, not {}", name.len())
+        format!("the name of an alarm has 1 to {ALARM_BYTES_MAX} bytes of UTF-8")
+    });
+}
+
+fn count_written(bytes: usize) {
+    let all = in_call(|call| {
+        call.bytes += bytes;
+        call.bytes
+    });
+    limit(all <= Some(CHANGES_BYTES_MAX), || {
+        format!("the call writes over {CHANGES_BYTES_MAX} bytes to the state")
     });
 }
 
@@ -131,13 +141,7 @@ pub(crate) fn set(key: &[u8], value: &[u8]) {
     limit(value.len() <= VALUE_BYTES_MAX, || {
         format!("a value is over the state's limit of {VALUE_BYTES_MAX} bytes")
     });
-    let bytes = in_call(|call| {
-        call.bytes += key.len() + value.len();
-        call.bytes
-    });
-    limit(bytes <= Some(CHANGES_BYTES_MAX), || {
-        format!("the call writes over {CHANGES_BYTES_MAX} bytes to the state")
-    });
+    count_written(key.len() + value.len());
     change_entry(key, Some(value.to_vec()));
 }
 
@@ -147,7 +151,8 @@ pub(crate) fn delete(key: &[u8]) -> bool {
 }
 
 pub(crate) fn set_alarm(name: &str, at_ms: i64) {
-    change_alarm(name, Some(at_ms));
+    count_written(name.len() + at_ms.to_le_bytes().len());
+    change_alarm(name, Some(at_ms.max(now().as_millis().try_into().unwrap_or(i64::MAX))));
 }
 
 pub(crate) fn get_alarm(name: &str) -> Option<i64> {

@@ -59,6 +59,7 @@ fn an_answer_is_output_a_number_or_an_error() {
 #[test]
 fn a_call_that_fails_or_panics_changes_nothing() {
     let ends: [fn(); 3] = [|| fail("no"), || panic!("no"), || panic!("{}", String::from("no"))];
+    set_time(Duration::ZERO);
     state::set("kept", "1");
     state::set("deleted", "2");
     alarm::set("moved", MINUTE);
@@ -122,6 +123,7 @@ fn alarms_ring_once_in_order_at_their_time_and_without_a_caller() {
     for (name, minutes) in [("a", 9), ("b", 2), ("late", 0), ("a", 3), ("c", 4), ("deleted", 2)] {
         alarm::set(name, MINUTE * minutes);
     }
+    assert_eq!(alarm::get("late"), Some(MINUTE), "the past counts as now");
     assert!(alarm::delete("deleted") && !alarm::delete("deleted"));
     assert_eq!(advance(MINUTE * 2, note).unwrap(), ["late", "b", "a"]);
     assert_eq!(["late", "b", "a"].map(|name| state::get(name).unwrap()), [&b"60"[..], b"120", b"180"]);

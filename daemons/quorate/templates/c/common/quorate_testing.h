@@ -156,6 +156,7 @@ static inline int quorate_host_delete(const char *key, size_t length) {
 
 static inline void quorate_host_set_alarm(const char *name, size_t length, int64_t at_ms) {
     quorate_test_limit("the name of an alarm", length, 1, 1000);
+    if (at_ms < quorate_test.now_ms) at_ms = quorate_test.now_ms;
     quorate_test_put(&quorate_test.alarms, name, &at_ms, sizeof at_ms);
 }
 

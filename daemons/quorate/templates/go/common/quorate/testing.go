@@ -135,7 +135,7 @@ func getAlarm(name string) (int64, bool) {
 
 func setAlarm(name string, ms int64) {
 	limit("the name of an alarm", len(name), 1, 1000)
-	world.alarms[name] = ms
+	world.alarms[name] = max(ms, world.time.UnixMilli())
 }
 
 func deleteAlarm(name string) bool {

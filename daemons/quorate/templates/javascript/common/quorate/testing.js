@@ -98,7 +98,7 @@ globalThis.quorateHost = {
   previous: (key) => fromHex(keys().findLast((other) => !key.length || other < keyOf(key))),
   caller: () => world.caller,
   request: () => `00000000-0000-7000-8000-${world.calls.toString(16).padStart(12, "0")}`,
-  setAlarm: (name, at) => void world.alarms.set(nameOf(name), at),
+  setAlarm: (name, at) => void world.alarms.set(nameOf(name), Math.max(at, world.time)),
   getAlarm: (name) => world.alarms.get(nameOf(name)),
   deleteAlarm: (name) => world.alarms.delete(nameOf(name)),
   hmac: (key, message) => createHmac("sha256", key).update(message).digest(),
