@@ -269,6 +269,7 @@ impl RouteScopes {
                 (Method::HEAD, &item.get),
                 (Method::POST, &item.post),
                 (Method::PUT, &item.put),
+                (Method::PATCH, &item.patch),
                 (Method::DELETE, &item.delete),
             ];
             let scopes = |(method, operation): (Method, &Option<Operation>)| {
