@@ -5,24 +5,30 @@
 
 mod audit;
 mod backup;
+mod call;
 mod config;
 mod daemon;
 mod deploy;
+mod dev;
 mod dlq;
 mod env_file;
 mod eval;
 mod explain;
 mod failure;
 mod faults;
+mod functions;
 mod generate;
+mod help;
 mod inject;
 mod input;
 mod keys;
 mod logs;
+mod new;
 mod options;
 mod output;
 mod plan;
 mod platform;
+mod project;
 mod run;
 mod saved;
 mod scale;
@@ -45,30 +51,25 @@ use crate::{
     log,
     process::open_many_files,
 };
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use failure::Failure;
 use options::GlobalOptions;
 use quorate_formats::text::bare;
 use std::{process::ExitCode, time::Duration};
 
 const AFTER_HELP: &str = "\
-Examples:
-  quorate eval '((3+5)*(4/2))'                 16
-  quorate eval 'a*(b+1)' -p a=2 -p b=1/3       8/3
-  quorate plan '((3+5)*(4/2))'                 the operations and the order in which they can run
-  quorate up                                   a whole platform on this machine, until Ctrl-C
-  quorate config check                         every setting, its value and its source
+`quorate COMMAND --help` explains a command, with examples.
 
 Exit codes:
   0  success
-  1  the expression, function, receipt or proof is invalid; standard error says why
+  1  a call, build or test has failed, or a receipt or proof is invalid; standard error says why
   2  invalid arguments or configuration
   3  no platform is reachable
   4  timed out or interrupted
 
 Results go to standard output, everything else to standard error. With --json, both are JSON.";
 
-/// A serverless platform for arithmetic. Replicas agree on every result, so that it is right even when some of them lie.
+/// Runs functions on replicas that agree on every result, even if one of them lies, and can prove it.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, after_help = AFTER_HELP, max_term_width = 100)]
 #[command(disable_help_subcommand = true, propagate_version = true, arg_required_else_help = true)]
@@ -81,11 +82,21 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Makes a project from a template.
+    New(new::New),
+    /// Runs the project on a platform of its own, and deploys it again after each change.
+    Dev(dev::Dev),
+    /// Runs the tests of the project.
+    Test,
+    /// Calls a deployed function and prints its output.
+    Call(call::Call),
+    /// Changes a variable or a setting of a function, and keeps everything else.
+    Set(deploy::Set),
     /// Computes an expression and prints its result.
     Eval(eval::Eval),
     /// Runs a whole platform on this machine until Ctrl-C.
     Up(up::UpCommand),
-    /// Shows an expression's operations, their order and a predicted time, without running them.
+    /// Shows an expression's operations, their order and a predicted time.
     Plan(plan::Plan),
     /// Runs a function of a WebAssembly module on this machine, without a platform.
     Run(run::Run),
@@ -99,7 +110,7 @@ enum Command {
     Inject(inject::Inject),
     /// Verifies a receipt, or the proof that a replica lied; needs no platform.
     Verify(verify::Verify),
-    /// Compares two receipts and names replicas that signed contradictory histories; needs no platform.
+    /// Compares two receipts, and names replicas that signed contradictory histories.
     Audit(audit::AuditCommand),
     /// Creates and shows the replicas' signing keys.
     #[command(subcommand)]
@@ -115,18 +126,18 @@ enum Command {
     Dlq(dlq::Dlq),
     /// Creates a backup of a platform's data, even while it is running.
     Backup(backup::Backup),
-    /// Deploys a WebAssembly module as a function that expressions can call.
+    /// Deploys the project, or a WebAssembly module, as a new version of its function.
     Deploy(deploy::Deploy),
     /// Lists deployed functions, and selects or removes their versions.
     #[command(subcommand)]
-    Functions(deploy::Functions),
+    Functions(functions::Functions),
     /// Shows what a deployed function writes to its log.
     Logs(logs::Logs),
     /// Shows the state that a deployed function keeps.
     State(state::State),
     /// Sets a function's number of worker sets.
     Scale(scale::Scale),
-    /// Compares scaling policies on recorded loads by cost and waiting times; needs no platform.
+    /// Compares scaling policies on recorded loads by cost and waiting times.
     Simulate(simulate::Simulate),
     /// Checks and explains the configuration.
     #[command(subcommand)]
@@ -158,7 +169,9 @@ enum Command {
 #[must_use]
 pub fn main() -> ExitCode {
     open_many_files();
-    let cli = match Cli::try_parse() {
+    let parsed =
+        help::grouped(Cli::command()).try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));
+    let cli = match parsed {
         Ok(cli) => cli,
         Err(error) => {
             // Requested help and versions are results; clap picks the right stream.
@@ -197,6 +210,11 @@ fn run(cli: Cli) -> Result<(), Failure> {
     let Cli { global, command } = cli;
     log::log(global.log.as_deref().map_or("warn", bare), global.log_format)?;
     match command {
+        Command::New(new) => new.run(&global),
+        Command::Dev(dev) => wait_for(dev.run(global)),
+        Command::Test => wait_for(async { project::Project::find()?.test().await }),
+        Command::Call(call) => wait_for(call.run(&global)),
+        Command::Set(set) => wait_for(set.run(&global)),
         Command::Eval(eval) => wait_for(eval.run(global)),
         Command::Plan(plan) => plan.run(&global),
         Command::Run(run) => run.run(&global),

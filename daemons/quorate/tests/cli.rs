@@ -291,6 +291,10 @@ fn completions_and_manual_pages_are_generated() {
 fn help_texts_match_the_checked_in_files() {
     for command in [
         &[][..],
+        &["new"],
+        &["dev"],
+        &["call"],
+        &["set"],
         &["eval"],
         &["up"],
         &["plan"],

@@ -58,7 +58,8 @@ fn a_module_is_described_by_its_functions_and_digest() {
 fn an_error_of_a_function_has_exit_code_1() {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/functions/rust/price.rs");
     for (arguments, said) in [
-        (&[source][..], "this is not a WebAssembly module but something else (not-webassembly)\n"),
+        (&[source][..], "a project that `quorate deploy` builds by itself (not-webassembly)\n"),
+        (&["/bin/sh"], "this is not a WebAssembly module but something else (not-webassembly)\n"),
         (&[PRICE, "prize"], "error: there is no `prize`; the module exports `price` (unknown-function)\n"),
         (
             &[PRICE, "price", "1"],

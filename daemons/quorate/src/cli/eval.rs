@@ -15,13 +15,13 @@ use quorate_dag::{
 };
 use quorate_formats::function::Function;
 use quorate_gateway::{
-    api::{Parameter, Submission},
+    api::{Answer, Parameter, Submission},
     client::{Client, ClientError},
 };
 use quorate_process::shutdown::asked_to_end;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::pin,
     time::Duration,
 };
@@ -116,20 +116,8 @@ impl Eval {
                 let _progress = platform::progress("computing");
                 client.calculate(&submission, self.explain, self.timeout).await
             };
-            // A call that its function has refused can be proven, too.
-            if let (Some(path), Err(ClientError::Problem(problem))) = (&self.receipt, &answer)
-                && let Some(id) = problem.id.filter(|_| problem.effects.is_some())
-                && let Ok(receipt) = client.receipt(id).await
-            {
-                std::fs::write(path, &receipt)
-                    .map_err(|source| Failure::Write { path: path.clone(), source })?;
-            }
-            let answer = answer.map_err(|error| Failure::of_client(error, &submission.expression))?;
-            if let Some(path) = &self.receipt {
-                let receipt = client.receipt(answer.id).await?;
-                std::fs::write(path, &receipt)
-                    .map_err(|source| Failure::Write { path: path.clone(), source })?;
-            }
+            let answer =
+                with_receipt(client, answer, self.receipt.as_deref(), &submission.expression).await?;
             let parsed = match parsed {
                 None if self.explain => known(client, &submission.expression, &bounds).await?,
                 parsed => parsed,
@@ -153,14 +141,35 @@ impl Eval {
     }
 }
 
+/// Writes the receipt of a request to a file, if one is named, and returns its answer. `text` is its expression.
+pub(super) async fn with_receipt(
+    client: &mut Client,
+    answer: Result<Answer, ClientError>,
+    file: Option<&Path>,
+    text: &str,
+) -> Result<Answer, Failure> {
+    let receipt = match (file, &answer) {
+        (Some(_), Ok(answer)) => Some(client.receipt(answer.id).await?),
+        // A call that its function has refused can be proven, too.
+        (Some(_), Err(ClientError::Problem(problem))) => {
+            match problem.id.filter(|_| problem.effects.is_some()) {
+                Some(id) => client.receipt(id).await.ok(),
+                None => None,
+            }
+        }
+        _ => None,
+    };
+    if let Some((path, receipt)) = file.zip(receipt) {
+        std::fs::write(path, &receipt).map_err(|source| Failure::Write { path: path.to_owned(), source })?;
+    }
+    answer.map_err(|error| Failure::of_client(error, text))
+}
+
 /// Parses an expression that calls deployed functions; `None` if the platform does not know all of them.
 async fn known(client: &mut Client, text: &str, limits: &Limits) -> Result<Option<Expression>, Failure> {
     let mut functions = Functions::built_in();
     for deployed in client.functions().await? {
-        let Some(version) = deployed.versions.iter().find(|version| version.version == deployed.current)
-        else {
-            continue;
-        };
+        let Some(version) = deployed.current() else { continue };
         let Some(id) = Function::of_version(&deployed.name, deployed.current).map(Function::id) else {
             continue;
         };

@@ -1,6 +1,6 @@
 //! Errors of commands: their messages and exit codes.
 
-use super::env_file::EnvFileError;
+use super::{env_file::EnvFileError, new::NewError, project::ProjectError};
 use crate::{control, data_lock::DataLockError, log::FilterError, supervisor::SupervisorError};
 use quorate_config::{
     ConfigErrors,
@@ -23,7 +23,7 @@ use std::{io, path::PathBuf};
 pub enum Exit {
     /// The command succeeded.
     Answer = 0,
-    /// The expression, receipt or proof is invalid.
+    /// The expression, receipt or proof is invalid, or the build or test of a project has failed.
     Expression = 1,
     /// Invalid arguments or configuration.
     Usage = 2,
@@ -51,9 +51,9 @@ pub(crate) enum Failure {
     NotAToken { place: String },
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("no platform is running on the data folder {}; start one with `quorate up`, or select one with --url", data.display())]
+    #[error("no platform is running on the data folder {}; start one with `quorate up` or `quorate dev`, or select one with --url", data.display())]
     NoPlatform { data: PathBuf },
-    #[error("can't read the expression from standard input: {0}")]
+    #[error("can't read standard input: {0}")]
     Input(#[source] io::Error),
     #[error("can't write the result: {0}")]
     Output(#[source] io::Error),
@@ -85,7 +85,9 @@ pub(crate) enum Failure {
     Tls(#[from] TlsError),
     #[error(transparent)]
     Simulate(#[from] SimulateError),
-    #[error("version {current} of {name} is the earliest that was kept")]
+    #[error(
+        "version {current} of {name} is the earliest that was kept; to return to a later one, name its number"
+    )]
     NoEarlierVersion { name: String, current: u32 },
     #[error("there is no entry with the key `{key}`")]
     NoEntry { key: String },
@@ -132,6 +134,16 @@ pub(crate) enum Failure {
     SecretOfLines,
     #[error("there is no terminal to ask for the secret; `--env NAME` takes it from the environment")]
     NoTerminalForSecret,
+    #[error(transparent)]
+    Project(#[from] ProjectError),
+    #[error(transparent)]
+    New(#[from] NewError),
+    #[error("{} is {found}, not a WebAssembly module; {advice}", path.display())]
+    NotBuilt { path: PathBuf, found: &'static str, advice: String },
+    #[error("nothing is to be changed; name a setting, such as --public, --fuel UNITS or --secret NAME")]
+    NothingToSet,
+    #[error("{0}")]
+    Request(String),
     #[error("interrupted")]
     Interrupted,
     #[error("can't start: {0}")]
@@ -209,7 +221,13 @@ impl Failure {
             | Self::OtherModule { .. }
             | Self::OtherEnding { .. }
             | Self::Audit(_)
+            | Self::Project(ProjectError::Failed { .. })
             | Self::Fault(_) => Exit::Expression,
+            Self::Project(_)
+            | Self::New(_)
+            | Self::NotBuilt { .. }
+            | Self::NothingToSet
+            | Self::Request(_) => Exit::Usage,
             Self::Stopped { .. } | Self::Incomplete { .. } => Exit::Unavailable,
             Self::NotSwitched(_)
             | Self::LargeFile { .. }
@@ -225,6 +243,8 @@ impl Failure {
                 | ClientError::File(_),
             ) => Exit::Usage,
             Self::Client(ClientError::Problem(problem)) => match problem.status {
+                // As after a time-out, the request may have taken effect.
+                _ if problem.kind == "outcome-unknown" => Exit::TimedOut,
                 504 => Exit::TimedOut,
                 400..500 => Exit::Usage,
                 _ => Exit::Unavailable,
@@ -282,6 +302,8 @@ impl Failure {
             Self::Fault(_) => "unproven-fault",
             Self::LargeFile { error, .. } => error.as_str(),
             Self::NotSwitched(_) => "not-deployable",
+            Self::NotBuilt { .. } => "not-webassembly",
+            Self::Project(ProjectError::Failed { .. }) => "command-failed",
             Self::Client(ClientError::Unknown { .. }) => "not-yet-known",
             _ => match self.exit() {
                 Exit::TimedOut => "timed-out",

@@ -37,6 +37,7 @@ pub(super) fn read_at_most(path: &Path, bytes_max: u64) -> Result<Vec<u8>, Failu
 
 /// Reads a WebAssembly module. A file that is too large is refused before that.
 pub(super) fn read_module(path: &Path) -> Result<Vec<u8>, Failure> {
+    refuse_source(path)?;
     let bytes = path.metadata().map_or(0, |about| about.len());
     if bytes > MODULE_BYTES_MAX as u64
         && let Err(error) = check_file(&read_at_most(path, 8)?, bytes)
@@ -45,6 +46,52 @@ pub(super) fn read_module(path: &Path) -> Result<Vec<u8>, Failure> {
     }
     // A pipe tells no size. One byte more than the limit is enough to refuse its module.
     read_at_most(path, MODULE_BYTES_MAX as u64 + 1)
+}
+
+/// Says how to build a folder or a source file that was named in place of its module.
+fn refuse_source(path: &Path) -> Result<(), Failure> {
+    const PROJECT: &str = "`quorate new NAME` makes a project that `quorate deploy` builds by itself";
+    let shown = path.display();
+    let cargo = |folder: &Path| {
+        format!(
+            "run `cargo build --release --target wasm32-wasip1` in {}, and name the .wasm file in target/wasm32-wasip1/release/",
+            folder.join(".").display()
+        )
+    };
+    let (found, command) = match path.extension().and_then(|extension| extension.to_str()) {
+        _ if path.is_dir() && path.join("Cargo.toml").exists() => {
+            ("a folder without function.toml", cargo(path))
+        }
+        _ if path.is_dir() => {
+            ("a folder without function.toml", "name the .wasm file that your compiler writes".into())
+        }
+        _ if !path.is_file() || read_at_most(path, 4)? == b"\0asm" => return Ok(()),
+        _ if path.ends_with("Cargo.toml") => {
+            ("the manifest of a crate", cargo(path.parent().unwrap_or(path)))
+        }
+        Some("rs") => (
+            "Rust",
+            format!(
+                "compile it with `rustc --target wasm32-wasip1 -O {shown}`, and `--crate-type cdylib` unless it has a `main`"
+            ),
+        ),
+        Some("go") => {
+            ("Go", format!("compile it with `GOOS=wasip1 GOARCH=wasm go build -o main.wasm {shown}`"))
+        }
+        Some("c") => (
+            "C",
+            format!("compile it with `python3 -m ziglang cc -target wasm32-wasi -Os -o main.wasm {shown}`"),
+        ),
+        Some("ts") => (
+            "TypeScript",
+            format!("AssemblyScript compiles a part of that language with `npx asc {shown} -o main.wasm`"),
+        ),
+        Some("js" | "mjs") => {
+            ("JavaScript", "it needs an interpreter around it, which `--language javascript` brings".into())
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::NotBuilt { path: path.to_owned(), found, advice: format!("{command}. {PROJECT}") })
 }
 
 /// The path of a file. The environment variable that has it may contain quotes or a line end, too.

@@ -45,8 +45,7 @@ impl Logs {
         let (mut after, mut wait) = (0, SETTLE);
         loop {
             let LogPart { entries, next } = client.logs(&self.name, after, wait).await?;
-            let show = |entry: &LogEntry| if global.json { json(entry) } else { text(entry) };
-            let shown: String = entries.iter().map(show).collect();
+            let shown: String = entries.iter().map(|entry| shown(entry, global.json)).collect();
             if !shown.is_empty() {
                 print(&shown)?;
             }
@@ -61,8 +60,9 @@ impl Logs {
     }
 }
 
-fn json(entry: &LogEntry) -> String {
-    serde_json::to_string(entry).expect("plain data serialises") + "\n"
+/// The lines of an entry.
+pub(super) fn shown(entry: &LogEntry, as_json: bool) -> String {
+    if as_json { serde_json::to_string(entry).expect("plain data serialises") + "\n" } else { text(entry) }
 }
 
 fn text(entry: &LogEntry) -> String {

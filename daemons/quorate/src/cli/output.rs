@@ -2,7 +2,7 @@
 
 use super::failure::Failure;
 use quorate_config::excerpt::tame;
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 
 /// Prints a result.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
@@ -17,4 +17,13 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
 /// Prints a result as JSON.
 pub(crate) fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
     print(&serde_json::to_string_pretty(value).expect("results are plain data"))
+}
+
+/// Prints the output of a function. A pipe receives exactly these bytes.
+pub(super) fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
+    if std::io::stdout().is_terminal() {
+        return print(&String::from_utf8_lossy(bytes));
+    }
+    let mut out = std::io::stdout().lock();
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(Failure::Output)
 }

@@ -1,24 +1,23 @@
 //! `quorate run`: runs a function of a WebAssembly module on this machine without a platform.
 
+mod request;
+mod state_file;
+
 use super::{
     failure::Failure,
     input::{read_module, size},
     options::GlobalOptions,
-    output::{print, print_json},
-    state,
+    output::{print, print_bytes, print_json},
     variables::{Variables, warn_unless_read},
 };
 use clap::Args;
 use quorate_dag::{Limits as Digits, Value};
 use quorate_formats::hex;
 use quorate_pods::program::here_and_now;
-use quorate_wasm::{Call, CallLimits, Changes, Input, Module, Output, Signature, Surroundings};
-use std::{
-    collections::BTreeMap,
-    io::{IsTerminal, Read, Write},
-    path::PathBuf,
-    time::Instant,
-};
+use quorate_wasm::{ALARM, Call, CallLimits, Input, Module, Output, Signature, Surroundings};
+use request::Request;
+use state_file::StateFile;
+use std::{io::Read, path::PathBuf, time::Instant};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -27,8 +26,12 @@ Examples:
   echo '{\"name\": \"Ada\"}' | quorate run greet.wasm greet   {\"hello\": \"Ada\"}
   quorate run words.wasm < text.txt                       a program, from standard input to standard output
   quorate run hook.wasm --env-file .env < order.json      with environment variables
+  quorate run site.wasm --path '/hello/Ada?lang=en'       a program that answers an HTTP request
+  quorate run hook.wasm -X POST -H 'X-Event: push' < push.json
   echo -n ada | quorate run account.wasm open --state account.jsonl
                                                           a function that keeps state, here in a file
+  echo hold/7 | quorate run seats.wasm _alarm --state seats.jsonl
+                                                          rings an alarm of that state now
 
 The function runs with the engine of a platform and its default limits, so the result is the same
 there. The used fuel and the elapsed time are printed on standard error.";
@@ -55,12 +58,14 @@ pub(crate) struct Run {
     /// The longest output of a function of bytes.
     #[arg(long, value_name = "BYTES", default_value = "1Mi", value_parser = size)]
     output: u32,
-    /// The file with the state of the module, a line for each entry. It is created if it is missing.
+    /// The file with the state of the module, a line for each entry. It is created if it is missing. Runs on the same file take turns.
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
     /// Who calls, for functions that ask for it. On a platform, this is the name of a token.
     #[arg(long, value_name = "NAME", default_value = "")]
     caller: String,
+    #[command(flatten)]
+    request: Request,
     #[command(flatten)]
     variables: Variables,
 }
@@ -76,17 +81,32 @@ impl Run {
         };
         let bytes = read_module(&self.module).map_err(|failed| match &failed {
             Failure::LargeFile { error, .. } => failure(error.as_str(), failed.to_string()),
+            Failure::NotBuilt { .. } => failure("not-webassembly", failed.to_string()),
             _ => failed,
         })?;
         let module = Module::new(&bytes)
             .map_err(|error| failure(error.as_str(), format!("{}: {error}", self.module.display())))?;
-        let program = module.exports().keys().find(|name| *name == "_start");
-        let Some(function) = self.function.as_ref().or(program).cloned() else {
+        let program = module.exports().keys().find(|name| *name == "_start").cloned();
+        let Some(function) = self.function.clone().or(program.clone()) else {
             return list(&module, bytes.len(), global);
         };
         let variables = self.variables.read(true)?;
         warn_unless_read(&module, &variables);
         let module = module.with_variables(&variables.to_variables()?);
+        if self.request.is_given() && program.is_none() {
+            return Err(Failure::Request(
+                "this is no program, and only programs answer HTTP requests".into(),
+            ));
+        }
+        if function == ALARM && module.has_alarm() {
+            return self.call(
+                &module,
+                ALARM,
+                Input::Bytes(self.standard_input()?.trim_ascii_end()),
+                &limits,
+                global,
+            );
+        }
         let (function, signature) = module.export(&function).ok_or_else(|| {
             let names: Vec<_> = module.exports().keys().map(|name| format!("`{name}`")).collect();
             failure(
@@ -113,13 +133,31 @@ impl Run {
             _ if !self.operands.is_empty() => {
                 Err(wrong_operands("and reads them from standard input".to_owned()))
             }
+            Signature::Bytes if self.request.is_given() => {
+                let body = if self.request.has_body() { self.standard_input()? } else { Vec::new() };
+                let lines = self.request.variables(&self.module, &variables, &self.caller, body.len())?;
+                self.call(
+                    &module,
+                    function,
+                    Input::Request { variables: lines.as_bytes(), body: &body },
+                    &limits,
+                    global,
+                )
+            }
             Signature::Bytes | Signature::Measure { .. } => {
-                let most = u64::from(self.input) + 1;
-                let mut input = Vec::new();
-                std::io::stdin().lock().take(most).read_to_end(&mut input).map_err(Failure::Input)?;
-                self.call(&module, function, Input::Bytes(&input), &limits, global)
+                self.call(&module, function, Input::Bytes(&self.standard_input()?), &limits, global)
             }
         }
+    }
+
+    fn standard_input(&self) -> Result<Vec<u8>, Failure> {
+        let mut input = Vec::new();
+        std::io::stdin()
+            .lock()
+            .take(u64::from(self.input) + 1)
+            .read_to_end(&mut input)
+            .map_err(Failure::Input)?;
+        Ok(input)
     }
 
     fn call(
@@ -130,38 +168,39 @@ impl Run {
         limits: &CallLimits,
         global: &GlobalOptions,
     ) -> Result<(), Failure> {
-        let entries = self.state.as_deref().map(state::read).transpose()?.unwrap_or_default();
+        let mut file = self.state.as_deref().map(StateFile::open).transpose()?;
+        let alarm = match input {
+            Input::Bytes(name) if function == ALARM => Some(String::from_utf8_lossy(name)),
+            _ => None,
+        };
+        if let Some((file, name)) = file.as_mut().zip(alarm.as_ref()) {
+            file.remove_alarm(name)
+                .then_some(())
+                .ok_or_else(|| failure("unknown-alarm", format!("the alarm {name:?} is not set")))?;
+        }
         let (caller, request) = (self.caller.clone(), uuid::Uuid::now_v7().to_string());
-        let around = Surroundings { entries: Some(Box::new(entries.clone())), caller, request };
+        let around = Surroundings { entries: file.as_ref().map(StateFile::before), caller, request };
         let start = Instant::now();
-        let Call { outcome, fuel, log, changes, .. } =
-            module.call_within(&here_and_now(), function, input, limits, around);
+        let Call { outcome, fuel, log, changes, alarms, .. } = match &alarm {
+            Some(name) => module.ring(&here_and_now(), name, limits, around),
+            None => module.call_within(&here_and_now(), function, input, limits, around),
+        };
         let elapsed_ms = start.elapsed().as_secs_f64() * 1e3;
         eprint!("{}", String::from_utf8_lossy(&log));
         if !global.json {
             eprintln!("{fuel} units of fuel, {elapsed_ms:.3} ms");
         }
-        let output = outcome.map_err(|error| failure(error.as_str(), format!("{function}: {error}")))?;
-        self.keep(entries, changes)?;
-        show(output, fuel, elapsed_ms, global)
-    }
-
-    /// Writes what the function has changed to the file with the state.
-    fn keep(&self, mut entries: BTreeMap<Vec<u8>, Vec<u8>>, changes: Changes) -> Result<(), Failure> {
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let Some(path) = &self.state else {
-            eprintln!("warning: the function has changed its state, which only --state FILE keeps");
-            return Ok(());
-        };
-        for (key, value) in changes {
-            match value {
-                Some(value) => _ = entries.insert(key, value),
-                None => _ = entries.remove(&key),
+        let has_changed = !changes.is_empty() || !alarms.is_empty();
+        match file {
+            Some(file) if has_changed || alarm.is_some() => file.save(changes, alarms)?,
+            None if has_changed => {
+                eprintln!("warning: the function has changed its state, which only --state FILE keeps")
             }
+            // Other runs need not wait for the reader of the output.
+            file => drop(file),
         }
-        state::write(path, &entries)
+        let output = outcome.map_err(|error| failure(error.as_str(), format!("{function}: {error}")))?;
+        show(output, fuel, elapsed_ms, global)
     }
 }
 
@@ -205,11 +244,6 @@ fn show(output: Output, fuel: u64, elapsed_ms: f64, global: &GlobalOptions) -> R
     }
     match output {
         Output::Number(value) => print(&value.to_string()),
-        Output::Bytes(bytes) if std::io::stdout().is_terminal() => print(&String::from_utf8_lossy(&bytes)),
-        // A pipe receives exactly the function's output.
-        Output::Bytes(bytes) => {
-            let mut out = std::io::stdout().lock();
-            out.write_all(&bytes).and_then(|()| out.flush()).map_err(Failure::Output)
-        }
+        Output::Bytes(bytes) => print_bytes(&bytes),
     }
 }

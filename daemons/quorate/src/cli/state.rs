@@ -1,28 +1,27 @@
-//! `quorate state`: the entries of a module that keeps state, and the file in which `quorate run` keeps them.
+//! `quorate state`: the entries and alarms of a module that keeps state.
 
 use super::{
     failure::Failure,
+    faults::time,
     options::{GlobalOptions, PlatformOptions},
     output::print,
     platform::Platform,
     table::table,
 };
 use clap::Args;
-use quorate_formats::state::read_lines;
-use quorate_gateway::api::StateEntry;
-use std::{
-    collections::BTreeMap,
-    fs, io,
-    io::Write,
-    path::{Path, PathBuf},
+use quorate_formats::state::Line;
+use quorate_gateway::{
+    api::{Alarm, AlarmPart, StateEntry},
+    client::Client,
 };
+use std::io::{self, Write};
 
 const AFTER_HELP: &str = "\
 Examples:
   quorate state account
   quorate state account ad                       the entries whose keys begin with `ad`
   quorate state account --key ada                the value alone, byte for byte
-  quorate state account --json > account.jsonl   all entries, a line for each
+  quorate state account --json > account.jsonl   all entries and alarms, a line for each
   quorate run account.wasm balance --state account.jsonl
 
 Entries change while they are read, so a long list does not show a single moment. For that, use
@@ -30,6 +29,8 @@ Entries change while they are read, so a long list does not show a single moment
 
 /// Longer values are cut in tables.
 const SHOWN: usize = 60;
+/// How many alarms a table shows.
+const ALARMS_SHOWN: usize = 20;
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
@@ -76,10 +77,35 @@ impl State {
                     print(&table(["KEY", "VALUE"], &rows))?;
                     eprintln!("{} of {} entries, {} bytes in all", rows.len(), part.count, part.bytes);
                 }
-                return Ok(());
+                return if prefix.is_empty() { self.alarms(platform.client(), global).await } else { Ok(()) };
             }
         }
     }
+
+    async fn alarms(&self, client: &mut Client, global: &GlobalOptions) -> Result<(), Failure> {
+        let mut part = client.alarms(&self.name, None).await?;
+        if !global.json {
+            return show_alarms(&part);
+        }
+        loop {
+            let lines: String = part.alarms.into_iter().map(|alarm| Line::Alarm(alarm).into_json()).collect();
+            io::stdout().lock().write_all(lines.as_bytes()).map_err(Failure::Output)?;
+            let Some(from) = part.next else { return Ok(()) };
+            part = client.alarms(&self.name, Some(&from)).await?;
+        }
+    }
+}
+
+fn show_alarms(AlarmPart { alarms, count, can_ring, .. }: &AlarmPart) -> Result<(), Failure> {
+    if alarms.is_empty() {
+        return Ok(());
+    }
+    let row = |Alarm { name, at_ms }: &Alarm| [cell(name), time(*at_ms)];
+    let rows: Vec<_> = alarms.iter().take(ALARMS_SHOWN).map(row).collect();
+    print(&format!("\n{}", table(["ALARM", "RINGS AT"], &rows)))?;
+    let waiting = if *can_ring { "" } else { ", which wait for a version that exports `_alarm`" };
+    eprintln!("{} of {count} alarms{waiting}", rows.len());
+    Ok(())
 }
 
 fn line(entry: &StateEntry) -> String {
@@ -88,41 +114,16 @@ fn line(entry: &StateEntry) -> String {
 
 fn row(entry: &StateEntry) -> [String; 2] {
     let shown = |text: &Option<String>, hex: &Option<String>| {
-        let text = text.clone().or_else(|| hex.as_ref().map(|hex| format!("0x{hex}"))).unwrap_or_default();
-        match text.char_indices().nth(SHOWN) {
-            Some((end, _)) => format!("{}…", &text[..end]),
-            None => text,
-        }
+        cell(&text.clone().or_else(|| hex.as_ref().map(|hex| format!("0x{hex}"))).unwrap_or_default())
     };
     [shown(&entry.key, &entry.key_hex), shown(&entry.value, &entry.value_hex)]
 }
 
-/// The entries in a file that `quorate state --json` or [`write()`] has written. A missing file has none.
-pub(super) fn read(path: &Path) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Failure> {
-    let mut entries = BTreeMap::new();
-    let read = fs::File::open(path).and_then(|file| {
-        read_lines(io::BufReader::new(file), |line| {
-            if let quorate_formats::state::Line::Entry(key, value) = line {
-                entries.insert(key, value);
-            }
-            Ok(())
-        })
-    });
-    match read {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            Err(Failure::Read { path: path.to_owned(), source })
-        }
-        _ => Ok(entries),
-    }
-}
-
-/// Replaces the file with these entries.
-pub(super) fn write(path: &Path, entries: &BTreeMap<Vec<u8>, Vec<u8>>) -> Result<(), Failure> {
-    let write = |source| Failure::Write { path: path.to_owned(), source };
-    let entry = |(key, value): (&Vec<u8>, &Vec<u8>)| line(&StateEntry::new(key, value));
-    let folder: PathBuf =
-        path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(".".as_ref()).into();
-    let mut draft = tempfile::NamedTempFile::new_in(folder).map_err(write)?;
-    draft.write_all(entries.iter().map(entry).collect::<String>().as_bytes()).map_err(write)?;
-    draft.persist(path).map(drop).map_err(|error| write(error.error))
+/// The beginning of a text, in one line.
+fn cell(text: &str) -> String {
+    let is_break = |letter: char| letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}');
+    let shown =
+        |letter: char| if is_break(letter) { letter.escape_default().collect() } else { letter.to_string() };
+    let cut = text.chars().nth(SHOWN).map(|_| "…".to_owned());
+    text.chars().take(SHOWN).map(shown).chain(cut).collect()
 }

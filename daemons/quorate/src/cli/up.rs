@@ -13,7 +13,8 @@ use crate::{
     supervisor::{Platform, SupervisorError},
 };
 use clap::Args;
-use quorate_config::PodBackend;
+use quorate_cluster::backend::process::Program;
+use quorate_config::{Config, PodBackend};
 use quorate_process::shutdown::{EndSignal, asked_to_end};
 use std::{
     path::{self, Path, PathBuf},
@@ -46,8 +47,27 @@ pub(crate) struct UpCommand {
 
 impl UpCommand {
     pub(super) async fn run(self, global: GlobalOptions) -> Result<(), Failure> {
-        let listen: Vec<_> = self.listen.map(|listen| ("--listen", "listen", listen)).into_iter().collect();
-        let config = self.settings.load(&listen)?.config;
+        let (program, config) = self.prepare(&global)?;
+        serve(program, config, async |up| {
+            if global.json {
+                print_json(&up)?
+            } else {
+                print(&up.url)?
+            }
+            tell_service_manager();
+            std::future::pending().await
+        })
+        .await
+    }
+
+    pub(super) const fn has_address(&self) -> bool {
+        self.listen.is_some()
+    }
+
+    /// How the processes of the platform are started, and its configuration.
+    pub(super) fn prepare(&self, global: &GlobalOptions) -> Result<(Program, Config), Failure> {
+        let listen = self.listen.clone().map(|listen| ("--listen", "listen", listen));
+        let config = self.settings.load(listen.as_slice())?.config;
         let mut program = global.program()?;
         if self.play {
             if config.backend != PodBackend::Process {
@@ -56,30 +76,35 @@ impl UpCommand {
             }
             program.arguments.push("--accept-faults".into());
         }
-        let data = config.data.clone();
-        let certificate =
-            config.gateway.tls_cert.as_ref().map(|path| path::absolute(path).unwrap_or(path.clone()));
-        let _lock = DataLock::alone(&data)?;
-        PlatformFile::remove(&data);
-        // One future for both waits, so that a Ctrl-C between them is not lost.
-        let mut asked_to_end = pin!(asked_to_end());
-        let mut platform = Platform::start(program, config, &state_folder(&data));
-        let url = tokio::select! {
-            url = platform.url() => url?,
-            signal = &mut asked_to_end => return stopped(platform, signal).await,
-        };
-        let up = Up { url: url.clone(), pid: std::process::id(), certificate };
-        let _sign = PlatformFile::put(&data, &up)?;
-        if global.json {
-            print_json(&up)?
-        } else {
-            print(&url)?
-        }
-        tell_service_manager();
-        tokio::select! {
-            ended = platform.ended() => Ok(ended?),
-            signal = &mut asked_to_end => stopped(platform, signal).await,
-        }
+        Ok((program, config))
+    }
+}
+
+/// Runs a platform until Ctrl-C, or until the work that begins when it is ready has ended.
+pub(super) async fn serve(
+    program: Program,
+    config: Config,
+    work: impl AsyncFnOnce(Up) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let data = config.data.clone();
+    let certificate =
+        config.gateway.tls_cert.as_ref().map(|path| path::absolute(path).unwrap_or(path.clone()));
+    let _lock = DataLock::alone(&data)?;
+    PlatformFile::remove(&data);
+    // One future for both waits, so that a Ctrl-C between them is not lost.
+    let mut asked_to_end = pin!(asked_to_end());
+    let mut platform = Platform::start(program, config, &state_folder(&data));
+    let url = tokio::select! {
+        url = platform.url() => url?,
+        signal = &mut asked_to_end => return stopped(platform, signal).await,
+    };
+    let up = Up { url, pid: std::process::id(), certificate };
+    let _sign = PlatformFile::put(&data, &up)?;
+    tokio::select! {
+        biased;
+        signal = &mut asked_to_end => stopped(platform, signal).await,
+        ended = platform.ended() => Ok(ended?),
+        worked = work(up) => worked.and(platform.stop().await.map_err(Failure::from)),
     }
 }
 

@@ -39,11 +39,7 @@ impl Variables {
     /// Reads all values. Without a terminal on standard input, the secrets are read from there, unless it `is_taken`.
     pub(super) fn read(&self, is_taken: bool) -> Result<VariableChanges, Failure> {
         let mut changes = VariableChanges::default();
-        for path in &self.env_file {
-            let file = read_file(path).map_err(|source| Failure::Read { path: path.clone(), source })?;
-            env_file::parse(&file, &mut changes)
-                .map_err(|source| Failure::EnvFile { path: path.clone(), source })?;
-        }
+        self.env_file.iter().try_for_each(|path| read_file(path, &mut changes))?;
         for given in &self.env {
             let (name, value) = match given.split_once('=') {
                 Some((name, value)) => (name, value.to_owned()),
@@ -73,14 +69,20 @@ impl Variables {
 
 /// Warns if a module can't see its variables.
 pub(super) fn warn_unless_read(module: &Module, changes: &VariableChanges) {
-    if !changes.is_empty() && !module.reads_variables() {
+    if changes.iter().any(|(_, value)| value.is_some()) && !module.reads_variables() {
         eprintln!(
             "warning: the module does not read environment variables; compile it for WASI preview 1, such as wasm32-wasip1"
         );
     }
 }
 
-fn read_file(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+/// Adds the variables in a file.
+pub(super) fn read_file(path: &Path, changes: &mut VariableChanges) -> Result<(), Failure> {
+    let file = bytes_of(path).map_err(|source| Failure::Read { path: path.to_owned(), source })?;
+    env_file::parse(&file, changes).map_err(|source| Failure::EnvFile { path: path.to_owned(), source })
+}
+
+fn bytes_of(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {

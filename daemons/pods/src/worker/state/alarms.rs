@@ -56,8 +56,10 @@ impl Keepers {
                         continue;
                     }
                 };
-            let now =
-                SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().max(Duration::from_millis(time_ms));
+            let now = SystemTime::now()
+                .duration_since(SystemTime::UNIX_EPOCH)
+                .unwrap_or_default()
+                .max(Duration::from_millis(time_ms));
             let wait = |alarm: &Alarm| Duration::from_millis(alarm.at_ms).saturating_sub(now);
             let due = earliest.iter().filter(|alarm| wait(alarm).is_zero());
             if join_all(due.map(|_| self.ring()).collect::<Vec<_>>()).await.contains(&true) {

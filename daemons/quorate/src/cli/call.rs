@@ -1,0 +1,105 @@
+//! `quorate call`: calls a deployed function.
+
+use super::{
+    eval::with_receipt,
+    failure::Failure,
+    input::time,
+    options::{GlobalOptions, PlatformOptions},
+    output::{print_bytes, print_json},
+    platform::{Platform, progress},
+};
+use clap::Args;
+use quorate_formats::{function::is_free_name, hex};
+use quorate_gateway::api::{FunctionLimits, Parameter, Submission};
+use quorate_records::deployed::module_of;
+use std::{
+    io::{IsTerminal, Read, stdin},
+    path::PathBuf,
+    time::Duration,
+};
+
+const AFTER_HELP: &str = "\
+Examples:
+  quorate call shop.open ada                   {\"balance\":100}
+  quorate call shop.transfer '{\"from\": \"ada\", \"to\": \"bob\", \"amount\": 30}'
+  quorate call price 120 250                   27000
+  quorate call thumbnail < photo.jpg > small.jpg
+  quorate call shop.open bob --receipt r.json && quorate verify r.json
+
+The command repeats its request if a connection breaks, and the function still runs only once.";
+
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Call {
+    /// The function, such as price, or shop.open in a module with state.
+    function: String,
+    /// Its input, or its operands. Without any, the input is standard input, unless that is a terminal.
+    #[arg(allow_negative_numbers = true)]
+    input: Vec<String>,
+    /// Writes a receipt of the replicas' signatures, for `quorate verify`.
+    #[arg(long, value_name = "FILE")]
+    receipt: Option<PathBuf>,
+    /// Gives up after this time, such as 250ms, 10s or 5m.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
+    timeout: Duration,
+    #[command(flatten)]
+    at: PlatformOptions,
+}
+
+impl Call {
+    pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        let mut platform = Platform::find(&self.at).await?;
+        let (client, receipt) = (platform.client(), self.receipt.is_some());
+        // The gateway says what is wrong with a name that an expression can't have.
+        let is_name = is_free_name(module_of(&self.function))
+            && self
+                .function
+                .chars()
+                .all(|letter| letter.is_alphanumeric() || matches!(letter, '_' | '.') || !letter.is_ascii());
+        let answer = if self.input.is_empty() || !is_name {
+            let input = if is_name { standard_input()? } else { Vec::new() };
+            let _progress = progress("calling");
+            client.invoke(&self.function, input.into(), receipt, self.timeout).await
+        } else {
+            let _progress = progress("calling");
+            client.calculate(&Submission { receipt, ..self.submission() }, false, self.timeout).await
+        };
+        let answer = with_receipt(client, answer, self.receipt.as_deref(), "")
+            .await
+            .map_err(|failure| self.explained(failure))?;
+        if global.json {
+            return print_json(&answer);
+        }
+        let bytes = answer.result_hex.as_deref().and_then(hex::decode);
+        print_bytes(&answer.result.map(String::into_bytes).or(bytes).unwrap_or_default())
+    }
+
+    /// The call as an expression, in which the platform reads each operand as a text or as a number.
+    fn submission(&self) -> Submission {
+        let names: Vec<_> = (1..=self.input.len()).map(|place| format!("operand{place}")).collect();
+        Submission {
+            expression: format!("{}({})", self.function, names.join(", ")),
+            parameters: names.into_iter().zip(self.input.iter().cloned().map(Parameter)).collect(),
+            ..Submission::default()
+        }
+    }
+
+    /// An error without its place in an expression that nobody has written.
+    fn explained(&self, failure: Failure) -> Failure {
+        let Failure::Expression { kind, mut detail, log, .. } = failure else { return failure };
+        if kind == "wrong-operands" && self.input.len() > 1 {
+            detail += "; an input with spaces needs quotes around it";
+        }
+        Failure::Expression { kind, detail, span: None, text: String::new(), log }
+    }
+}
+
+fn standard_input() -> Result<Vec<u8>, Failure> {
+    let mut input = Vec::new();
+    if !stdin().is_terminal() {
+        // The platform refuses one byte more than its largest limit.
+        let most = u64::from(FunctionLimits::MOST.input) + 1;
+        stdin().lock().take(most).read_to_end(&mut input).map_err(Failure::Input)?;
+    }
+    Ok(input)
+}

@@ -1,0 +1,184 @@
+//! `quorate new`: makes a project from a template. `templates/README.md` describes their files.
+
+use super::{
+    failure::Failure,
+    options::GlobalOptions,
+    output::{print, print_json},
+};
+use clap::{Args, ValueEnum};
+use include_dir::{Dir, include_dir};
+use quorate_formats::function::{NAME_MAX, is_free_name};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{self, Path, PathBuf},
+};
+
+static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
+
+const AFTER_HELP: &str = "\
+Examples:
+  quorate new shop                                       a ledger in Rust
+  quorate new site --template http --language go
+  quorate new hook --template webhook --language javascript
+
+The project has a test, and needs nothing but the compiler of its language. `quorate dev` in its
+folder builds and runs it.";
+
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct New {
+    /// The new folder, whose name becomes that of the function.
+    folder: PathBuf,
+    /// What the project begins with.
+    #[arg(short, long, value_enum, ignore_case = true, default_value_t = Template::Ledger)]
+    template: Template,
+    /// The language that it is written in.
+    #[arg(short, long, value_enum, ignore_case = true, default_value_t = Language::Rust)]
+    language: Language,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Template {
+    /// Accounts and transfers: functions that remember
+    Ledger,
+    /// A program that answers browsers
+    Http,
+    /// A program that checks the signature of what it receives
+    Webhook,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Language {
+    Rust,
+    #[value(alias = "golang")]
+    Go,
+    #[value(alias = "js")]
+    Javascript,
+    C,
+}
+
+/// Why there is no new project.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NewError {
+    #[error(
+        "`{0}` can't name a project: use up to {NAME_MAX} letters from a to z, digits, `-` and `_`, begin with a letter, and \
+         avoid the names of built-in functions and those that compilers reserve"
+    )]
+    Name(String),
+    #[error("{} is not empty; choose another name", .0.display())]
+    NotEmpty(PathBuf),
+}
+
+/// Cargo or Go refuse packages with these names, or take them for their own.
+const RESERVED: &[&str] = &[
+    "alloc",
+    "build",
+    "cmd",
+    "core",
+    "deps",
+    "examples",
+    "go",
+    "incremental",
+    "main",
+    "quorate_function",
+    "self",
+    "std",
+    "test",
+];
+
+impl New {
+    pub(super) fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        let name = function_name(&self.folder)?;
+        // An empty repository is a place for a project, too.
+        let mut there = fs::read_dir(&self.folder).into_iter().flatten().flatten();
+        if there.any(|entry| entry.file_name() != ".git") {
+            return Err(NewError::NotEmpty(self.folder).into());
+        }
+        let files = files(self.language, self.template, &name);
+        for (path, text) in &files {
+            let path = self.folder.join(path);
+            let written =
+                path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text));
+            written.map_err(|source| Failure::Write { path, source })?;
+        }
+        if global.json {
+            return print_json(
+                &serde_json::json!({ "name": name, "files": files.keys().collect::<Vec<_>>() }),
+            );
+        }
+        let folder = self.folder.display();
+        print(&format!("made the project {folder}; run `quorate dev` in it, and see its README.md"))
+    }
+}
+
+fn function_name(folder: &Path) -> Result<String, NewError> {
+    let whole = path::absolute(folder).unwrap_or_default();
+    let given = whole.file_name().unwrap_or_default().to_string_lossy();
+    let name = given.replace('-', "_").to_lowercase();
+    let is_plain = name.is_ascii() && name.starts_with(char::is_alphabetic) && !RESERVED.contains(&&*name);
+    if is_plain && is_free_name(&name) { Ok(name) } else { Err(NewError::Name(given.into_owned())) }
+}
+
+fn name_of(choice: &impl ValueEnum) -> String {
+    choice.to_possible_value().expect("none is hidden").get_name().to_owned()
+}
+
+/// The texts of a new project, by their paths in it.
+fn files(language: Language, template: Template, name: &str) -> BTreeMap<PathBuf, String> {
+    let mut files = BTreeMap::new();
+    for layer in ["common".to_owned(), name_of(&template)] {
+        let root = Path::new(&name_of(&language)).join(layer);
+        let mut folders = Vec::from_iter(TEMPLATES.get_dir(&root));
+        while let Some(folder) = folders.pop() {
+            folders.extend(folder.dirs());
+            for file in folder.files() {
+                let text = file.contents_utf8().expect("templates are texts").replace("{{name}}", name);
+                files.insert(real_path(file.path().strip_prefix(&root).expect("it is inside")), text);
+            }
+        }
+    }
+    files
+}
+
+/// Cargo and Git would act on some files of a template if they had their real names.
+fn real_path(stored: &Path) -> PathBuf {
+    let real = |part: &str| {
+        let part = part.strip_suffix(".in").unwrap_or(part);
+        part.strip_prefix("dot.").map_or_else(|| part.to_owned(), |hidden| format!(".{hidden}"))
+    };
+    stored.iter().map(|part| real(&part.to_string_lossy())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::project::{FILE, Project};
+
+    #[test]
+    fn each_template_is_a_project_in_each_language() {
+        for &language in Language::value_variants() {
+            for &template in Template::value_variants() {
+                let files = files(language, template, "shop");
+                let project = Project::parse(files[Path::new(FILE)].as_bytes());
+                assert_eq!(
+                    project.map(|project| project.name),
+                    Ok("shop".into()),
+                    "{language:?} {template:?}"
+                );
+                assert!(
+                    files[Path::new(".gitignore")].contains(".quorate")
+                        && files.contains_key(Path::new("README.md"))
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_folder_names_the_function() {
+        assert_eq!(function_name(Path::new("work/My-Shop/")).ok().as_deref(), Some("my_shop"));
+        for wrong in ["1shop", "my shop", "größe", "min", "test", "/", "a.b", "a\"b"] {
+            assert!(function_name(Path::new(wrong)).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! A project: a folder whose `function.toml` says how its function is built, tested and deployed.
+
+mod tools;
+
+use super::{
+    failure::Failure,
+    input::{read_at_most, size},
+};
+use quorate_config::{excerpt::Excerpt, nearest};
+use quorate_formats::{environment::VariableChanges, text::utf8};
+use quorate_gateway::api::{Deployment, Settings};
+use serde::{Deserialize, Deserializer, de::Error as _};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    process::{ExitStatus, Stdio},
+};
+use tokio::process::Command;
+
+/// The name of the file.
+pub(super) const FILE: &str = "function.toml";
+/// The largest one.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Why a project can't be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProjectError {
+    #[error("there is no {FILE} in {} or above it; `quorate new NAME` makes a project", folder.display())]
+    Missing { folder: PathBuf },
+    #[error("{}: {detail}", path.display())]
+    Malformed { path: PathBuf, detail: String },
+    #[error("{} has no `test`; add a line such as test = \"cargo test\"", path.display())]
+    NoTest { path: PathBuf },
+    #[error("`{command}` has failed ({status})")]
+    Failed { command: String, status: ExitStatus },
+    #[error("`{command}` has failed, and {0} is missing; this installs it:\n\n    {1}", .missing.what, .missing.install)]
+    Tool { command: String, missing: tools::Missing },
+    #[error("there is no {}; `module` in {FILE} has to name the file that `build` writes", path.display())]
+    NoModule { path: PathBuf },
+    #[error("{FILE} lists the secret `{name}`, which has no value yet; {advice}")]
+    NoSecret { name: String, advice: String },
+}
+
+/// What the file says.
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Project {
+    #[serde(skip)]
+    pub(super) folder: PathBuf,
+    pub(super) name: String,
+    build: Option<String>,
+    test: Option<String>,
+    module: PathBuf,
+    export: Option<String>,
+    #[serde(default)]
+    public: bool,
+    #[serde(alias = "content-type")]
+    content_type: Option<String>,
+    answers_mib: Option<u16>,
+    /// The variables that a deployment has to have, although their values are not in the file.
+    #[serde(default)]
+    secrets: Vec<String>,
+    #[serde(default)]
+    limits: Limits,
+    #[serde(default)]
+    variables: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Limits {
+    fuel: Option<u32>,
+    #[serde(deserialize_with = "bytes")]
+    memory: Option<u32>,
+    #[serde(deserialize_with = "bytes")]
+    input: Option<u32>,
+    #[serde(deserialize_with = "bytes")]
+    output: Option<u32>,
+}
+
+/// Reads `65536` or `"64Ki"`.
+fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
+    let text = match toml::Value::deserialize(from)? {
+        toml::Value::String(text) => text,
+        other => other.to_string(),
+    };
+    size(&text).map(Some).map_err(D::Error::custom)
+}
+
+impl Project {
+    /// The project that the working directory belongs to.
+    pub(super) fn find() -> Result<Self, Failure> {
+        let missing =
+            || ProjectError::Missing { folder: std::env::current_dir().unwrap_or_else(|_| ".".into()) };
+        Self::at(&Self::folder().ok_or_else(missing)?)
+    }
+
+    /// Its folder.
+    pub(super) fn folder() -> Option<PathBuf> {
+        std::env::current_dir()
+            .ok()?
+            .ancestors()
+            .find(|folder| folder.join(FILE).is_file())
+            .map(Path::to_owned)
+    }
+
+    pub(super) fn at(folder: &Path) -> Result<Self, Failure> {
+        let path = folder.join(FILE);
+        let parsed = Self::parse(&read_at_most(&path, FILE_BYTES_MAX + 1)?);
+        Ok(Self {
+            folder: folder.to_owned(),
+            ..parsed.map_err(|detail| ProjectError::Malformed { path, detail })?
+        })
+    }
+
+    pub(super) fn parse(file: &[u8]) -> Result<Self, String> {
+        if file.len() as u64 > FILE_BYTES_MAX {
+            return Err(format!("the file has over {FILE_BYTES_MAX} bytes"));
+        }
+        let text = String::from_utf8(utf8(file).into_owned()).map_err(|_| "save the file in UTF-8")?;
+        let project: Self = toml::from_str(&text).map_err(|error| {
+            let excerpt =
+                error.span().filter(|span| span.end > 0 && !error.message().starts_with("missing field"));
+            let excerpt = excerpt.map(|span| format!("\n{}", Excerpt::new(&text, span)));
+            advised(error.message()) + &excerpt.unwrap_or_default()
+        })?;
+        let keys = ["name", "build", "test", "module", "public", "content_type", "secrets"];
+        if let Some(key) = project.variables.keys().find(|name| keys.contains(&name.as_str())) {
+            return Err(format!(
+                "`{key}` stands below [variables], and would be one; move it above the first section"
+            ));
+        }
+        match project.secrets.iter().find(|name| project.variables.contains_key(*name)) {
+            Some(name) => {
+                Err(format!("`{name}` is a secret, so its value does not belong below [variables]"))
+            }
+            None => Ok(project),
+        }
+    }
+
+    /// The file that `build` writes.
+    pub(super) fn module(&self) -> PathBuf {
+        self.folder.join(&self.module)
+    }
+
+    pub(super) const fn is_prebuilt(&self) -> bool {
+        self.build.is_none()
+    }
+
+    pub(super) fn deployment(&self) -> Deployment {
+        let Limits { fuel, memory, input, output } = self.limits;
+        let (content_type, public, answers_mib) = (self.content_type.clone(), self.public, self.answers_mib);
+        let (name, export) = (Some(self.name.clone()), self.export.clone());
+        let settings = Settings { content_type, public, answers_mib };
+        Deployment { name, export, settings, fuel, memory, input, output, ..Deployment::default() }
+    }
+
+    pub(super) fn variables(&self) -> Result<VariableChanges, Failure> {
+        let mut changes = VariableChanges::default();
+        self.variables.iter().try_for_each(|(name, value)| changes.set(name, value.clone().into()))?;
+        Ok(changes)
+    }
+
+    /// A secret that a version would lack after these changes to the variables that it `has`.
+    pub(super) fn lacking_secret(&self, has: &[String], changes: &VariableChanges) -> Option<String> {
+        let change =
+            |secret: &str| changes.iter().find(|(name, _)| *name == secret).map(|(_, value)| value.is_some());
+        self.secrets.iter().find(|secret| !change(secret).unwrap_or_else(|| has.contains(secret))).cloned()
+    }
+
+    /// Builds the module, and returns its file.
+    pub(super) async fn build(&self) -> Result<PathBuf, Failure> {
+        if let Some(command) = &self.build {
+            // Standard input may have secrets, and standard output is for results.
+            self.run(command, Stdio::null(), io::stderr().into()).await?;
+        }
+        let path = self.module();
+        if path.exists() { Ok(path) } else { Err(ProjectError::NoModule { path }.into()) }
+    }
+
+    pub(super) async fn test(&self) -> Result<(), Failure> {
+        let command =
+            self.test.as_ref().ok_or_else(|| ProjectError::NoTest { path: self.folder.join(FILE) })?;
+        self.run(command, Stdio::inherit(), Stdio::inherit()).await
+    }
+
+    async fn run(&self, command: &str, input: Stdio, output: Stdio) -> Result<(), Failure> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", command]).current_dir(&self.folder).stdin(input).stdout(output).kill_on_drop(true);
+        let status = shell.status().await.map_err(Failure::Runtime)?;
+        if status.success() {
+            return Ok(());
+        }
+        let missing = tools::missing(&self.folder, command).await;
+        let command = command.to_owned();
+        Err(match missing {
+            Some(missing) => ProjectError::Tool { command, missing },
+            None => ProjectError::Failed { command, status },
+        }
+        .into())
+    }
+
+    /// The files that its author writes: all that `.gitignore` does not exclude, but for hidden ones and the module.
+    pub(super) fn sources(&self) -> impl Iterator<Item = PathBuf> + use<> {
+        let mut walk = ignore::WalkBuilder::new(&self.folder);
+        // The rules of a repository around the project may exclude all of it.
+        walk.require_git(false).parents(false).git_global(false).follow_links(true);
+        // Without a `.gitignore`, each build would cause another one.
+        walk.filter_entry(|entry| !matches!(entry.file_name().to_str(), Some("target" | "node_modules")));
+        let module = self.module();
+        let files =
+            walk.build().flatten().filter(|entry| entry.file_type().is_some_and(|kind| kind.is_file()));
+        files.map(ignore::DirEntry::into_path).filter(move |path| *path != module)
+    }
+}
+
+/// Replaces the list of all keys in a message of `toml` by the one that was meant.
+fn advised(message: &str) -> String {
+    let mut quoted = message.split('`').skip(1).step_by(2);
+    let Some(key) = quoted.next().filter(|_| message.starts_with("unknown field")) else {
+        return message.replace("missing field", "the file lacks the key");
+    };
+    match nearest(key, quoted) {
+        Some(meant) => format!("unknown key `{key}`; did you mean `{meant}`?"),
+        None => message.replacen("field", "key", 1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEAST: &str = "name = \"shop\"\nmodule = \"shop.wasm\"\n";
+
+    fn parsed(more: &str) -> Result<Project, String> {
+        Project::parse(format!("{LEAST}{more}").as_bytes())
+    }
+
+    #[test]
+    fn the_file_can_be_saved_by_any_editor() {
+        let text = format!("\u{feff}{LEAST}[limits]\nmemory = \"2Mi\"\ninput = 7").replace('\n', "\r\n");
+        let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in [text.as_bytes(), &wide] {
+            let how = Project::parse(file).expect("it is valid").deployment();
+            assert_eq!((how.name.as_deref(), how.memory, how.input), (Some("shop"), Some(2 << 20), Some(7)));
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_cause_and_the_way_out() {
+        for (more, expected) in [
+            ("pubic = true", "unknown key `pubic`; did you mean `public`?\n3 | pubic = true"),
+            ("[limits]\nmemory = \"much\"", "expected a number of bytes such as"),
+            ("[variables]\npublic = \"true\"", "move it above the first section"),
+            ("secrets = [\"A\"]\n[variables]\nA = \"b\"", "`A` is a secret"),
+        ] {
+            let error = parsed(more).expect_err(more);
+            assert!(error.contains(expected), "{error}");
+        }
+        assert_eq!(Project::parse(b"name = \"shop\""), Err("the file lacks the key `module`".into()));
+    }
+
+    #[test]
+    fn a_secret_has_to_be_there_already_or_to_be_set() {
+        let project = parsed("secrets = [\"A\"]").expect("it is valid");
+        let change =
+            |value: Option<&str>| VariableChanges::from([("A".to_owned(), value.map(str::to_owned))]);
+        let (none, has) = (VariableChanges::default(), ["A".to_owned()]);
+        assert_eq!(project.lacking_secret(&[], &none).as_deref(), Some("A"));
+        assert_eq!(project.lacking_secret(&has, &change(None)).as_deref(), Some("A"));
+        assert_eq!(project.lacking_secret(&has, &none), None);
+        assert_eq!(project.lacking_secret(&[], &change(Some("b"))), None);
+    }
+}
