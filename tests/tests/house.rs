@@ -102,7 +102,10 @@ fn no_source_file_is_too_long_to_read() {
 /// another one (`Records::now_ms`, `Instant`).
 #[test]
 fn daemons_read_the_system_clock_only_for_dates() {
-    const DATES: [&str; 6] = [
+    const DATES: [&str; 9] = [
+        "daemons/gateway/src/recent.rs",
+        "daemons/pods/src/worker/state/alarms.rs", // the agreed time follows it
+        "daemons/quorate/src/cli/dev.rs",          // logs have its dates
         "daemons/records/src/deployed.rs",
         "daemons/transport/src/tls/authority.rs",
         "daemons/transport/src/token.rs",

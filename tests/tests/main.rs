@@ -13,6 +13,7 @@ mod logs;
 mod pages;
 mod play;
 mod programs;
+mod projects;
 mod receipts;
 mod slow;
 mod state;

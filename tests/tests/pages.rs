@@ -204,8 +204,8 @@ fn the_functions_in_the_documentation_match_the_example_files() {
 async fn every_command_and_every_route_is_documented() {
     let page = |name: &str| fs::read_to_string(root().join("docs").join(name)).expect("is there");
     let help = Data::empty().answer(&["--help"]).await;
-    let (_, commands) = help.split_once("Commands:\n").expect("lists them");
-    let names = commands.lines().take_while(|line| !line.is_empty()).filter_map(|line| {
+    let (_, commands) = help.split_once("Usage:").expect("lists them");
+    let names = commands.lines().take_while(|line| *line != "Options:").filter_map(|line| {
         let name = line.strip_prefix("  ")?.split(' ').next()?;
         (!name.is_empty()).then(|| format!("`{name}"))
     });

@@ -360,3 +360,77 @@ async fn only_what_a_stranger_can_ask_for_again_is_kept_and_no_headers() {
     drop(database);
     platform.stop().await;
 }
+
+#[tokio::test]
+async fn run_gives_a_program_the_variables_that_a_gateway_would() {
+    let platform = up("").await;
+    fs::copy(platform.data.place("probe.wasm"), platform.data.place("my_shop.wasm")).expect("copied");
+    let request = [
+        "-X",
+        "delete",
+        "--path",
+        "a b/ü?x=1",
+        "--query",
+        "y=2",
+        "-H",
+        "X-Event: push",
+        "-H",
+        "Host: localhost",
+    ];
+    let local = platform.data.answer(&[&["run", "my_shop.wasm"][..], &request].concat()).await;
+    let headers = [("x-event", "push"), ("host", "localhost")];
+    let served = send(&platform, "DELETE /f/my_shop/a%20b/%C3%BC?x=1&y=2", &headers, "").await.text;
+    let variables = |text: &str| -> Vec<_> {
+        text.split('\0').filter(|line| !line.starts_with("REMOTE_PORT")).map(str::to_owned).collect()
+    };
+    assert_eq!(variables(local.strip_prefix("Status: 200\n\n").expect("it answers")), variables(&served));
+    let posted = platform.data.run_with_input(&["run", "my_shop.wasm", "-X", "POST"], "the body").await;
+    assert_eq!(posted.stdout, "the body");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn no_setting_changes_in_silence() {
+    let platform = up("").await;
+    let data = &platform.data;
+    let notes = async |arguments: &[&str]| {
+        let output = data.run_with_input(arguments, "hunter2").await;
+        assert_eq!(output.code, Some(0), "{output:?}");
+        output.stderr.replace("note: ", "")
+    };
+    token(&platform).await;
+    fs::write(data.place("token"), data.answer(&["tokens", "make", "bob", "--scope", "deploy"]).await)
+        .expect("written");
+    let with = |arguments: &[&'static str]| [arguments, &["--token-file", "token"]].concat();
+    eventually("the token", async || {
+        (data.run(&with(&["functions", "list"])).await.code == Some(0)).then_some(())
+    })
+    .await;
+    let set = async |more: &[&'static str]| notes(&with(&[&["set", "my_shop"], more].concat())).await;
+    assert_eq!(set(&["--fuel", "9000000"]).await, "`fuel` has changed from 500000000 to 9000000\n");
+    assert_eq!(set(&["--env", "KEY=a"]).await, "`variables` has changed from none to KEY\n");
+    assert_eq!(set(&["--secret", "KEY"]).await, "the value of a variable has changed\n");
+    assert!(
+        send(&platform, "GET /f/my_shop", &[], "").await.text.contains("KEY=hunter2"),
+        "it is still public"
+    );
+    let listed = data.answer(&with(&["functions", "list"])).await;
+    assert!(
+        listed.lines().skip(1).map(|line| line.rsplit(' ').next()).eq([Some("private"), Some("public")]),
+        "{listed}"
+    );
+
+    let deploy = ["deploy", "probe.wasm", "--name", "my_shop", "--dry-run"];
+    let closed = "`public` has changed from true to false\n`fuel` has changed from 9000000 to 500000000\n";
+    assert_eq!(notes(&with(&deploy)).await, closed.replace("has changed", "would change"));
+    assert_eq!(notes(&with(&deploy[..4])).await, closed);
+    assert!(
+        notes(&with(&["functions", "roll-back", "my_shop"]))
+            .await
+            .starts_with("`public` has changed from false to true")
+    );
+    assert_eq!(set(&["--private"]).await, "`public` has changed from true to false\n");
+    assert_eq!(send(&platform, "GET /f/my_shop", &[], "").await.status, 401);
+    assert_eq!(data.run(&with(&["set", "my_shop"])).await.code, Some(2));
+    platform.stop().await;
+}

@@ -1,5 +1,6 @@
 //! Functions that keep state.
 
+mod alarms;
 mod counter;
 mod members;
 mod outcomes;

@@ -1,5 +1,6 @@
 //! An operator's year in minutes. Clients pay into two banks while the operator deploys, rolls back, saves and
-//! restores, and while processes, disks and clocks fail. What each client was told has to agree with the banks' logs.
+//! restores, and while processes, disks and clocks fail. What each client was told has to agree with the banks' logs, and
+//! the alarm of each payment has to ring once.
 //!
 //! `YEAR_SEED` chooses the events, and `YEAR_MONTHS` the least number of months. A seed repeats the events and their
 //! order, but not their timing.
@@ -54,7 +55,9 @@ pub(crate) async fn live(site: &impl Site) {
     println!("{:.0?}: {months} months with YEAR_SEED={seed}: {tally:?}", began.elapsed());
     let count = |what: &str| tally.get(what).copied().unwrap_or(0);
     assert!(count("done") >= months * QUIET as u64, "too few requests have succeeded");
-    for what in ["failed with effects", "deadline", "unknown at first", "undone by a restore", "repeated"] {
+    for what in
+        ["failed with effects", "deadline", "unknown at first", "undone by a restore", "repeated", "alarms"]
+    {
         assert!(count(what) > 0, "the year had no request of this kind: {what}");
     }
 }

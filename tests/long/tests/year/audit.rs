@@ -4,7 +4,7 @@
 //! only exception is a payment that the operator has given up by going back to an earlier state.
 
 use super::{
-    bank::{BANKS, BOUNCED, FORMAT},
+    bank::{BANKS, BOUNCED, FORMAT, RUNG},
     clients::{Note, Told},
     orders::Payment,
 };
@@ -118,10 +118,27 @@ pub(super) fn check_nothing_else(notes: &[Note], logs: &[Log]) {
     let payments = notes.iter().flat_map(|note| &note.order.payments);
     let ordered: BTreeSet<_> = payments.map(|payment| (payment.bank, &*payment.key)).collect();
     for (bank, log) in logs.iter().enumerate() {
-        let other: Vec<_> =
-            log.keys().filter(|key| *key != FORMAT && !ordered.contains(&(bank, key))).collect();
+        let other: Vec<_> = log
+            .keys()
+            .filter(|key| *key != FORMAT && !key.starts_with(RUNG) && !ordered.contains(&(bank, key)))
+            .collect();
         assert!(other.is_empty(), "nobody has ordered these payments at {}: {other:?}", BANKS[bank]);
     }
+}
+
+/// The number of alarms in a log that have rung.
+pub(super) fn rung(log: &Log) -> u64 {
+    log.keys().filter(|key| key.starts_with(RUNG)).count() as u64
+}
+
+/// Checks that the alarm of each payment has rung once, and no other one.
+pub(super) fn check_alarms(log: &Log) {
+    let payments = log.keys().filter(|key| *key != FORMAT && !key.starts_with(RUNG));
+    let count = |key: &String| log.get(&format!("{RUNG}{key}")).map_or("0", String::as_str);
+    let wrong: Vec<_> =
+        payments.clone().map(|key| (key, count(key))).filter(|(_, count)| *count != "1").collect();
+    assert!(wrong.is_empty(), "these alarms have not rung once: {wrong:?}");
+    assert_eq!(rung(log), payments.count() as u64, "an alarm has rung without its payment");
 }
 
 pub(super) fn tally(notes: &[Note], setbacks: &[Setback]) -> Tally {

@@ -8,7 +8,7 @@ use super::{
     machine::{Harm, Machine},
     site::Site,
 };
-use quorate_gateway::api::{DeployedFunction, ProcessStatus, StateEntry};
+use quorate_gateway::api::{AlarmPart, DeployedFunction, ProcessStatus, StateEntry};
 use quorate_tests::{Data, Http, Output, eventually_within};
 use serde::de::DeserializeOwned;
 use std::{cell::RefCell, fs, time::Instant};
@@ -83,7 +83,19 @@ impl<'a, S: Site> Operator<'a, S> {
             }
             *tally.entry("repeated".into()).or_default() += 1;
         }
-        audit::check_nothing_else(&notes, &self.audit().await);
+        let logs = self.audit().await;
+        audit::check_nothing_else(&notes, &logs);
+        tally.insert("alarms".into(), logs.iter().map(audit::rung).sum());
+        // The agreed time stands still until the clocks are where they once were.
+        self.site.machine().inspect(|machine| machine.set_clock("+11h"));
+        for name in BANKS {
+            let left = async || {
+                self.get::<AlarmPart>(&format!("/v1/functions/{name}/alarms")).await.map(|part| part.count)
+            };
+            eventually_within(S::PATIENCE, "the last alarm", async || (left().await? == 0).then_some(()))
+                .await;
+        }
+        self.audit().await.iter().for_each(audit::check_alarms);
         tally
     }
 
@@ -96,7 +108,7 @@ impl<'a, S: Site> Operator<'a, S> {
                 let entry: StateEntry = serde_json::from_str(line).expect("each line is an entry");
                 entry.key.zip(entry.value).expect("the bank writes texts")
             };
-            logs.push(lines.lines().map(entry).collect());
+            logs.push(lines.lines().filter(|line| !line.starts_with(r#"{"alarm""#)).map(entry).collect());
         }
         audit::check(&notes, &logs, &self.setbacks.borrow());
         logs

@@ -1,0 +1,145 @@
+//! Projects, from `quorate new` to `quorate deploy`. Their build only copies a module; `tests/templates` uses real compilers.
+
+use quorate_tests::{Data, NONE, Output, PATIENCE, Platform, ledger, process};
+use rustix::process::Signal;
+use std::{fs, path::Path};
+use tokio::{
+    io::{AsyncBufRead, AsyncBufReadExt, BufReader, Lines},
+    process::Command,
+    time::timeout,
+};
+
+const WORDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/functions/rust/words.wasm");
+
+/// Makes a project `shop` whose source is a module.
+fn project(data: &Data, module: &str, more: &str) {
+    fs::create_dir_all(data.place("shop/src")).expect("the folder is ours");
+    fs::copy(module, data.place("shop/src/source")).expect("it is there");
+    let build = "echo building && cp src/source out.wasm && date +%N > ignored";
+    data.file(
+        "shop/function.toml",
+        &format!("name = 'shop'\nbuild = '{build}'\nmodule = 'out.wasm'\n{more}"),
+    );
+    data.file("shop/.gitignore", "ignored");
+}
+
+/// A command in a folder, for which nobody has chosen a data folder.
+fn command(data: &Data, folder: &str, arguments: &[&str]) -> Command {
+    let mut command = data.command(arguments);
+    command.env_remove("QUORATE_DATA").current_dir(data.place(folder));
+    command
+}
+
+async fn run(mut command: Command) -> Output {
+    let ended = timeout(PATIENCE, command.output()).await.expect("it ends").expect("it starts");
+    let text = |bytes| String::from_utf8(bytes).expect("it is a text");
+    Output { code: ended.status.code(), stdout: text(ended.stdout), stderr: text(ended.stderr) }
+}
+
+/// The lines up to one that contains a text.
+async fn until(lines: &mut Lines<impl AsyncBufRead + Unpin>, text: &str) -> String {
+    let mut all = String::new();
+    while !all.contains(text) {
+        let line = timeout(PATIENCE, lines.next_line()).await.ok().and_then(Result::ok).flatten();
+        all += &(line.unwrap_or_else(|| panic!("no `{text}` after {all}")) + "\n");
+    }
+    all
+}
+
+#[tokio::test]
+async fn dev_deploys_each_saved_change_and_prints_the_log() {
+    let data = Data::empty();
+    project(&data, WORDS, "secrets = ['KEY']");
+    let mut dev = command(&data, "shop/src", &["dev", "--listen", "127.0.0.1:0"]).spawn().expect("it starts");
+    let mut out = BufReader::new(dev.stdout.take().expect("piped")).lines();
+    let mut notes = BufReader::new(dev.stderr.take().expect("piped")).lines();
+    assert!(until(&mut notes, "waiting for a change").await.contains("add a line KEY=… to .env"));
+    data.file("shop/.env", "KEY=1\nOTHER=2");
+    until(&mut notes, "version 1").await;
+    // Commands find the platform in the project and outside, but not in another project.
+    for folder in ["shop", "."] {
+        assert_eq!(run(command(&data, folder, &["call", "shop", "a a"])).await.stdout, "2 a\n");
+        until(&mut out, "1 different words").await;
+    }
+    assert_eq!(run(command(&data, ".", &["new", "other"])).await.code, Some(0));
+    assert_eq!(run(command(&data, "other", &["call", "shop", "a"])).await.code, Some(3));
+
+    data.file("shop/.env", "KEY=1");
+    let said = until(&mut notes, "version 2").await;
+    assert!(said.contains("from KEY, OTHER to KEY") && said.matches("building").count() == 1, "{said}");
+    data.file("shop/src/source", "no module");
+    assert!(until(&mut notes, "waiting for a change").await.contains("not a WebAssembly module"));
+    fs::copy(ledger::MODULE, data.place("shop/src/source")).expect("it is there");
+    until(&mut notes, "version 3").await;
+    assert_eq!(run(command(&data, "shop", &["call", "shop.open", "ada 7"])).await.code, Some(0));
+
+    process::signal(dev.id().expect("it runs"), Signal::INT);
+    assert!(timeout(PATIENCE, dev.wait()).await.expect("it ends").expect("it was started").success());
+    assert!(!Path::new(&data.place("shop/.quorate/up.json")).exists());
+}
+
+#[tokio::test]
+async fn deploy_builds_a_project_and_wants_its_secrets_once() {
+    let platform = Platform::up(NONE).await;
+    let data = &platform.data;
+    project(
+        data,
+        WORDS,
+        "public = true\nsecrets = ['KEY']\n[limits]\nmemory = '9Mi'\n[variables]\nMODE = 'live'",
+    );
+    data.file("shop/.env", "KEY=only for development");
+    let refused = data.run(&["deploy", "shop"]).await;
+    assert!(refused.stderr.contains("--secret KEY") && !refused.stderr.contains("building"), "{refused:?}");
+    let first = data.run_with_input(&["deploy", "shop", "--secret", "KEY", "--json"], "hunter2").await;
+    let first: serde_json::Value =
+        serde_json::from_str(&first.stdout).expect("the build writes nothing there");
+    assert_eq!(first["versions"][0]["limits"]["memory"], 9 << 20);
+    let again = run(command(data, "shop", &["deploy", "--url", &platform.url, "--memory", "10Mi"])).await;
+    assert!(
+        again.stdout.ends_with("with KEY, MODE, public\n") && again.stderr.contains("`memory`"),
+        "{again:?}"
+    );
+    assert_eq!(data.run_with_input(&["call", "shop"], "b b b").await.stdout, "3 b\n");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_missing_compiler_is_named_with_the_command_that_installs_it() {
+    let data = Data::empty();
+    for (language, advice) in
+        [("rust", "sh.rustup.rs"), ("go", "go.dev"), ("javascript", "nodejs"), ("c", "install")]
+    {
+        let name = format!("in-{language}");
+        data.answer(&["new", &name, "--language", language]).await;
+        let mut test = command(&data, &name, &["test"]);
+        test.env("PATH", "/nowhere");
+        let refused = run(test).await;
+        assert!(refused.code == Some(2) && refused.stderr.contains(advice), "{refused:?}");
+    }
+    assert!(data.run(&["new", "in-c"]).await.stderr.contains("not empty"));
+    for (source, advice) in [("in-rust/src/lib.rs", "rustc --target"), ("in-rust/src", "name the .wasm file")]
+    {
+        let refused = data.run(&["deploy", source]).await;
+        assert!(refused.stderr.contains(advice) && refused.stderr.contains("quorate new"), "{refused:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_call_is_told_the_right_one() {
+    let platform = Platform::up(NONE).await;
+    platform.data.answer(&["deploy", ledger::MODULE]).await;
+    for (arguments, advice) in [
+        (&["eval", r#"account.opn("ada")"#][..], "did you mean `account.open`?"),
+        (&["call", "account.opn"], "did you mean `account.open`?"),
+        (&["call", "acount.open", "ada"], "did you mean `account.open`?"),
+        (&["call", "account", "ada"], "`account` has account.balance, "),
+        (&["call", "Account.open", "ada"], "`account.open`"),
+        (&["call", "account.open", "ada", "7"], "needs quotes"),
+        (&["eval", "account.balance('ada')"], "double quotes"),
+        (&["scale", "account", "3"], "exactly one worker set"),
+    ] {
+        let refused = platform.data.run(arguments).await;
+        assert!(refused.code != Some(0) && refused.stderr.contains(advice), "{arguments:?}: {refused:?}");
+    }
+    platform.stop().await;
+}
