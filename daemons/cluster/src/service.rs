@@ -298,6 +298,16 @@ impl Cluster {
                 tracing::warn!(function = %name, "the configuration has a section for a function that is not deployed");
             }
         }
+        for set in self.sets.values().filter(|set| set.function.keeps_state()) {
+            let (replicas, configured) =
+                (set.replication.replicas(), self.replication_of(set.function).replicas());
+            if replicas != configured {
+                tracing::warn!(
+                    set = %set.name, replicas, configured,
+                    "a group with state keeps its replication; `quorate functions recover --force` begins one of the configured size"
+                );
+            }
+        }
         let changed = |set: &SetRecord| {
             let is_of_engine = set.deployed.as_ref().is_none_or(|code| Rule::named(&code.engine).is_some());
             let is_replicated = set.replication == self.replication_of(set.function);
