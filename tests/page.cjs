@@ -177,15 +177,18 @@ test("state is paged and searched, with alarms beside it", async (t) => {
   const search = page.getByLabel("Keys that begin with");
   await search.fill("zoe");
   await shows("No key begins like this", []);
-  const alarms = [{ name: "hold/7", at_ms: Date.UTC(2100, 0, 15) }, { name: MARKUP, at_ms: 2 ** 63 }];
-  await page.route("**/account/alarms", (route) => route.fulfill({ json: { count: 9, alarms } }));
+  const alarms = names.map((alarm) => ({ alarm, at_ms: 2 ** 63 }));
+  alarms.push({ alarm: "hold/7", at_ms: Date.UTC(2100, 0, 15) }, { alarm: MARKUP, at_ms: 2 ** 62 });
+  const lines = [...names.map((key) => ({ key, value: "100" })), ...alarms].map((line) => JSON.stringify(line));
+  await request(own, "/v1/functions/account/backup", { method: "PUT", body: lines.join("\n") });
   await search.fill("ü&");
   await shows("Matches 1 to 10", names.slice(12, 22));
   await next.click();
   await shows("Matches 11 to 12", names.slice(22));
   assert.ok(await next.isDisabled());
   await page.getByRole("row", { name: /hold\/7 .*2100/ }).waitFor();
-  await page.getByText("and 7 later ones").waitFor();
+  await page.getByText(/and \d+ later ones/).waitFor();
+  await page.getByText("They wait for a version that exports _alarm.").waitFor();
   await picture(page, "state");
   await close(page);
 });
@@ -263,6 +266,30 @@ test("a call says that a replica lied and was outvoted, and the liar is not gree
   assert.deepEqual(await request(own, "/v1/inject"), []);
   await page.getByRole("row", { name: "bob 130" }).waitFor();
   await picture(page, "page", false);
+  await close(page);
+});
+
+/** A module that imports `caller`, so that it keeps state, and whose `f` and `migrate` trap. */
+const TRAPPING = Buffer.from(
+  "0061736d01000000010a0260027f7f017f6000000212010771756f726174650663616c6c65720000030201010503010001" +
+    "071803066d656d6f7279020001660001076d69677261746500010a05010300000b",
+  "hex",
+);
+
+test("a refused version, and a function that waits for an operator, are explained", async (t) => {
+  const own = await bank(t);
+  await post(own, "/v1/functions/account.open?wait=30", "ada");
+  const page = await open(own);
+  assert.equal((await post(own, "/v1/functions?name=account", TRAPPING)).status, 422);
+  await page.getByText("The replicas have refused version 2: the function trapped").waitFor();
+  await page.getByRole("row", { name: /^2 refused/ }).waitFor();
+  await picture(page, "refused");
+  const sets = path.join(own.data, "platform/sets/account-s1-0");
+  const lost = (await request(own, "/v1/status")).filter(({ set, index }) => set === "account-s1-0" && [1, 2].includes(index));
+  for (const life of fs.readdirSync(sets)) lost.forEach(({ pod }) => fs.rmSync(path.join(sets, life, pod), { recursive: true }));
+  lost.forEach(({ pid }) => process.kill(pid, "SIGKILL"));
+  await page.getByText(/It waits for an operator.*quorate functions recover account/).waitFor();
+  await picture(page, "waiting");
   await close(page);
 });
 

@@ -115,15 +115,16 @@ export class State {
     setText(this.#caption, all === 0 ? "It keeps nothing yet." : prefix ? `${found}; ${total} in all` : plain);
   }
 
-  #showAlarms({ count: all, alarms }) {
+  #showAlarms({ count: all, alarms, can_ring: canRing }) {
     if (all === 0) return this.#alarms.replaceChildren();
     // An alarm changes the state without a request to the gateway.
-    this.#staleAt = Math.min(this.#staleAt, alarms[0].at_ms);
+    if (canRing) this.#staleAt = Math.min(this.#staleAt, alarms[0].at_ms);
     const due = table("state", "Name", "Due");
     const row = ({ name, at_ms }) => el("tr", {}, el("th", { scope: "row" }, name), el("td", {}, time(at_ms)));
     due.tBodies[0].append(...alarms.slice(0, ALARMS).map(row));
     const more = all - due.tBodies[0].rows.length;
     this.#alarms.replaceChildren(el("h4", {}, "Alarms"), due);
     if (more > 0) this.#alarms.append(el("p", { class: "caption" }, `and ${count(more, "later one")}`));
+    if (!canRing) this.#alarms.append(el("p", { class: "error" }, "They wait for a version that exports _alarm."));
   }
 }

@@ -10,7 +10,7 @@ const PLAIN: &str = "(local.set $sum (i32.xor (i32.add (local.get $sum) (local.g
 
 /// Names, and what a round of the loop does. `$far` is an address in the first 32 MiB, and the first four bytes of the memory
 /// are a key that exists. A key of five bytes has a value of 1 MiB.
-const WORK: [(&str, &str); 23] = [
+const WORK: [(&str, &str); 24] = [
     ("a plain loop", PLAIN),
     (
         "`memory.copy`, 8 B",

@@ -86,8 +86,12 @@ impl<'a, S: Site> Operator<'a, S> {
         let logs = self.audit().await;
         audit::check_nothing_else(&notes, &logs);
         tally.insert("alarms".into(), logs.iter().map(audit::rung).sum());
-        // The agreed time stands still until the clocks are where they once were.
-        self.site.machine().inspect(|machine| machine.set_clock("+11h"));
+        // The agreed time stands still until the clocks are where they once were. Running replicas would doubt the jump.
+        if let Some(machine) = self.site.machine() {
+            machine.stop().await;
+            machine.set_clock("+11h");
+            machine.start().await;
+        }
         for name in BANKS {
             let left = async || {
                 self.get::<AlarmPart>(&format!("/v1/functions/{name}/alarms")).await.map(|part| part.count)
