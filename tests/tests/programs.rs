@@ -409,7 +409,7 @@ async fn no_setting_changes_in_silence() {
     let set = async |more: &[&'static str]| notes(&with(&[&["set", "my_shop"], more].concat())).await;
     assert_eq!(set(&["--fuel", "9000000"]).await, "`fuel` has changed from 500000000 to 9000000\n");
     assert_eq!(set(&["--env", "KEY=a"]).await, "`variables` has changed from none to KEY\n");
-    assert_eq!(set(&["--secret", "KEY"]).await, "the value of a variable has changed\n");
+    assert_eq!(set(&["--secret", "KEY"]).await, "the value of KEY has changed\n");
     assert!(
         send(&platform, "GET /f/my_shop", &[], "").await.text.contains("KEY=hunter2"),
         "it is still public"
@@ -429,6 +429,9 @@ async fn no_setting_changes_in_silence() {
             .await
             .starts_with("`public` has changed from false to true")
     );
+    set(&["--env", "KEY=b", "--env", "MORE=c"]).await;
+    let back = notes(&with(&["functions", "roll-back", "my_shop", "4"])).await;
+    assert!(back.ends_with("from KEY, MORE to KEY\nthe value of KEY may differ\n"), "{back}");
     assert_eq!(set(&["--private"]).await, "`public` has changed from true to false\n");
     assert_eq!(send(&platform, "GET /f/my_shop", &[], "").await.status, 401);
     assert_eq!(data.run(&with(&["set", "my_shop"])).await.code, Some(2));

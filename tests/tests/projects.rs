@@ -73,6 +73,16 @@ async fn dev_deploys_each_saved_change_and_prints_the_log() {
     until(&mut notes, "version 3").await;
     assert_eq!(run(command(&data, "shop", &["call", "shop.open", "ada 7"])).await.code, Some(0));
 
+    // A receipt that can't be written is refused before the call. Commands that read the data folder find it, too.
+    let open = |receipt| command(&data, "shop", &["call", "shop.open", "bob 1", "--receipt", receipt]);
+    assert_eq!((run(open("no/r.json")).await.code, run(open("../r.json")).await.code), (Some(2), Some(0)));
+    data.file("keys.json", &run(command(&data, "shop", &["keys", "show", "--json"])).await.stdout);
+    assert_eq!(run(command(&data, ".", &["verify", "r.json", "--keys", "keys.json"])).await.code, Some(0));
+    run(command(&data, "shop", &["tokens", "make", "ada", "--scope", "submit"])).await;
+    assert!(Path::new(&data.place("shop/.quorate/tokens.json")).exists());
+    data.file("shop/.env", "KEY=2");
+    assert!(until(&mut notes, "version 4").await.contains(".env has changed"));
+
     process::signal(dev.id().expect("it runs"), Signal::INT);
     assert!(timeout(PATIENCE, dev.wait()).await.expect("it ends").expect("it was started").success());
     assert!(!Path::new(&data.place("shop/.quorate/up.json")).exists());
@@ -100,7 +110,31 @@ async fn deploy_builds_a_project_and_wants_its_secrets_once() {
         "{again:?}"
     );
     assert_eq!(data.run_with_input(&["call", "shop"], "b b b").await.stdout, "3 b\n");
+
+    // The former module does not pass for the result of a build that writes another file.
+    data.file(
+        "shop/function.toml",
+        "name = 'shop'\nbuild = 'cp src/source renamed.wasm'\nmodule = 'out.wasm'",
+    );
+    assert!(data.run(&["deploy", "shop"]).await.stderr.contains("has not written"));
+    assert!(Path::new(&data.place("shop/out.wasm")).exists());
     platform.stop().await;
+}
+
+#[tokio::test]
+async fn dev_ends_when_its_data_is_deleted() {
+    let data = Data::empty();
+    project(&data, WORDS, "");
+    let mut dev = command(&data, "shop", &["dev", "--listen", "127.0.0.1:0"]).spawn().expect("it starts");
+    let mut notes = BufReader::new(dev.stderr.take().expect("piped")).lines();
+    until(&mut notes, "version 1").await;
+    assert!(run(command(&data, "shop", &["dev"])).await.stderr.contains("in use by quorate dev"));
+    fs::rename(data.place("shop/.quorate"), data.place("former")).expect("it is there");
+    until(&mut notes, "start `quorate dev` again").await;
+    assert_eq!(
+        timeout(PATIENCE, dev.wait()).await.expect("it ends").expect("it was started").code(),
+        Some(2)
+    );
 }
 
 #[tokio::test]

@@ -364,13 +364,16 @@ impl DeployedFunction {
 /// A setting in which two versions differ.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct SettingChange {
-    /// The name of the setting or limit, or `variables`. Their names are listed, which are the same if only values differ.
+    /// The name of the setting or limit, or `variables`, for which `from` and `to` list the names.
     #[schema(example = "public")]
     pub setting: String,
     /// Its former value.
     pub from: String,
     /// Its new value.
     pub to: String,
+    /// The variables of both versions whose values may differ. The gateway can't compare them, because they are encrypted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<String>,
 }
 
 /// What is to change in the current version of a function. Everything else stays as it is.

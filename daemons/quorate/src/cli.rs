@@ -8,6 +8,7 @@ mod backup;
 mod call;
 mod config;
 mod daemon;
+mod data;
 mod deploy;
 mod dev;
 mod dlq;
@@ -87,7 +88,11 @@ enum Command {
     /// Runs the project on a platform of its own, and deploys it again after each change.
     Dev(dev::Dev),
     /// Runs the tests of the project.
-    Test,
+    Test {
+        /// Arguments for the command `test` of function.toml, such as the name of a test.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Calls a deployed function and prints its output.
     Call(call::Call),
     /// Changes a variable or a setting of a function, and keeps everything else.
@@ -212,7 +217,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
     match command {
         Command::New(new) => new.run(&global),
         Command::Dev(dev) => wait_for(dev.run(global)),
-        Command::Test => wait_for(async { project::Project::find()?.test().await }),
+        Command::Test { arguments } => wait_for(async { project::Project::find()?.test(&arguments).await }),
         Command::Call(call) => wait_for(call.run(&global)),
         Command::Set(set) => wait_for(set.run(&global)),
         Command::Eval(eval) => wait_for(eval.run(global)),

@@ -73,7 +73,12 @@ impl DataLock {
     /// # Errors
     /// When another process uses the folder, or it is not writable.
     pub fn alone(data: &Path) -> Result<Self, DataLockError> {
-        let me = format!("quorate up (process {})", std::process::id());
+        Self::alone_as(data, "up")
+    }
+
+    /// The same for another command that runs a platform.
+    pub(crate) fn alone_as(data: &Path, command: &str) -> Result<Self, DataLockError> {
+        let me = format!("quorate {command} (process {})", std::process::id());
         Ok(Self { _files: vec![lock(data, &platform(data), LockMode::Alone, &me)?] })
     }
 

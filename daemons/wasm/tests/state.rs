@@ -151,7 +151,7 @@ fn taking_the_last_entry_again_and_again_costs_the_same_each_time() {
         let keys: Vec<_> = state.keys().rev().collect();
         let commands: Vec<_> = keys.iter().flat_map(|key| [(b'l', &[][..]), (b'd', &key[..])]).collect();
         let called = call(&module(SCRIPTED), &state, &script(&commands));
-        assert_eq!(called.changes.len(), count.into());
+        assert_eq!(called.changes.len(), usize::from(count));
         called.fuel
     };
     assert!(fuel(2000) < 21 * fuel(100));
@@ -186,7 +186,7 @@ fn a_call_sees_its_own_alarms_and_sets_none_in_the_past() {
     for (asked, at_ms) in [(1 << 40, 1_u64 << 40), (4999, 5000), (-1, 5000)] {
         let called = run(&(set(1, asked) + get));
         assert_eq!(called.outcome, Ok(Output::Bytes(at_ms.to_le_bytes().into())));
-        assert_eq!(called.alarms, [("a".into(), Some(at_ms))].into());
+        assert_eq!(called.alarms, BTreeMap::from([("a".to_owned(), Some(at_ms))]));
     }
     assert_eq!(run(&(set(1, 9000) + delete + get)).outcome, Ok(Output::Bytes(Vec::new())));
     assert!(run(delete).alarms.is_empty() && run(&(set(1, 9000) + "unreachable")).alarms.is_empty());

@@ -70,7 +70,10 @@ pub(super) async fn save(
         let checkpoint = |set| async { Ok((states.checkpoint(&set, false).await?.sequence, set)) };
         let patience = gateway.patience() + CHECKPOINT;
         let (sequence, set) = gateway.once_started(function, None, patience, checkpoint).await?;
-        states.saved(&set, sequence, skip).await.map_err(|status| of_replicas(&status))?
+        // The record is from before the checkpoint, when replicas that were only starting had no address.
+        let now =
+            sets_of(store, function).await.unwrap_or_default().into_iter().find(|now| now.name == set.name);
+        states.saved(&now.unwrap_or(set), sequence, skip).await.map_err(|status| of_replicas(&status))?
     };
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(parts)).into_response())
 }

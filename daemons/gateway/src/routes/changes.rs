@@ -38,18 +38,30 @@ impl<'a> Described<'a> {
         ]
     }
 
-    fn names(&self) -> String {
-        self.variables.map_or_else(|| "none".to_owned(), |(_, names)| names.join(", "))
+    fn names(&self) -> &[String] {
+        self.variables.map_or(&[], |(_, names)| names)
     }
 
-    pub(super) fn changes(&self, next: &Self) -> Vec<SettingChange> {
-        let pairs = self.values().into_iter().zip(next.values());
-        let settings =
-            pairs.filter(|(from, to)| from != to).map(|((setting, from), (_, to))| (setting, from, to));
-        let variables = (self.variables != next.variables).then(|| ("variables", self.names(), next.names()));
-        settings
-            .chain(variables)
-            .map(|(setting, from, to)| SettingChange { setting: setting.into(), from, to })
-            .collect()
+    /// `is_kept` tells which variables certainly have the same value.
+    pub(super) fn changes(&self, next: &Self, is_kept: impl Fn(&str) -> bool) -> Vec<SettingChange> {
+        let change =
+            |setting: &str, from, to| SettingChange { setting: setting.into(), from, to, values: Vec::new() };
+        let pairs = self.values().into_iter().zip(next.values()).filter(|(from, to)| from != to);
+        let mut changes: Vec<_> = pairs.map(|((setting, from), (_, to))| change(setting, from, to)).collect();
+        if self.variables != next.variables {
+            let listed =
+                |names: &[String]| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+            let values = self
+                .names()
+                .iter()
+                .filter(|name| next.names().contains(name) && !is_kept(name))
+                .cloned()
+                .collect();
+            changes.push(SettingChange {
+                values,
+                ..change("variables", listed(self.names()), listed(next.names()))
+            });
+        }
+        changes
     }
 }

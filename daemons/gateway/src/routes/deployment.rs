@@ -164,7 +164,8 @@ async fn follow(
     refuse_if_stopped(&before)?;
     new.environment = gateway.new_environment(name, before.environment(), changes).await?;
     let former = before.version(before.current).map(Described::of);
-    let changed = former.map(|former| former.changes(&Described::of_new(new))).unwrap_or_default();
+    let is_kept = |variable: &str| changes.iter().all(|(name, _)| name != variable);
+    let changed = former.map(|former| former.changes(&Described::of_new(new), is_kept)).unwrap_or_default();
     if is_dry {
         let would_keep = gateway.try_version(&before, new).await?;
         return Ok(Some((StatusCode::OK, Json(DeployedFunction { would_keep, changed, ..before.into() }))));

@@ -136,7 +136,8 @@ pub(super) async fn choose(
     }
     refuse_if_stopped(&deployed)?;
     let described = |number| deployed.version(number).map(Described::of);
-    let changed = described(deployed.current).zip(described(version)).map(|(from, to)| from.changes(&to));
+    let changed =
+        described(deployed.current).zip(described(version)).map(|(from, to)| from.changes(&to, |_| false));
     let deployed = deployed::choose(store, &name, version, Switch { is_forced: skip_migration })
         .await?
         .ok_or_else(unknown)?;

@@ -1,7 +1,7 @@
 //! `quorate call`: calls a deployed function.
 
 use super::{
-    eval::with_receipt,
+    eval::{check_writable, with_receipt},
     failure::Failure,
     input::time,
     options::{GlobalOptions, PlatformOptions},
@@ -48,6 +48,7 @@ pub(crate) struct Call {
 
 impl Call {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        self.receipt.iter().try_for_each(|path| check_writable(path))?;
         let mut platform = Platform::find(&self.at).await?;
         let (client, receipt) = (platform.client(), self.receipt.is_some());
         // The gateway says what is wrong with a name that an expression can't have.
@@ -86,9 +87,21 @@ impl Call {
 
     /// An error without its place in an expression that nobody has written.
     fn explained(&self, failure: Failure) -> Failure {
-        let Failure::Expression { kind, mut detail, log, .. } = failure else { return failure };
+        let Failure::Expression { mut kind, mut detail, log, .. } = failure else { return failure };
         if kind == "wrong-operands" && self.input.len() > 1 {
             detail += "; an input with spaces needs quotes around it";
+        }
+        if kind == "reserved-call" {
+            let advice = detail
+                .split_once("; ")
+                .map(|(_, advice)| advice)
+                .filter(|advice| !advice.starts_with("the built-in"));
+            detail = format!(
+                "no function `{}` was deployed; {}",
+                self.function,
+                advice.unwrap_or("`quorate functions list` shows all")
+            );
+            kind = "unknown-function".into();
         }
         Failure::Expression { kind, detail, span: None, text: String::new(), log }
     }

@@ -35,7 +35,7 @@ pub(crate) struct Check {
 impl Config {
     pub(super) fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let Self::Check(check) = self;
-        let loaded = check.settings.load(&[])?;
+        let loaded = check.settings.load_own(&[])?;
         if global.json {
             return print_json(&loaded.in_force().iter().map(as_json).collect::<Vec<_>>());
         }

@@ -35,7 +35,7 @@ pub(crate) struct Pod {
 
 impl ControlDaemon {
     pub(super) async fn run(self, daemon: Daemon, global: GlobalOptions) -> Result<(), Failure> {
-        let config = self.settings.load(&[])?.config;
+        let config = self.settings.load_own(&[])?.config;
         let _lock = DataLock::shared(&config.data, daemon)?;
         match control::run_one(daemon, config, global.program()?).await.map_err(Failure::Daemon)? {
             EndSignal::Stop => Ok(()),

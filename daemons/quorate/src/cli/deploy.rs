@@ -62,8 +62,6 @@ pub(crate) struct Deploy {
     /// The export to deploy, if the module has several.
     #[arg(long)]
     export: Option<String>,
-    #[command(flatten)]
-    settings: Settings,
     /// Only tells whether the module would be accepted. Its `migrate` runs on the live state, and nothing changes.
     #[arg(long)]
     dry_run: bool,
@@ -76,9 +74,14 @@ pub(crate) struct Deploy {
     at: PlatformOptions,
 }
 
-/// The limits and variables of a new version.
+/// The settings, limits and variables of a new version.
 #[derive(Args, Debug)]
 struct Changes {
+    #[command(flatten)]
+    settings: Settings,
+    /// The opposite of --public.
+    #[arg(long, conflicts_with = "public")]
+    private: bool,
     /// Fuel for each call; most instructions take one unit.
     #[arg(long, value_name = "UNITS")]
     fuel: Option<u32>,
@@ -99,6 +102,20 @@ struct Changes {
 }
 
 impl Changes {
+    fn amendment(&self) -> Amendment {
+        let Self {
+            settings: Settings { ref content_type, public, answers_mib },
+            private,
+            fuel,
+            memory,
+            input,
+            output,
+            ..
+        } = *self;
+        let (content_type, public) = (content_type.clone(), (public || private).then_some(public));
+        Amendment { content_type, public, answers_mib, fuel, memory, input, output, ..Amendment::default() }
+    }
+
     fn variables(&self) -> Result<VariableChanges, Failure> {
         let mut variables = self.variables.read(false)?;
         self.unset.iter().for_each(|name| variables.unset(name));
@@ -128,9 +145,12 @@ impl Deploy {
             let advice = format!("`--secret {name}` asks for one, and later deployments keep it");
             return Err(ProjectError::NoSecret { name, advice }.into());
         }
-        let module = read_module(&project.build().await?)?;
+        let module = project.build().await?;
         // The gateway may have closed the connection meanwhile.
         let mut platform = Platform::find(&self.at).await?;
+        if !global.json {
+            eprintln!("deploying to {}", platform.client().url());
+        }
         report(&deploy(platform.client(), module, &how, &variables).await?, how.dry_run, global)
     }
 
@@ -149,21 +169,22 @@ impl Deploy {
 
     /// A deployment with the options in place of what it says.
     fn overriding(&self, base: Deployment) -> Deployment {
-        let (Settings { content_type, public, answers_mib }, limits) = (self.settings.clone(), &self.changes);
+        let Amendment { content_type, public, answers_mib, fuel, memory, input, output, .. } =
+            self.changes.amendment();
         Deployment {
             name: self.name.clone().or(base.name),
             export: self.export.clone().or(base.export),
             settings: Settings {
                 content_type: content_type.or(base.settings.content_type),
-                public: public || base.settings.public,
+                public: public.unwrap_or(base.settings.public),
                 answers_mib: answers_mib.or(base.settings.answers_mib),
             },
             dry_run: self.dry_run,
             skip_migration: self.skip_migration,
-            fuel: limits.fuel.or(base.fuel),
-            memory: limits.memory.or(base.memory),
-            input: limits.input.or(base.input),
-            output: limits.output.or(base.output),
+            fuel: fuel.or(base.fuel),
+            memory: memory.or(base.memory),
+            input: input.or(base.input),
+            output: output.or(base.output),
         }
     }
 }
@@ -184,11 +205,6 @@ pub(crate) struct Set {
     /// The function, as it was deployed.
     name: String,
     #[command(flatten)]
-    settings: Settings,
-    /// Makes a public program need a token again.
-    #[arg(long, conflicts_with = "public")]
-    private: bool,
-    #[command(flatten)]
     changes: Changes,
     #[command(flatten)]
     at: PlatformOptions,
@@ -197,20 +213,7 @@ pub(crate) struct Set {
 impl Set {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
-        let variables = self.changes.variables()?;
-        let (Settings { content_type, public, answers_mib }, Changes { fuel, memory, input, output, .. }) =
-            (self.settings, self.changes);
-        let public = (public || self.private).then_some(public);
-        let amendment = Amendment {
-            content_type,
-            public,
-            answers_mib,
-            fuel,
-            memory,
-            input,
-            output,
-            ..Amendment::default()
-        };
+        let (amendment, variables) = (self.changes.amendment(), self.changes.variables()?);
         if variables.is_empty() && amendment == Amendment::default() {
             return Err(Failure::NothingToSet);
         }
@@ -251,11 +254,14 @@ fn report(deployed: &DeployedFunction, is_dry: bool, global: &GlobalOptions) -> 
 }
 
 fn note_changes(function: &DeployedFunction, verb: &str) {
-    for SettingChange { setting, from, to } in &function.changed {
-        let note = if from == to {
-            format!("the value of a variable {verb}")
-        } else {
-            format!("`{setting}` {verb} from {from} to {to}")
+    for SettingChange { setting, from, to, values } in &function.changed {
+        if from != to {
+            eprintln!("note: {}", tame(&format!("`{setting}` {verb} from {from} to {to}")));
+        }
+        let note = match &**values {
+            [] => continue,
+            [name] if from == to => format!("the value of {name} {verb}"),
+            names => format!("the value of {} may differ", names.join(", ")),
         };
         eprintln!("note: {}", tame(&note));
     }

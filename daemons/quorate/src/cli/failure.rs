@@ -1,6 +1,10 @@
 //! Errors of commands: their messages and exit codes.
 
-use super::{env_file::EnvFileError, new::NewError, project::ProjectError};
+use super::{
+    env_file::EnvFileError,
+    new::NewError,
+    project::{self, ProjectError},
+};
 use crate::{control, data_lock::DataLockError, log::FilterError, supervisor::SupervisorError};
 use quorate_config::{
     ConfigErrors,
@@ -51,7 +55,7 @@ pub(crate) enum Failure {
     NotAToken { place: String },
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("no platform is running on the data folder {}; start one with `quorate up` or `quorate dev`, or select one with --url", data.display())]
+    #[error("no platform is running on the data folder {}; start one with `quorate {}`, or select one with --url", data.display(), if data.with_file_name(project::FILE).exists() { "dev" } else { "up" })]
     NoPlatform { data: PathBuf },
     #[error("can't read standard input: {0}")]
     Input(#[source] io::Error),
@@ -338,6 +342,10 @@ impl Failure {
                     eprintln!("{excerpt}");
                 }
             }
+            Self::Client(ClientError::Problem(problem)) if problem.status == 401 => eprintln!(
+                "error: the platform needs a valid token; put one into QUORATE_TOKEN, or into a file for --token-file. \
+                 `quorate tokens make` creates one"
+            ),
             other => eprintln!("error: {}", tame(&other.to_string())),
         }
     }

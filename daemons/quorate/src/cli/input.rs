@@ -1,6 +1,6 @@
 //! Arguments and files that several commands read.
 
-use super::failure::Failure;
+use super::{failure::Failure, project};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use quorate_config::{parse_time, quantity};
 use quorate_formats::text::{bare, utf8};
@@ -55,10 +55,14 @@ fn refuse_source(path: &Path) -> Result<(), Failure> {
     let cargo = |folder: &Path| {
         format!(
             "run `cargo build --release --target wasm32-wasip1` in {}, and name the .wasm file in target/wasm32-wasip1/release/",
-            folder.join(".").display()
+            Path::new(".").join(folder).components().as_path().display()
         )
     };
     let (found, command) = match path.extension().and_then(|extension| extension.to_str()) {
+        _ if path.join(project::FILE).exists() => {
+            let advice = format!("name the file that `module` in its {} names", project::FILE);
+            return Err(Failure::NotBuilt { path: path.to_owned(), found: "a project", advice });
+        }
         _ if path.is_dir() && path.join("Cargo.toml").exists() => {
             ("a folder without function.toml", cargo(path))
         }

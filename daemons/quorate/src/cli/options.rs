@@ -1,10 +1,10 @@
 //! Options that several commands share.
 
-use super::{failure::Failure, input::file};
+use super::{data, failure::Failure, input::file};
 use crate::log::LogFormat;
 use clap::Args;
 use quorate_cluster::backend::process::Program;
-use quorate_config::{LoadedConfig, Sources};
+use quorate_config::{Config, LoadedConfig, Sources};
 use quorate_formats::text::{bare, utf8};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -55,8 +55,17 @@ pub(crate) struct ConfigOptions {
 }
 
 impl ConfigOptions {
-    /// Loads the configuration. `flags` (flag, key, value) override everything else.
+    /// Loads the configuration for a command that uses a platform, which can be that of `quorate dev`.
     pub(crate) fn load(&self, flags: &[(&str, &str, String)]) -> Result<LoadedConfig, Failure> {
+        let mut loaded = self.load_own(flags)?;
+        if loaded.config.data == Config::default().data && self.data.is_none() {
+            loaded.config.data = data::meant(loaded.config.data);
+        }
+        Ok(loaded)
+    }
+
+    /// Loads the configuration of a platform that is to be started. `flags` (flag, key, value) override everything else.
+    pub(crate) fn load_own(&self, flags: &[(&str, &str, String)]) -> Result<LoadedConfig, Failure> {
         let mut all = Vec::new();
         for set in &self.set {
             let (key, value) = set.split_once('=').ok_or_else(|| Failure::Set { given: set.clone() })?;

@@ -1,7 +1,7 @@
-//! Connects a command to a platform: the one at --url, the one that runs on the same data folder, that of `quorate dev`, or a
+//! Connects a command to a platform: the one at --url, the one that runs on its [data folder](super::data), or a
 //! temporary one.
 
-use super::{failure::Failure, options::PlatformOptions, project::Project};
+use super::{failure::Failure, options::PlatformOptions};
 use crate::{
     data_lock::{self, DataLock},
     supervisor,
@@ -42,35 +42,6 @@ impl Up {
     }
 }
 
-/// A link in the default data folder to that of the last `quorate dev`.
-const LAST_PROJECT: &str = "dev";
-
-/// The data folder of `quorate dev` in a project.
-pub(super) fn project_data(project: &Path) -> PathBuf {
-    project.join(".quorate")
-}
-
-/// Lets commands outside a project find its platform. If that fails, they can still name it.
-pub(super) fn remember_project(data: &Path) {
-    let usual = Config::default().data;
-    if let (Ok(()), Ok(data)) = (data_lock::check(&usual), data.canonicalize()) {
-        let _ = std::fs::remove_file(usual.join(LAST_PROJECT));
-        let _ = std::os::unix::fs::symlink(data, usual.join(LAST_PROJECT));
-    }
-}
-
-/// The data folders on which a command looks for a platform. One that was chosen is the only one.
-fn candidates(data: &Path) -> Vec<PathBuf> {
-    if data != Config::default().data {
-        return vec![data.to_owned()];
-    }
-    match Project::folder() {
-        // A command in one project must not reach the platform of another one.
-        Some(project) => vec![project_data(&project), data.to_owned()],
-        None => vec![data.to_owned(), data.join(LAST_PROJECT)],
-    }
-}
-
 /// A connection to a platform.
 pub(super) struct Platform {
     client: Client,
@@ -92,12 +63,9 @@ impl Platform {
             client.connect().await?;
             return Ok(Self { client, own: None });
         }
-        for data in candidates(&config.data) {
-            if let Some(platform) = Self::running(&data, at, token).await? {
-                return Ok(platform);
-            }
-        }
-        Err(Failure::NoPlatform { data: config.data.clone() })
+        Self::running(&config.data, at, token)
+            .await?
+            .ok_or_else(|| Failure::NoPlatform { data: config.data.clone() })
     }
 
     /// Like [`find`](Self::find), but starts a temporary platform if none is running.

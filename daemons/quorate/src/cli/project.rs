@@ -4,17 +4,23 @@ mod tools;
 
 use super::{
     failure::Failure,
-    input::{read_at_most, size},
+    input::{read_at_most, read_module, size},
 };
 use quorate_config::{excerpt::Excerpt, nearest};
-use quorate_formats::{environment::VariableChanges, text::utf8};
+use quorate_formats::{
+    environment::VariableChanges,
+    function::{NAME_MAX, is_free_name},
+    text::utf8,
+};
 use quorate_gateway::api::{Deployment, Settings};
 use serde::{Deserialize, Deserializer, de::Error as _};
 use std::{
     collections::BTreeMap,
+    fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
+    time::Duration,
 };
 use tokio::process::Command;
 
@@ -22,6 +28,12 @@ use tokio::process::Command;
 pub(super) const FILE: &str = "function.toml";
 /// The largest one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The keys that stand before its sections.
+const KEYS: [&str; 9] =
+    ["name", "build", "test", "module", "export", "public", "content_type", "answers_mib", "secrets"];
+/// How often a build looks whether another one has ended.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Why a project can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -36,9 +48,11 @@ pub(crate) enum ProjectError {
     Failed { command: String, status: ExitStatus },
     #[error("`{command}` has failed, and {0} is missing; this installs it:\n\n    {1}", .missing.what, .missing.install)]
     Tool { command: String, missing: tools::Missing },
-    #[error("there is no {}; `module` in {FILE} has to name the file that `build` writes", path.display())]
+    #[error("the build has not written {}; `module` in {FILE} has to name its result", path.display())]
     NoModule { path: PathBuf },
-    #[error("{FILE} lists the secret `{name}`, which has no value yet; {advice}")]
+    #[error("the data folder {} was deleted or moved; start `quorate dev` again", data.display())]
+    DataGone { data: PathBuf },
+    #[error("{FILE} lists the secret `{name}`, which has no value; {advice}")]
     NoSecret { name: String, advice: String },
 }
 
@@ -119,16 +133,24 @@ impl Project {
             return Err(format!("the file has over {FILE_BYTES_MAX} bytes"));
         }
         let text = String::from_utf8(utf8(file).into_owned()).map_err(|_| "save the file in UTF-8")?;
+        let table: toml::Table = text.parse().unwrap_or_default();
+        let below = |section| {
+            Some((section, table.get(section)?.as_table()?.keys().find(|key| KEYS.contains(&key.as_str()))?))
+        };
+        if let Some((section, key)) = below("limits").or_else(|| below("variables")) {
+            return Err(format!("`{key}` stands below [{section}]; move it above the first section"));
+        }
         let project: Self = toml::from_str(&text).map_err(|error| {
             let excerpt =
                 error.span().filter(|span| span.end > 0 && !error.message().starts_with("missing field"));
             let excerpt = excerpt.map(|span| format!("\n{}", Excerpt::new(&text, span)));
             advised(error.message()) + &excerpt.unwrap_or_default()
         })?;
-        let keys = ["name", "build", "test", "module", "public", "content_type", "secrets"];
-        if let Some(key) = project.variables.keys().find(|name| keys.contains(&name.as_str())) {
+        if !is_free_name(&project.name) {
             return Err(format!(
-                "`{key}` stands below [variables], and would be one; move it above the first section"
+                "`{:.80}` can't name a function: use up to {NAME_MAX} small letters, digits and `_`, and not the name of a \
+                 built-in function",
+                project.name
             ));
         }
         match project.secrets.iter().find(|name| project.variables.contains_key(*name)) {
@@ -162,32 +184,63 @@ impl Project {
         Ok(changes)
     }
 
-    /// A secret that a version would lack after these changes to the variables that it `has`.
+    /// A secret that a version would lack after these changes to the variables that it `has`. CI systems pass one that they don't
+    /// have as an empty text.
     pub(super) fn lacking_secret(&self, has: &[String], changes: &VariableChanges) -> Option<String> {
-        let change =
-            |secret: &str| changes.iter().find(|(name, _)| *name == secret).map(|(_, value)| value.is_some());
+        let change = |secret: &str| {
+            changes
+                .iter()
+                .find(|(name, _)| *name == secret)
+                .map(|(_, value)| value.is_some_and(|value| !value.is_empty()))
+        };
         self.secrets.iter().find(|secret| !change(secret).unwrap_or_else(|| has.contains(secret))).cloned()
     }
 
-    /// Builds the module, and returns its file.
-    pub(super) async fn build(&self) -> Result<PathBuf, Failure> {
-        if let Some(command) = &self.build {
-            // Standard input may have secrets, and standard output is for results.
-            self.run(command, Stdio::null(), io::stderr().into()).await?;
-        }
+    /// Builds the module, and reads it.
+    pub(super) async fn build(&self) -> Result<Vec<u8>, Failure> {
         let path = self.module();
-        if path.exists() { Ok(path) } else { Err(ProjectError::NoModule { path }.into()) }
+        let Some(command) = &self.build else { return read_module(&path) };
+        let _alone =
+            self.lock().await.map_err(|source| Failure::Read { path: self.folder.clone(), source })?;
+        let _former = Aside::put(&path);
+        // Standard input may have secrets, and standard output is for results.
+        self.run(command, &[], Stdio::null(), io::stderr().into()).await?;
+        if path.exists() { read_module(&path) } else { Err(ProjectError::NoModule { path }.into()) }
     }
 
-    pub(super) async fn test(&self) -> Result<(), Failure> {
+    /// Waits until no other command builds the project.
+    async fn lock(&self) -> io::Result<File> {
+        let folder = File::open(&self.folder)?;
+        // Some file systems have no locks.
+        while matches!(folder.try_lock(), Err(TryLockError::WouldBlock)) {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        Ok(folder)
+    }
+
+    pub(super) async fn test(&self, arguments: &[String]) -> Result<(), Failure> {
         let command =
             self.test.as_ref().ok_or_else(|| ProjectError::NoTest { path: self.folder.join(FILE) })?;
-        self.run(command, Stdio::inherit(), Stdio::inherit()).await
+        self.run(command, arguments, Stdio::inherit(), Stdio::inherit()).await
     }
 
-    async fn run(&self, command: &str, input: Stdio, output: Stdio) -> Result<(), Failure> {
+    async fn run(
+        &self,
+        command: &str,
+        arguments: &[String],
+        input: Stdio,
+        output: Stdio,
+    ) -> Result<(), Failure> {
+        let script =
+            if arguments.is_empty() { command.to_owned() } else { format!("{} \"$@\"", command.trim_end()) };
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", command]).current_dir(&self.folder).stdin(input).stdout(output).kill_on_drop(true);
+        shell
+            .args(["-c", &script, "sh"])
+            .args(arguments)
+            .current_dir(&self.folder)
+            .stdin(input)
+            .stdout(output)
+            .kill_on_drop(true);
         let status = shell.status().await.map_err(Failure::Runtime)?;
         if status.success() {
             return Ok(());
@@ -201,17 +254,47 @@ impl Project {
         .into())
     }
 
-    /// The files that its author writes: all that `.gitignore` does not exclude, but for hidden ones and the module.
-    pub(super) fn sources(&self) -> impl Iterator<Item = PathBuf> + use<> {
+    /// The files that its author writes: all that `.gitignore` does not exclude, but for the module and the folder `data`.
+    pub(super) fn sources(&self, data: &Path) -> impl Iterator<Item = PathBuf> + use<> {
         let mut walk = ignore::WalkBuilder::new(&self.folder);
         // The rules of a repository around the project may exclude all of it.
         walk.require_git(false).parents(false).git_global(false).follow_links(true);
-        // Without a `.gitignore`, each build would cause another one.
-        walk.filter_entry(|entry| !matches!(entry.file_name().to_str(), Some("target" | "node_modules")));
-        let module = self.module();
+        let others = [self.module(), Aside::path_of(&self.module()), data.to_owned()];
+        walk.filter_entry(move |entry| {
+            let name = entry.file_name().to_string_lossy();
+            let is_written = matches!(&*name, "target" | "node_modules")
+                || name.ends_with(['~', '#'])
+                || name.ends_with(".log");
+            !is_written && !others.iter().any(|other| other == entry.path())
+        });
         let files =
             walk.build().flatten().filter(|entry| entry.file_type().is_some_and(|kind| kind.is_file()));
-        files.map(ignore::DirEntry::into_path).filter(move |path| *path != module)
+        files.map(ignore::DirEntry::into_path)
+    }
+}
+
+/// The former module during a build, which would otherwise pass for its result, as after a crate was renamed. It comes back unless
+/// the build has written another one.
+struct Aside<'a>(&'a Path);
+
+impl<'a> Aside<'a> {
+    fn path_of(module: &Path) -> PathBuf {
+        module.with_added_extension("former")
+    }
+
+    fn put(module: &'a Path) -> Self {
+        // There may be none yet.
+        if module.is_file() {
+            let _ = fs::rename(module, Self::path_of(module));
+        }
+        Self(module)
+    }
+}
+
+impl Drop for Aside<'_> {
+    fn drop(&mut self) {
+        let former = Self::path_of(self.0);
+        let _ = if self.0.exists() { fs::remove_file(former) } else { fs::rename(former, self.0) };
     }
 }
 
@@ -252,7 +335,7 @@ mod tests {
         for (more, expected) in [
             ("pubic = true", "unknown key `pubic`; did you mean `public`?\n3 | pubic = true"),
             ("[limits]\nmemory = \"much\"", "expected a number of bytes such as"),
-            ("[variables]\npublic = \"true\"", "move it above the first section"),
+            ("[variables]\npublic = true", "move it above the first section"),
             ("secrets = [\"A\"]\n[variables]\nA = \"b\"", "`A` is a secret"),
         ] {
             let error = parsed(more).expect_err(more);
@@ -269,6 +352,7 @@ mod tests {
         let (none, has) = (VariableChanges::default(), ["A".to_owned()]);
         assert_eq!(project.lacking_secret(&[], &none).as_deref(), Some("A"));
         assert_eq!(project.lacking_secret(&has, &change(None)).as_deref(), Some("A"));
+        assert_eq!(project.lacking_secret(&has, &change(Some(""))).as_deref(), Some("A"));
         assert_eq!(project.lacking_secret(&has, &none), None);
         assert_eq!(project.lacking_secret(&[], &change(Some("b"))), None);
     }

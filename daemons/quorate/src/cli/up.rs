@@ -48,7 +48,7 @@ pub(crate) struct UpCommand {
 impl UpCommand {
     pub(super) async fn run(self, global: GlobalOptions) -> Result<(), Failure> {
         let (program, config) = self.prepare(&global)?;
-        serve(program, config, async |up| {
+        serve("up", program, config, async |up| {
             if global.json {
                 print_json(&up)?
             } else {
@@ -67,7 +67,7 @@ impl UpCommand {
     /// How the processes of the platform are started, and its configuration.
     pub(super) fn prepare(&self, global: &GlobalOptions) -> Result<(Program, Config), Failure> {
         let listen = self.listen.clone().map(|listen| ("--listen", "listen", listen));
-        let config = self.settings.load(listen.as_slice())?.config;
+        let config = self.settings.load_own(listen.as_slice())?.config;
         let mut program = global.program()?;
         if self.play {
             if config.backend != PodBackend::Process {
@@ -82,6 +82,7 @@ impl UpCommand {
 
 /// Runs a platform until Ctrl-C, or until the work that begins when it is ready has ended.
 pub(super) async fn serve(
+    command: &str,
     program: Program,
     config: Config,
     work: impl AsyncFnOnce(Up) -> Result<(), Failure>,
@@ -89,7 +90,7 @@ pub(super) async fn serve(
     let data = config.data.clone();
     let certificate =
         config.gateway.tls_cert.as_ref().map(|path| path::absolute(path).unwrap_or(path.clone()));
-    let _lock = DataLock::alone(&data)?;
+    let _lock = DataLock::alone_as(&data, command)?;
     PlatformFile::remove(&data);
     // One future for both waits, so that a Ctrl-C between them is not lost.
     let mut asked_to_end = pin!(asked_to_end());

@@ -50,6 +50,8 @@ impl Variables {
             };
             changes.set(name, Zeroizing::new(value))?;
         }
+        // Nobody should type a secret for a name that is then refused.
+        self.secret.iter().try_for_each(|name| changes.set(name, Zeroizing::default()))?;
         let secrets = match &*self.secret {
             [] => Vec::new(),
             names if is_taken || io::stdin().is_terminal() => {
