@@ -177,8 +177,8 @@ test("state is paged and searched, with alarms beside it", async (t) => {
   const search = page.getByLabel("Keys that begin with");
   await search.fill("zoe");
   await shows("No key begins like this", []);
-  const alarms = names.map((alarm) => ({ alarm, at_ms: 2 ** 63 }));
-  alarms.push({ alarm: "hold/7", at_ms: Date.UTC(2100, 0, 15) }, { alarm: MARKUP, at_ms: 2 ** 62 });
+  const alarms = names.map((alarm) => ({ alarm, at_ms: 2 ** 62 }));
+  alarms.push({ alarm: "hold/7", at_ms: Date.UTC(2100, 0, 15) }, { alarm: MARKUP, at_ms: 2 ** 61 });
   const lines = [...names.map((key) => ({ key, value: "100" })), ...alarms].map((line) => JSON.stringify(line));
   await request(own, "/v1/functions/account/backup", { method: "PUT", body: lines.join("\n") });
   await search.fill("ü&");
@@ -289,6 +289,7 @@ test("a refused version, and a function that waits for an operator, are explaine
   for (const life of fs.readdirSync(sets)) lost.forEach(({ pod }) => fs.rmSync(path.join(sets, life, pod), { recursive: true }));
   lost.forEach(({ pid }) => process.kill(pid, "SIGKILL"));
   await page.getByText(/It waits for an operator.*quorate functions recover account/).waitFor();
+  await page.getByText("The state can't be read now").waitFor();
   await picture(page, "waiting");
   await close(page);
 });

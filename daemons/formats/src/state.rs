@@ -66,12 +66,15 @@ encoded! {
         Switch(switch: Switch) = 13,
         /// Adds a part of a module that is too large for one operation.
         Upload(part: ModulePart) = 14,
-        /// Removes the earliest alarm and calls the module with it, if its time has come.
-        Ring = 15,
+        /// Removes the earliest alarm and calls the module with it, if its time has come. Orders that are sent at once have
+        /// the number of their round, and ring no more alarms when the round has taken much fuel.
+        Ring(round: u64) = 15,
         /// Lists at most this number of alarms, from one on.
         Alarms(from: (Alarm, u32)) = 32,
         /// Adds alarms to the saved state with this [number](Staged::upload).
         StageAlarms(part: (u64, Vec<Alarm>)) = 33,
+        /// Asks for the alarms that have failed.
+        FailedAlarms = 34,
     }
 }
 
@@ -339,10 +342,12 @@ encoded! {
         Entries(entries: StateEntries) = 25,
         /// The order is malformed.
         Invalid = 26,
-        /// An alarm has rung, unless none was due.
+        /// An alarm has rung, unless none was due, or its round was over.
         Rung(rung: Option<Rung>) = 27,
         /// Some alarms.
         Alarms(alarms: Alarms) = 28,
+        /// How many alarms have failed, and the latest of them, the newest first.
+        FailedAlarms(failed: (u64, Vec<Rung>)) = 29,
     }
 }
 

@@ -66,6 +66,9 @@ function troubles({ current, next, refused, stopped }) {
   ].filter(Boolean);
 }
 
+/** A message of the platform, with what stands between backticks as code. */
+const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? el("code", {}, part) : part));
+
 class Card {
   #name;
   #badges = el("span", { class: "badges" });
@@ -75,7 +78,7 @@ class Card {
   #state;
   #log;
   #versions = new Versions();
-  #version;
+  #situation;
   /** The ids of the function's recent requests that have ended. */
   #ended;
 
@@ -105,14 +108,15 @@ class Card {
       deployed.stopped && ["refused", "stopped"],
     ];
     list(this.#badges, badges.filter(Boolean), String, ([kind, text]) => el("span", { class: "badge", "data-kind": kind }, text));
-    list(this.#troubles, troubles(deployed), String, (text) => el("p", { class: "error" }, text));
+    list(this.#troubles, troubles(deployed), String, (text) => el("p", { class: "error" }, withCode(text)));
     this.#address.hidden = !isProgram;
     setText(this.#address.firstChild, isPublic ? "Anyone can send HTTP requests to " : "HTTP requests reach it at ");
     this.#calls.show(functionsOf(deployed));
     this.#versions.show(deployed);
-    // A new version may have migrated the state.
-    if (version !== this.#version) this.doubt();
-    this.#version = version;
+    // A new version may have migrated the state, and that of a function which has stopped can't be read.
+    const situation = `${version} ${deployed.stopped}`;
+    if (situation !== this.#situation) this.doubt();
+    this.#situation = situation;
   }
 
   doubt(isAfterPause) {

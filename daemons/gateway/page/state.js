@@ -115,16 +115,20 @@ export class State {
     setText(this.#caption, all === 0 ? "It keeps nothing yet." : prefix ? `${found}; ${total} in all` : plain);
   }
 
-  #showAlarms({ count: all, alarms, can_ring: canRing }) {
-    if (all === 0) return this.#alarms.replaceChildren();
+  #showAlarms({ count: all, alarms, can_ring: canRing, failures = 0, failed = [] }) {
     // An alarm changes the state without a request to the gateway.
-    if (canRing) this.#staleAt = Math.min(this.#staleAt, alarms[0].at_ms);
-    const due = table("state", "Name", "Due");
-    const row = ({ name, at_ms }) => el("tr", {}, el("th", { scope: "row" }, name), el("td", {}, time(at_ms)));
-    due.tBodies[0].append(...alarms.slice(0, ALARMS).map(row));
-    const more = all - due.tBodies[0].rows.length;
-    this.#alarms.replaceChildren(el("h4", {}, "Alarms"), due);
-    if (more > 0) this.#alarms.append(el("p", { class: "caption" }, `and ${count(more, "later one")}`));
-    if (!canRing) this.#alarms.append(el("p", { class: "error" }, "They wait for a version that exports _alarm."));
+    if (all > 0 && canRing) this.#staleAt = Math.min(this.#staleAt, alarms[0].at_ms);
+    const part = (title, total, listed, others, ...more) => {
+      if (total === 0) return [];
+      const shown = table("state", "Name", "Due", ...more);
+      const row = ({ name, at_ms, detail }) =>
+        el("tr", {}, el("th", { scope: "row" }, name), el("td", {}, time(at_ms)), more.map(() => el("td", {}, detail)));
+      shown.tBodies[0].append(...listed.slice(0, ALARMS).map(row));
+      const rest = total - shown.tBodies[0].rows.length;
+      return [el("h4", {}, title), shown, ...(rest > 0 ? [el("p", { class: "caption" }, `and ${count(rest, others)}`)] : [])];
+    };
+    const waiting = all > 0 && !canRing ? [el("p", { class: "error" }, "They wait for a version that exports _alarm.")] : [];
+    const failing = part("Alarms that have failed", failures, failed, "earlier one", "Error");
+    this.#alarms.replaceChildren(...part("Alarms", all, alarms, "later one"), ...waiting, ...failing);
   }
 }

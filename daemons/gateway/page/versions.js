@@ -2,15 +2,19 @@
 
 import { bytes, el, list, setText, table, time } from "./dom.js";
 
-function settings({ public: isPublic, content_type, environment }) {
+/** Its settings, and the limits in which it differs from the current version. */
+function settings({ public: isPublic, content_type, environment, limits }, current) {
+  const other = Object.entries(limits).filter(([name, limit]) => limit !== current.limits[name]);
+  const own = other.map(([name, limit]) => `${name} ${name === "fuel" ? limit : bytes(limit)}`);
   const variables = environment?.variables.length && `variables ${environment.variables.join(", ")}`;
-  return [isPublic && "public", content_type, variables].filter(Boolean).join("; ");
+  return [isPublic && "public", content_type, variables, ...own].filter(Boolean).join("; ");
 }
 
-function role({ current, next, refused }, version) {
+function role({ current, next, refused }, { version, untried }) {
   if (version === current) return "current";
   if (version === next) return "next";
-  return version === refused?.version ? "refused" : "";
+  if (version === refused?.version) return "refused";
+  return untried ? "never ran" : "";
 }
 
 function row(one) {
@@ -31,10 +35,11 @@ export class Versions {
 
   /** Shows those of a function, as `/v1/functions` lists it. */
   show(deployed) {
+    const current = deployed.versions.find(({ version }) => version === deployed.current);
     const update = (row, one) => {
       const badge = row.querySelector(".badge");
-      setText(badge, (badge.dataset.kind = role(deployed, one.version)));
-      setText(row.lastChild, settings(one) || "–");
+      setText(badge, (badge.dataset.kind = role(deployed, one)));
+      setText(row.lastChild, settings(one, current) || "–");
     };
     list(this.#table.tBodies[0], deployed.versions.toReversed(), (one) => `${one.version} ${one.deployed_ms}`, row, update);
   }

@@ -411,6 +411,25 @@ pub struct AlarmPart {
     pub count: u64,
     /// Whether the current version exports `_alarm`. Otherwise, they wait for one that does.
     pub can_ring: bool,
+    /// How many alarms have failed.
+    pub failures: u64,
+    /// The latest 100 of them, the newest first; only in the first part.
+    pub failed: Vec<FailedAlarm>,
+}
+
+/// An alarm whose call has failed, and has changed nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+pub struct FailedAlarm {
+    /// Its name.
+    pub name: String,
+    /// The time to which it was set, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
+    /// The version that it called.
+    pub version: u32,
+    /// The kind of error.
+    pub kind: String,
+    /// What has happened.
+    pub detail: String,
 }
 
 /// The size of a state.

@@ -92,10 +92,10 @@ impl StateModule {
                 restore::stage(Staged { upload, ..Staged::default() }, alarms, &mut books, state),
                 Bytes::new(),
             ),
-            Order::Ring => self.ring(context, &mut books, state),
+            Order::Ring(round) => self.ring(context, round, &mut books, state),
             Order::Switch(switch) => (self.switch(context, &switch, &mut books, state), Bytes::new()),
             Order::Upload(part) => (modules::upload(&part, &books, state), Bytes::new()),
-            Order::Try(_) | Order::Status | Order::List(_) | Order::Alarms(_) => {
+            Order::Try(_) | Order::Status | Order::List(_) | Order::Alarms(_) | Order::FailedAlarms => {
                 self.look(context, &order, &books, state)
             }
         };
@@ -125,6 +125,7 @@ impl StateModule {
             Order::Status => Reply::Done(books.status()),
             Order::List(_) | Order::Alarms(_) if books.is_waiting => Reply::Closed,
             Order::List(from) => Reply::Entries(books.live.list(state, from)),
+            Order::FailedAlarms => alarms::failed(state),
             Order::Alarms(from) => self.alarms(from, books, state),
             Order::Install(_)
             | Order::Tidy
@@ -132,7 +133,7 @@ impl StateModule {
             | Order::StageAlarms(_)
             | Order::Switch(_)
             | Order::Upload(_)
-            | Order::Ring => Reply::NeedsOrder(false),
+            | Order::Ring(_) => Reply::NeedsOrder(false),
         };
         (reply, Bytes::new())
     }
@@ -145,6 +146,8 @@ impl StateModule {
 
 /// An order, if the agreed version of the service knows it.
 fn decoded(context: &Context, order: &[u8]) -> Option<Order> {
-    let is_later = |order: &Order| matches!(order, Order::Ring | Order::Alarms(_) | Order::StageAlarms(_));
+    let is_later = |order: &Order| {
+        matches!(order, Order::Ring(_) | Order::FailedAlarms | Order::Alarms(_) | Order::StageAlarms(_))
+    };
     Order::from_slice(order).filter(|order| context.version >= RULES_OF_ALARMS || !is_later(order))
 }

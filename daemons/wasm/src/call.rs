@@ -137,8 +137,11 @@ impl Module {
             Input::Bytes(bytes) => (&[][..], bytes, limits.output),
             Input::Request { variables, body } => (variables, body, limits.output),
         };
+        // Alarms have milliseconds, so with a finer clock, one that is set to now would be in the future.
+        let world =
+            World { time: world.time - if self.sets_alarms { world.time % 1_000_000 } else { 0 }, ..*world };
         let host = |around| {
-            let mut host = Host::new(self.rule, CallLimits { output, ..*limits }, *world);
+            let mut host = Host::new(self.rule, CallLimits { output, ..*limits }, world);
             for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
                 host.variables.extend_from_slice(line);
                 host.variables.push(0);

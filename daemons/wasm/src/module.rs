@@ -35,6 +35,7 @@ pub struct Module {
     /// Whether each call begins with `_initialize`.
     pub(crate) initializes: bool,
     has_alarm: bool,
+    pub(crate) sets_alarms: bool,
     exports: BTreeMap<String, Signature>,
     memory_bytes: u64,
     digest: [u8; 32],
@@ -70,7 +71,8 @@ impl Module {
         let has =
             |name| matches!(interpreter.module.get_export(name), Some(ExternType::Func(ty)) if is_bare(&ty));
         let has_alarm = has(ALARM);
-        if !has_alarm && imported(&interpreter.module).any(|import| import.name() == SET_ALARM) {
+        let sets_alarms = imported(&interpreter.module).any(|import| import.name() == SET_ALARM);
+        if sets_alarms && !has_alarm {
             return Err(ModuleError::NoAlarm);
         }
         let mut initializes = has(INITIALIZE) && !exports.contains_key(wasi::START);
@@ -90,6 +92,7 @@ impl Module {
             has_state: has_state(bytes),
             initializes,
             has_alarm,
+            sets_alarms,
             exports,
             memory_bytes: memory.map_or(0, |memory| memory.initial * PAGE_BYTES) + table_bytes,
             digest: Sha256::digest(bytes).into(),

@@ -30,7 +30,10 @@ fn with(body: &str) -> Engines {
         (wasi, "clock_time_get", "i32 i64 i32"),
         (wasi, "poll_oneoff", four),
     ];
-    let imports = imports.map(|(module, name, parameters)| import(module, name, parameters)).concat();
+    // A module that sets alarms has a coarser clock.
+    let imports = imports.into_iter().filter(|(_, name, _)| *name != "set_alarm" || body.contains(name));
+    let imports: String =
+        imports.map(|(module, name, parameters)| import(module, name, parameters)).collect();
     Engines::of(&format!(
         r#"(module {imports} (memory (export "memory") 1 30) (table 10 funcref) (data (i32.const 0) "key")
             (func $leaf (local i64 i64 i64 i64 i64 i64 i64 i64)) (func (export "_alarm")) (func $f (export "f") {body}))"#

@@ -164,6 +164,7 @@ fn with_alarms(run: &str, more: &str) -> Result<Module, ModuleError> {
             (import "quorate" "output" (func $output (param i32 i32)))
             (import "quorate" "set_alarm" (func $set (param i32 i32 i64)))
             (import "quorate" "get_alarm" (func $get (param i32 i32 i32) (result i32)))
+            (import "wasi_snapshot_preview1" "clock_time_get" (func $clock (param i32 i64 i32) (result i32)))
             (import "quorate" "delete_alarm" (func $delete (param i32 i32) (result i32)))
             (memory (export "memory") 1) (data (i32.const 0) "a\ff")
             (func (export "run") {run}) {more})"#
@@ -175,7 +176,7 @@ fn with_alarms(run: &str, more: &str) -> Result<Module, ModuleError> {
 fn a_call_sees_its_own_alarms_and_sets_none_in_the_past() {
     let run = |body: &str| {
         let module = with_alarms(body, r#"(func (export "_alarm"))"#).expect("it can be a function");
-        let world = World { time: 5_000_000_000, ..World::default() };
+        let world = World { time: 5_000_999_999, ..World::default() };
         module.call_within(&world, "run", Input::Bytes(b""), &CallLimits::default(), Surroundings::default())
     };
     let set = |length: u32, at_ms: i64| {
@@ -190,6 +191,10 @@ fn a_call_sees_its_own_alarms_and_sets_none_in_the_past() {
     }
     assert_eq!(run(&(set(1, 9000) + delete + get)).outcome, Ok(Output::Bytes(Vec::new())));
     assert!(run(delete).alarms.is_empty() && run(&(set(1, 9000) + "unreachable")).alarms.is_empty());
+    let now = run(
+        "(drop (call $clock (i32.const 0) (i64.const 0) (i32.const 8))) (call $output (i32.const 8) (i32.const 8))",
+    );
+    assert_eq!(now.outcome, Ok(Output::Bytes(5_000_000_000_u64.to_le_bytes().into())));
     for length in [0, 2, 1001] {
         assert!(
             matches!(run(&set(length, 9000)).outcome, Err(CallError::Failed(why)) if why.contains("UTF-8"))

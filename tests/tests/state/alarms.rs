@@ -65,6 +65,11 @@ async fn an_alarm_rings_once_also_after_the_sudden_end_of_all_processes() {
     process::signal(platform.supervisor(), Signal::KILL);
     let platform = Platform::up_on(platform.gone().await.0, NONE).await;
     await_rung(&platform, &["a".into(), "b".into()], 1).await;
+    let shown = platform.data.answer(&["state", "clock"]).await;
+    assert!(
+        shown.lines().last().is_some_and(|line| line.starts_with("no ") && line.contains("trapped")),
+        "{shown}"
+    );
     platform.stop().await;
 }
 

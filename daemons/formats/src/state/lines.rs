@@ -75,7 +75,8 @@ impl Line {
             return Some(Self::Entry(key, value));
         }
         let AlarmLine { alarm: name, at_ms } = serde_json::from_slice(text).ok()?;
-        Some(Self::Alarm(Alarm { name, at_ms }))
+        // Functions see the time as a signed number.
+        i64::try_from(at_ms).is_ok().then_some(Self::Alarm(Alarm { name, at_ms }))
     }
 
     /// The line, with its end.
@@ -113,7 +114,10 @@ pub fn read_lines(mut input: impl BufRead, mut each: impl FnMut(Line) -> io::Res
         if text.trim_ascii().is_empty() {
             continue;
         }
-        let wrong = || format!("line {number} is no entry such as {{\"key\": \"ada\", \"value\": \"70\"}}");
+        let wrong = || {
+            let (entry, alarm) = (r#"{"key": "ada", "value": "70"}"#, r#"{"alarm": "a", "at_ms": 0}"#);
+            format!("line {number} is no entry such as {entry}, nor an alarm such as {alarm}")
+        };
         let parsed = Line::parse(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, wrong()))?;
         each(parsed).map_err(|error| io::Error::new(error.kind(), format!("line {number}: {error}")))?;
     }

@@ -46,9 +46,10 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         Order::Stage(Staged { upload: 26, entries: entries.clone(), answers: vec![(id, kept)] }),
         Order::Switch(Switch { upload: 27, origin: Some(origin), is_forced: false }),
         Order::Upload(ModulePart { module: [31; 32], index: 32, bytes: "p".into() }),
-        Order::Ring,
+        Order::Ring(40),
         Order::Alarms((alarm.clone(), 34)),
         Order::StageAlarms((35, vec![alarm.clone()])),
+        Order::FailedAlarms,
     ];
     let replies = vec![
         Reply::Answered(Answered { fate, head: Some(head), answer: answer.clone() }),
@@ -69,6 +70,7 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
             error: Some("e".into()),
         })),
         Reply::Alarms(Alarms { count: 38, can_ring: true, time_ms: 39, listed: vec![alarm] }),
+        Reply::FailedAlarms((41, Vec::new())),
     ];
     (orders, replies)
 }

@@ -1,7 +1,7 @@
 //! The state of modules that keep one: the routes that read it, and the change to another version.
 
 use super::requests::unknown;
-use crate::api::{Alarm, AlarmPart, Problem, StateEntry, StatePart, StateSize};
+use crate::api::{Alarm, AlarmPart, FailedAlarm, Problem, StateEntry, StatePart, StateSize};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
@@ -15,7 +15,7 @@ use quorate_formats::{
     encoding::Encoded,
     function::Function,
     hex,
-    state::{ALARMS_LISTED_MAX, Alarms, Code, Install, Order, Release, Reply, StateEntries},
+    state::{ALARMS_LISTED_MAX, Alarms, Code, Install, Order, Release, Reply, Rung, StateEntries},
 };
 use quorate_process::retry::AGAIN;
 use quorate_records::{
@@ -24,6 +24,7 @@ use quorate_records::{
     states::{newest_set, within},
 };
 use quorate_transport::proto::ScaleRequest;
+use quorate_wasm::CallError;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -101,6 +102,7 @@ pub(super) async fn alarms(
     Query(AlarmOptions { from }): Query<AlarmOptions>,
 ) -> Result<Json<AlarmPart>, Problem> {
     let (deployed, function) = gateway.state_of(&name).await?;
+    let is_first = from.is_none();
     let from = from.map_or(Some(Alarm::default()), |from| Alarm::from_slice(&hex::decode(&from)?));
     let from = from.ok_or_else(|| MALFORMED_QUERY.with("`from` is no `next` of an answer"))?;
     let (Reply::Alarms(Alarms { count, can_ring, listed: mut alarms, .. }), _) =
@@ -110,7 +112,18 @@ pub(super) async fn alarms(
     };
     let is_full = alarms.len() == ALARMS_LISTED_MAX as usize;
     let next = alarms.pop_if(|_| is_full).map(|next| hex::encode(&next.to_bytes()));
-    Ok(Json(AlarmPart { alarms, next, count, can_ring }))
+    let (Reply::FailedAlarms((failures, failed)), _) =
+        gateway.ask(&deployed, function, &Order::FailedAlarms).await?
+    else {
+        return Err(UNAVAILABLE.with("the replicas have no state yet"));
+    };
+    let failed = failed.into_iter().filter(|_| is_first).filter_map(failure).collect();
+    Ok(Json(AlarmPart { alarms, next, count, can_ring, failures, failed }))
+}
+
+fn failure(Rung { alarm: Alarm { name, at_ms }, version, error, .. }: Rung) -> Option<FailedAlarm> {
+    let error = CallError::from_bytes(&error?)?;
+    Some(FailedAlarm { name, at_ms, version, kind: error.as_str().into(), detail: error.to_string() })
 }
 
 fn part(listed: StateEntries, prefix: &[u8]) -> StatePart {

@@ -3,19 +3,54 @@
 //! One operation removes an alarm and calls the module with it, so both happen or neither does. The order names no alarm, and the
 //! agreed time decides, so it can be sent too early and too often.
 
-use super::{StateModule, books::Books};
+use super::{
+    StateModule,
+    books::{Books, FAILED, ROUND},
+};
 use crate::call::{Effects, limits_of};
 use bytes::Bytes;
-use quorate_formats::state::{ALARMS_LISTED_MAX, Alarm, Alarms, Release, Reply, Rung, STATE_BYTES_MAX};
+use quorate_formats::{
+    encoding::Encoded,
+    state::{ALARMS_LISTED_MAX, Alarm, Alarms, Release, Reply, Rung, STATE_BYTES_MAX},
+};
 use quorate_pbft::{Context, State};
 use quorate_wasm::{CallError, Module, Surroundings, World};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
+/// After this much fuel, a round rings no more alarms, so calls wait for hardly more than one slow alarm.
+const ROUND_FUEL: u64 = 10_000_000;
+/// How many failures are kept. Logs can be lost, and no caller hears of these.
+const FAILURES_KEPT: u64 = 100;
+
+pub(super) fn failed(state: &State) -> Reply {
+    let latest = FAILED.range(state, ..).rev().filter_map(|kept| Rung::from_slice(&kept.value()));
+    Reply::FailedAlarms((failures(state), latest.collect()))
+}
+
+fn failures(state: &State) -> u64 {
+    FAILED.range(state, ..).next_back().and_then(|last| u64::from_slice(last.key())).unwrap_or(0)
+}
+
+fn keep_failure(rung: &Rung, state: &mut State) {
+    let number = failures(state) + 1;
+    FAILED.insert(state, &number.to_bytes(), &rung.to_bytes());
+    FAILED.remove(state, &number.saturating_sub(FAILURES_KEPT).to_bytes());
+}
+
 impl StateModule {
-    pub(super) fn ring(&self, context: &Context, books: &mut Books, state: &mut State) -> (Reply, Bytes) {
+    pub(super) fn ring(
+        &self,
+        context: &Context,
+        round: u64,
+        books: &mut Books,
+        state: &mut State,
+    ) -> (Reply, Bytes) {
         let earliest = books.live.alarms().from(&Alarm::default(), state).next();
-        let due = earliest.filter(|alarm| alarm.at_ms <= books.time_ms);
+        let fuel = <(u64, u64)>::from_slice(state.page(ROUND))
+            .filter(|(last, _)| *last == round)
+            .map_or(0, |(_, fuel)| fuel);
+        let due = earliest.filter(|alarm| alarm.at_ms <= books.time_ms && fuel < ROUND_FUEL);
         let (Some(alarm), Some((release, module))) = (due, self.ringer(books, state)) else {
             return (Reply::Rung(None), Bytes::new());
         };
@@ -33,11 +68,15 @@ impl StateModule {
         let _place = self.room.enter_ordered(&release.code.limits);
         let world = World { time: context.time, seed };
         let called = module.ring(&world, &alarm.name, &limits_of(&release.code.limits), around);
+        state.write(ROUND, &(round, fuel + called.fuel).to_bytes());
         let has_room = books.live.apply(&Effects { entries: called.changes, alarms: called.alarms }, state);
         let error =
             called.outcome.err().or((!has_room).then_some(CallError::StateFull { limit: STATE_BYTES_MAX }));
         let error = error.map(|error| error.to_bytes().into());
         let rung = Rung { alarm, request: request.into_bytes(), version: release.version, error };
+        if rung.error.is_some() {
+            keep_failure(&rung, state);
+        }
         (Reply::Rung(Some(rung)), called.log.into())
     }
 

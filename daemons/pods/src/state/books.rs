@@ -33,6 +33,10 @@ pub(super) const PAST: SortedMap = SortedMap::new(1 << 29..(1 << 29) + (1 << 20)
 pub(super) const WRITERS: SortedMap = SortedMap::new((1 << 29) + (1 << 20)..(1 << 29) + (2 << 20));
 /// The parts of modules that were uploaded, by digest and place.
 pub(super) const PARTS: SortedMap = SortedMap::new((1 << 29) + (2 << 20)..(1 << 29) + (3 << 20));
+/// The latest alarms that have failed, by their number.
+pub(super) const FAILED: SortedMap = SortedMap::new((1 << 29) + (3 << 20)..(1 << 29) + (4 << 20));
+/// The page with the last round of alarms, and the fuel that it has taken.
+pub(super) const ROUND: u64 = (1 << 29) + (4 << 20);
 
 /// The maps of a side.
 #[derive(Clone, Copy)]

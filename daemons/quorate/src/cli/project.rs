@@ -205,7 +205,11 @@ impl Project {
         let _former = Aside::put(&path);
         // Standard input may have secrets, and standard output is for results.
         self.run(command, &[], Stdio::null(), io::stderr().into()).await?;
-        if path.exists() { read_module(&path) } else { Err(ProjectError::NoModule { path }.into()) }
+        if path.exists() {
+            read_module(&path)
+        } else {
+            Err(ProjectError::NoModule { path: path.clone() }.into())
+        }
     }
 
     /// Waits until no other command builds the project.

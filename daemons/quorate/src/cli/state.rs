@@ -11,7 +11,7 @@ use super::{
 use clap::Args;
 use quorate_formats::state::Line;
 use quorate_gateway::{
-    api::{Alarm, AlarmPart, StateEntry},
+    api::{Alarm, AlarmPart, FailedAlarm, StateEntry},
     client::Client,
 };
 use std::io::{self, Write};
@@ -50,6 +50,8 @@ impl State {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
         let prefix = self.key.as_deref().or(self.prefix.as_deref()).unwrap_or_default();
+        let is_export = global.json && prefix.is_empty() && self.key.is_none();
+        let before = if is_export { Some(platform.client().alarms(&self.name, None).await?) } else { None };
         let (mut from, mut rows) = (None, Vec::new());
         loop {
             let part = platform.client().state(&self.name, prefix, from.as_deref()).await?;
@@ -77,34 +79,57 @@ impl State {
                     print(&table(["KEY", "VALUE"], &rows))?;
                     eprintln!("{} of {} entries, {} bytes in all", rows.len(), part.count, part.bytes);
                 }
-                return if prefix.is_empty() { self.alarms(platform.client(), global).await } else { Ok(()) };
+                return if prefix.is_empty() { self.alarms(platform.client(), before).await } else { Ok(()) };
             }
         }
     }
 
-    async fn alarms(&self, client: &mut Client, global: &GlobalOptions) -> Result<(), Failure> {
+    /// Prints the alarms. In an export, `before` has the first of them as they were before the entries were read.
+    async fn alarms(&self, client: &mut Client, before: Option<AlarmPart>) -> Result<(), Failure> {
         let mut part = client.alarms(&self.name, None).await?;
-        if !global.json {
-            return show_alarms(&part);
-        }
+        let Some(before) = before else { return show_alarms(&part).and_then(|()| show_failed(&part)) };
         loop {
             let lines: String = part.alarms.into_iter().map(|alarm| Line::Alarm(alarm).into_json()).collect();
             io::stdout().lock().write_all(lines.as_bytes()).map_err(Failure::Output)?;
-            let Some(from) = part.next else { return Ok(()) };
+            let Some(from) = part.next else { break };
             part = client.alarms(&self.name, Some(&from)).await?;
         }
+        if client.alarms(&self.name, None).await? != before {
+            eprintln!(
+                "warning: alarms have rung or changed meanwhile, so some may be missing together with their effects; `quorate \
+                 functions save` saves one moment"
+            );
+        }
+        Ok(())
     }
+}
+
+/// A date, or the number if it is beyond the calendar.
+fn when(at_ms: u64) -> String {
+    Some(time(at_ms)).filter(|date| !date.is_empty()).unwrap_or_else(|| format!("{at_ms} ms after 1970"))
 }
 
 fn show_alarms(AlarmPart { alarms, count, can_ring, .. }: &AlarmPart) -> Result<(), Failure> {
     if alarms.is_empty() {
         return Ok(());
     }
-    let row = |Alarm { name, at_ms }: &Alarm| [cell(name), time(*at_ms)];
+    let row = |Alarm { name, at_ms }: &Alarm| [cell(name), when(*at_ms)];
     let rows: Vec<_> = alarms.iter().take(ALARMS_SHOWN).map(row).collect();
     print(&format!("\n{}", table(["ALARM", "RINGS AT"], &rows)))?;
     let waiting = if *can_ring { "" } else { ", which wait for a version that exports `_alarm`" };
     eprintln!("{} of {count} alarms{waiting}", rows.len());
+    Ok(())
+}
+
+fn show_failed(AlarmPart { failed, failures, .. }: &AlarmPart) -> Result<(), Failure> {
+    if failed.is_empty() {
+        return Ok(());
+    }
+    let row =
+        |FailedAlarm { name, at_ms, detail, .. }: &FailedAlarm| [cell(name), when(*at_ms), cell(detail)];
+    let rows: Vec<_> = failed.iter().take(ALARMS_SHOWN).map(row).collect();
+    print(&format!("\n{}", table(["FAILED ALARM", "WAS DUE AT", "ERROR"], &rows)))?;
+    eprintln!("the latest {} of {failures} alarms that have failed", rows.len());
     Ok(())
 }
 

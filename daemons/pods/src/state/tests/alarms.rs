@@ -45,7 +45,9 @@ impl Replica {
 
     fn ring_at(&mut self, seconds: u64) -> Option<Rung> {
         self.context.time = self.context.time.max(seconds * SECOND_NS);
-        let Reply::Rung(rung) = self.execute(&Order::Ring) else { panic!("it knows alarms") };
+        let Reply::Rung(rung) = self.execute(&Order::Ring(self.context.sequence.0)) else {
+            panic!("it knows alarms")
+        };
         rung
     }
 
@@ -127,9 +129,31 @@ fn a_restore_replaces_the_alarms_and_leaves_nothing_of_the_former_ones() {
 fn version_1_of_the_service_refuses_what_its_builds_lack() {
     let mut replica = Replica::new(&counter(""));
     let before = replica.state.page(0).to_vec();
-    for order in [Order::Ring, Order::Alarms((Alarm::default(), 1)), Order::StageAlarms((1, Vec::new()))] {
+    for order in [
+        Order::Ring(1),
+        Order::FailedAlarms,
+        Order::Alarms((Alarm::default(), 1)),
+        Order::StageAlarms((1, Vec::new())),
+    ] {
         assert_eq!((replica.read(&order), replica.execute(&order)), (Reply::Invalid, Reply::Invalid));
     }
     assert_eq!(replica.state.page(0), before);
     assert_eq!(replica.install(2, &clock(""), false), Some(Refusal::Unusable));
+}
+
+#[test]
+fn a_round_ends_with_a_slow_alarm_and_the_latest_failures_are_kept() {
+    let mut replica = Replica::with_alarms("(loop (br 0))");
+    replica.context.time = 9 * SECOND_NS;
+    let has_rung = [1, 1, 2].map(|round| replica.execute(&Order::Ring(round)) != Reply::Rung(None));
+    assert_eq!(has_rung, [true, false, true]);
+    replica.install(2, &clock("unreachable"), false);
+    for node in 2..62 {
+        replica.call(node, "set");
+        while replica.ring_at(9).is_some() {}
+    }
+    let Reply::FailedAlarms((count, latest)) = replica.read(&Order::FailedAlarms) else {
+        panic!("it knows alarms")
+    };
+    assert_eq!((count, latest.len(), &*latest[0].alarm.name), (122, 100, "b"));
 }

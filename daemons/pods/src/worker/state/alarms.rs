@@ -17,7 +17,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-/// How many alarms are rung at once, so that they share a batch. Calls wait for that many at most.
+/// How many alarms are rung at once, so that they share a batch.
 const AT_ONCE: u32 = 16;
 /// The pause between two looks at the alarms, unless some have rung.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -56,13 +56,15 @@ impl Keepers {
                         continue;
                     }
                 };
-            let now = SystemTime::now()
-                .duration_since(SystemTime::UNIX_EPOCH)
-                .unwrap_or_default()
-                .max(Duration::from_millis(time_ms));
-            let wait = |alarm: &Alarm| Duration::from_millis(alarm.at_ms).saturating_sub(now);
-            let due = earliest.iter().filter(|alarm| wait(alarm).is_zero());
-            if join_all(due.map(|_| self.ring()).collect::<Vec<_>>()).await.contains(&true) {
+            let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+            // If the agreed time is ahead of the clocks, it stands still until they have reached it.
+            let wait = |alarm: &Alarm| match alarm.at_ms > time_ms {
+                true => Duration::from_millis(alarm.at_ms).saturating_sub(now),
+                false => Duration::ZERO,
+            };
+            let (due, round) =
+                (earliest.iter().filter(|alarm| wait(alarm).is_zero()), Uuid::now_v7().as_u64_pair().1);
+            if join_all(due.map(|_| self.ring(round)).collect::<Vec<_>>()).await.contains(&true) {
                 continue;
             }
             // Clocks can be set meanwhile, and a call that a former worker has submitted can set an alarm.
@@ -77,9 +79,9 @@ impl Keepers {
     }
 
     /// Whether an alarm has rung.
-    async fn ring(&self) -> bool {
+    async fn ring(&self, round: u64) -> bool {
         let in_flight = self.calls.read().await;
-        let replied = self.submit(Order::Ring.to_bytes(), Options::default(), PATIENCE).await;
+        let replied = self.submit(Order::Ring(round).to_bytes(), Options::default(), PATIENCE).await;
         drop(in_flight);
         let Ok((Reply::Rung(Some(rung)), _, log)) = replied else { return false };
         if let Some(log) = logged(rung, &log) {

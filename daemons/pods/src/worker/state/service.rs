@@ -41,7 +41,7 @@ impl States for StatesService {
                     .with_module(install, async |install| self.0.order(&Order::Try(install), false).await)
                     .await
             }
-            Some(order @ (Order::Status | Order::List(_) | Order::Alarms(_))) => {
+            Some(order @ (Order::Status | Order::List(_) | Order::Alarms(_) | Order::FailedAlarms)) => {
                 self.0.order(&order, true).await
             }
             _ => return Err(Status::invalid_argument("this order would change the state")),
