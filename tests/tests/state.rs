@@ -149,3 +149,13 @@ async fn a_backup_has_the_state_with_every_answered_call() {
     assert_eq!(call(&platform, "balance", "bank").await, (200, (left - 5).to_string()));
     platform.stop().await;
 }
+
+#[tokio::test]
+async fn decisions_about_a_function_are_found_by_its_name() {
+    let platform = counter::up(NONE, &["counter"]).await;
+    eventually("a decision", || async {
+        platform.data.answer(&["scale", "counter"]).await.starts_with("TIME").then_some(())
+    })
+    .await;
+    platform.stop().await;
+}

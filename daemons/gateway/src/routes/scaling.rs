@@ -3,7 +3,7 @@
 use crate::api::{Problem, ScalingStatus};
 use crate::{entries::parsed, extract::Query, gateway::Gateway};
 use axum::{Json, extract::State};
-use quorate_records::set::SCALING;
+use quorate_records::{deployed, set::SCALING};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -44,5 +44,8 @@ pub(super) async fn scaling_history(
     State(gateway): State<Arc<Gateway>>,
     Query(of): Query<Of>,
 ) -> Json<Vec<ScalingStatus>> {
-    Json(gateway.scaling_history.of(&of.function))
+    // The autoscaler knows a deployed function by the name of its worker sets.
+    let deployed = deployed::find(gateway.engine.store(), &of.function).await.ok().flatten();
+    let sets = deployed.and_then(|deployed| deployed.function());
+    Json(gateway.scaling_history.of(sets.as_ref().map_or(&of.function, |sets| sets.name())))
 }
