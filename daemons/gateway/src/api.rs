@@ -400,7 +400,7 @@ pub struct Amendment {
 }
 
 /// Some alarms of a module's state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct AlarmPart {
     /// The alarms, the earliest first.
     pub alarms: Vec<Alarm>,

@@ -12,7 +12,7 @@ use clap::Args;
 use quorate_formats::state::Line;
 use quorate_gateway::{
     api::{Alarm, AlarmPart, FailedAlarm, StateEntry},
-    client::Client,
+    client::{Client, ClientError},
 };
 use std::io::{self, Write};
 
@@ -51,7 +51,7 @@ impl State {
         let mut platform = Platform::find(&self.at).await?;
         let prefix = self.key.as_deref().or(self.prefix.as_deref()).unwrap_or_default();
         let is_export = global.json && prefix.is_empty() && self.key.is_none();
-        let before = if is_export { Some(platform.client().alarms(&self.name, None).await?) } else { None };
+        let before = if is_export { Some(self.first_alarms(platform.client()).await?) } else { None };
         let (mut from, mut rows) = (None, Vec::new());
         loop {
             let part = platform.client().state(&self.name, prefix, from.as_deref()).await?;
@@ -84,9 +84,17 @@ impl State {
         }
     }
 
+    async fn first_alarms(&self, client: &mut Client) -> Result<AlarmPart, ClientError> {
+        match client.alarms(&self.name, None).await {
+            // A platform of an earlier release has no alarms, and no route for them.
+            Err(ClientError::Problem(problem)) if problem.status == 404 => Ok(AlarmPart::default()),
+            answered => answered,
+        }
+    }
+
     /// Prints the alarms. In an export, `before` has the first of them as they were before the entries were read.
     async fn alarms(&self, client: &mut Client, before: Option<AlarmPart>) -> Result<(), Failure> {
-        let mut part = client.alarms(&self.name, None).await?;
+        let mut part = self.first_alarms(client).await?;
         let Some(before) = before else { return show_alarms(&part).and_then(|()| show_failed(&part)) };
         loop {
             let lines: String = part.alarms.into_iter().map(|alarm| Line::Alarm(alarm).into_json()).collect();
@@ -94,7 +102,7 @@ impl State {
             let Some(from) = part.next else { break };
             part = client.alarms(&self.name, Some(&from)).await?;
         }
-        if client.alarms(&self.name, None).await? != before {
+        if self.first_alarms(client).await? != before {
             eprintln!(
                 "warning: alarms have rung or changed meanwhile, so some may be missing together with their effects; `quorate \
                  functions save` saves one moment"
