@@ -154,7 +154,8 @@ impl Client {
     }
 
     async fn delete(&mut self, path: &str) -> Result<(), ClientError> {
-        let (status, body) = self.send(Method::DELETE, path, &[], Bytes::new(), GRACE).await?;
+        // The gateway deletes up to 128 MiB of modules in parts.
+        let (status, body) = self.send(Method::DELETE, path, &[], Bytes::new(), WAIT * 4).await?;
         if status.is_success() {
             return Ok(());
         }
