@@ -83,8 +83,7 @@ impl ConfigOptions {
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Platform")]
 pub(crate) struct PlatformOptions {
-    /// URL of the platform's gateway; without it, the platform that `quorate up` runs on the same data
-    /// folder.
+    /// URL of the platform's gateway; without it, the platform that `quorate up` or `quorate dev` runs.
     #[arg(long, value_name = "URL", env = "QUORATE_URL", hide_env_values = true)]
     url: Option<String>,
     /// CA certificates to trust for an https:// gateway (PEM); without it, those of the system.
