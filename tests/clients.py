@@ -109,11 +109,14 @@ def call_all(client):
     call("deploy", body=(ROOT / "examples/functions/rust/words.wasm").read_bytes(), name="words", status=201)
     assert call("post_to_program", "words", body=b"a b", status=502)["kind"] == "malformed-answer"
     assert call("get_from_program", "words", prefer="respond-async", status=202)["status"] == "accepted"
+    amendment = {"public": True, "environment": {"MODE": "live", "FORMER": None}}
+    amended = call("amend", "words", body=("Amendment", amendment), status=201)
+    assert [change["setting"] for change in amended["changed"]] == ["public", "variables"]
     call("remove", "words", status=204)
 
     account = (ROOT / "examples/functions/c/account.wasm").read_bytes()
     call("deploy", body=account, name="account", status=201)
-    assert call("state", "account")["count"] == 0
+    assert call("state", "account")["count"] == 0 and call("alarms", "account")["count"] == 0
     assert call("restore", "account", body=b'{"key": "ada", "value": "7"}')["size"]["count"] == 1
     assert call("restore", "account", body=bytes(call("save", "account")))["size"]["count"] == 1
     call("remove", "account", delete_state=True, status=204)
@@ -122,6 +125,7 @@ def call_all(client):
     assert any(process["daemon"] == "gateway" for process in call("status"))
     assert any(queue["queue"] == "inbound" for queue in call("queues"))
     assert isinstance(call("scaling"), list) and isinstance(call("scaling_history", **{"function": "add"}), list) and isinstance(call("faults"), list)
+    assert call("recent_requests")["ended"] > 0 and call("token")["name"] == "clients"
     call("proof", uuid.uuid4(), status=404)
     assert call("dead_letters", "inbound") == [] and call("redrive", "inbound") == {"messages": 0}
     assert "quorate_http_requests_total" in call("metrics")
