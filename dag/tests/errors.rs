@@ -88,7 +88,8 @@ fn all_kinds_have_a_message_and_a_position() {
         ),
         (
             ErrorKind::UnknownFunction { name: "名".into() },
-            "there is no function `名`; the functions are min, max, abs, floor, ceil and round".into(),
+            "there is no function `名`; the built-in functions are min, max, abs, floor, ceil and round"
+                .into(),
             "名",
         ),
         (
