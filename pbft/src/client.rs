@@ -272,12 +272,13 @@ impl Client {
         configuration: Configuration,
         me: ClientId,
         incarnation: Incarnation,
-        keychain: Keychain,
+        mut keychain: Keychain,
         settings: ClientSettings,
     ) -> Self {
         configuration.validate().expect("the caller validates its configuration");
         assert_eq!(keychain.me(), Principal::Client(me), "the keychain is this client's");
         let group = Group::new(&configuration);
+        keychain.set_voters(group.n());
         Self {
             decided: Decided::default(),
             ordered_latency: Latency::default(),
@@ -405,6 +406,7 @@ impl Client {
         };
         let message = message.into_received();
         match (message.sender, message.body) {
+            (Principal::Replica(from), _) if !self.group.has(from) => self.ignored += 1,
             (Principal::Replica(from), Message::Reply(reply)) if self.is_ours(reply.client) => {
                 if reply.answers.is_empty() && reply.incarnation == self.incarnation {
                     self.on_remark(from, &message.bytes);

@@ -84,13 +84,15 @@ pub struct Configuration {
     pub number: u64,
     /// The batch after which it is in force: 0 for the genesis, a checkpoint for later ones.
     pub start: Sequence,
-    /// The number of faulty replicas that the group tolerates. The group has `3f + 1` replicas.
+    /// The number of faulty replicas that the group tolerates. `3f + 1` replicas vote.
     pub f: u32,
-    /// The replicas' keys; a [`ReplicaId`] is an index into them.
+    /// The replicas' keys; a [`ReplicaId`] is an index into them. While a group changes its size, the keys of
+    /// [learners](crate::membership#learners) follow those of the `3f + 1` voters.
     pub replicas: Vec<PublicKey>,
     /// The registered clients' keys; a [`ClientId`] is an index into them.
     pub clients: Vec<PublicKey>,
-    /// The key of the operator, who may replace replicas. Without it, the members can never change.
+    /// The key of the operator, who may change the members. With [`PublicKey::NOBODY`], the service
+    /// [permits](crate::Service::permits) changes instead. With `None`, the members can never change.
     pub operator: Option<PublicKey>,
     /// The digest algorithm of the group.
     pub digest: DigestAlgorithm,
@@ -214,7 +216,8 @@ impl Configuration {
         if self.f == 0 || 3 * u64::from(self.f) + 1 > u64::from(REPLICAS_MAX) {
             return Err(InvalidConfiguration::Faults { f: self.f });
         }
-        if self.replicas.len() as u64 != 3 * u64::from(self.f) + 1 {
+        let most = if self.number == 0 { self.n() } else { REPLICAS_MAX };
+        if !(self.n() as usize..=most as usize).contains(&self.replicas.len()) {
             return Err(InvalidConfiguration::ReplicaCount { f: self.f, count: self.replicas.len() });
         }
         if self.clients.len() > CLIENTS_MAX {
@@ -265,10 +268,22 @@ impl Configuration {
         most + (4 << 20)
     }
 
-    /// The number of replicas, `3f + 1`.
+    /// The number of replicas that vote, `3f + 1`.
     #[must_use]
     pub fn n(&self) -> u32 {
         3 * self.f + 1
+    }
+
+    /// The keys of the replicas that vote: all except learners.
+    #[must_use]
+    pub fn voters(&self) -> &[PublicKey] {
+        &self.replicas[..self.replicas.len().min(self.n() as usize)]
+    }
+
+    /// The indices whose replicas are not the same in `other`, or exist in only one of the two.
+    pub(crate) fn other_replicas(&self, other: &Self) -> Voters {
+        let differs = |id: &ReplicaId| self.replicas.get(id.index()) != other.replicas.get(id.index());
+        (0..REPLICAS_MAX).map(ReplicaId).filter(differs).collect()
     }
 
     /// The scope of all digests, MACs and signatures of this group under this configuration.
@@ -432,6 +447,8 @@ pub(crate) fn quorum_of(n: usize) -> usize {
 #[derive(Clone, Debug)]
 pub struct Group {
     f: u32,
+    /// The number of voters and learners.
+    members: u32,
     primaries: Vec<ReplicaId>,
 }
 
@@ -454,10 +471,11 @@ impl Group {
                 primaries.swap(last, usize::try_from(pick).expect("at most `last`"));
             }
         }
-        Self { f: configuration.f, primaries }
+        let members = u32::try_from(configuration.replicas.len()).unwrap_or(REPLICAS_MAX);
+        Self { f: configuration.f, members, primaries }
     }
 
-    /// The number of replicas, `3f + 1`.
+    /// The number of replicas that vote, `3f + 1`.
     #[must_use]
     pub fn n(&self) -> u32 {
         3 * self.f + 1
@@ -494,15 +512,25 @@ impl Group {
         self.primaries[usize::try_from(index).expect("below the number of replicas")]
     }
 
-    /// Whether the group has this replica.
+    /// Whether this replica votes in the group.
     #[must_use]
     pub fn has(&self, replica: ReplicaId) -> bool {
         replica.0 < self.n()
     }
 
-    /// All replicas, in the order of their indices.
+    /// All replicas that vote, in the order of their indices.
     pub fn replicas(&self) -> impl Iterator<Item = ReplicaId> + use<> {
         (0..self.n()).map(ReplicaId)
+    }
+
+    /// The replicas that vote, followed by the [learners](crate::membership#learners).
+    pub fn members(&self) -> impl ExactSizeIterator<Item = ReplicaId> + use<> {
+        (0..self.members).map(ReplicaId)
+    }
+
+    /// Whether this replica is a voter or a learner.
+    pub(crate) fn knows(&self, replica: ReplicaId) -> bool {
+        replica.0 < self.members
     }
 }
 

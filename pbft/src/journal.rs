@@ -33,7 +33,9 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use thiserror::Error;
 
 #[cfg(feature = "file-journal")]
-pub use self::file::{Journal, JournalFailed, JournalSetup, Opened, PageFolder, SyncPolicy, create_journal};
+pub use self::file::{
+    Journal, JournalFailed, JournalSetup, Opened, PageFolder, SyncPolicy, cached_state, create_journal,
+};
 pub use self::pages::{PageAction, PageFile, PageFiles, PageStore, StateCopy};
 use crate::{
     crypto::Digest,

@@ -1,6 +1,6 @@
-//! Changes the keys of a group while it runs: the operator's order, the proof that the group executed it, and
-//! the chain of these proofs from the genesis. An order replaces replicas, or adds, replaces and removes
-//! clients.
+//! Changes a group while it runs: the order, the proof that the group executed it, and the chain of these proofs.
+//! A [`Roster`] names all members that the group shall have, and creates the orders that lead there. They replace
+//! replicas, change their number and f, and add, replace and remove clients.
 //!
 //! A replica that has lost its disk could vote twice if it restarted with its old key. Instead, the operator
 //! signs a [`Reconfigure`], which gives the replica's index to another key, and any client submits it like a
@@ -22,7 +22,49 @@
 //! A client's new key begins without the operations and incarnations of the former one. A thief could have
 //! used the highest incarnation, which would lock out the owner for good.
 //!
-//! The paper does not cover this; the rule for the boundary comes from Lamport, Malkhi & Zhou, *Reconfiguring
+//! # Learners
+//!
+//! A *learner* is a replica with an index above those of the 3f+1 voters. It fetches the state, follows the committed
+//! batches and serves the state to others, but it neither votes nor answers clients, and its signatures prove nothing.
+//! So any number of learners may be slow or lie. Only learners are added and removed, and a group changes its size in
+//! two orders:
+//!
+//! | | first order | wait until | second order |
+//! | --- | --- | --- | --- |
+//! | 4 → 7 | adds three learners | they are [ready](crate::Readiness::Ready) | sets f = 2, so they vote |
+//! | 7 → 4 | sets f = 1, so the highest three become learners | | removes them |
+//!
+//! The group works with its four voters while the newcomers fetch the state. When it shrinks, the replicas that leave
+//! may be the only correct ones with the state at the boundary. They serve it until the second order takes effect,
+//! which needs a quorum of the four. Before it shrinks to a smaller f, at most that many of the replicas that stay may
+//! be faulty.
+//!
+//! # Who may order
+//!
+//! The genesis decides. With an operator's key, the operator signs each order. With [`PublicKey::NOBODY`] in its
+//! place, any client can submit an order, and the service [permits](crate::Service::permits) or refuses it from its own
+//! state. No key can then change the group alone. But a succession rests on the 2f+1 signatures only, so whoever
+//! collects 2f+1 keys of one former configuration can invent its successor for a client that knows no later one.
+//!
+//! # Renewal
+//!
+//! To *renew* a replica is to replace it by a process with a new key, whether it is faulty or not (proactive recovery,
+//! TOCS 5). A thief loses the key, and the newcomer checks every page against the state that 2f+1 replicas signed. The
+//! former replica's pages can serve as a cache ([`Replica::start`](crate::Replica::start)), so that only those which
+//! differ are fetched. Renew one replica at a time, a missing one first, and the next when it is ready.
+//!
+//! If each replica is renewed within some time, any number of them may fail over the years, as long as no configuration
+//! has more than f faulty ones. A stolen key counts against every configuration that has it. So with a thief who takes
+//! at most f replicas in any *window* of twice that time:
+//!
+//! * A client that knows a configuration from the last half of the window accepts no wrong answer.
+//! * A client with an older configuration can be deceived once the thief has 2f+1 of its keys. Store the
+//!   successions that a client reports, and give one that was away for long a recent configuration from a source that
+//!   you trust ([`Chain::trusting`]).
+//! * The same holds for receipts and backups: one proves something if it was checked, or stored out of the thief's
+//!   reach, before 2f+1 keys of its configuration were stolen. Delete the private keys of former members.
+//!
+//! The paper changes no members, and keeps the keys in a secure coprocessor. The rule for the boundary comes from Lamport, Malkhi & Zhou, *Reconfiguring
 //! a State Machine*, SIGACT News 41(1), 2010 (there, R-alpha), with alpha = L.
 
 use std::sync::Arc;
@@ -31,11 +73,16 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use thiserror::Error;
 
 pub use crate::message::succession::{CLIENTS_PER_ORDER_MAX, Reconfigure, ReconfigureRefused, Succession};
+use crate::message::succession::{REPLICAS_PER_ORDER_MAX, SETS_F};
 use crate::{
     crypto::{Digest, Domain, Identity, Kind, PublicKey, Signature},
     group::{CLIENTS_MAX, ClientId, Configuration, ReplicaId, Sequence},
     message::{Certificate, Signatures, boundary_digest},
 };
+
+mod roster;
+
+pub use roster::Roster;
 
 const DOMAIN: Domain = Domain { kind: Kind::Reconfigure, view: 0 };
 
@@ -49,6 +96,9 @@ impl Reconfigure {
         replacements: Vec<(ReplicaId, PublicKey)>,
         operator: &Identity,
     ) -> Result<Self, ReconfigureRefused> {
+        if replacements.iter().any(|(index, _)| index.index() >= configuration.replicas.len()) {
+            return Err(ReconfigureRefused::Index);
+        }
         Self { replacements, ..Self::unsigned(configuration) }.signed(configuration, operator)
     }
 
@@ -114,36 +164,61 @@ impl Reconfigure {
             return Err(Refused::OtherBase);
         }
         let (replicas, clients) = (self.replacements.len(), self.clients.len());
+        let voters = self.newcomers().iter().filter(|(index, _)| index.0 < configuration.n()).count();
         if replicas + clients == 0
-            || replicas as u64 > u64::from(configuration.f)
+            || voters as u64 > u64::from(configuration.f)
+            || replicas > REPLICAS_PER_ORDER_MAX
             || clients > CLIENTS_PER_ORDER_MAX
         {
             return Err(Refused::Count);
         }
         let ascending = self.replacements.is_sorted_by(|a, b| a.0 < b.0);
-        let known = self.replacements.iter().all(|(index, _)| index.0 < configuration.n());
-        if !ascending || !known || !self.has_valid_clients(configuration) {
+        if !ascending || !self.has_valid_replicas(configuration) || !self.has_valid_clients(configuration) {
             return Err(Refused::Index);
         }
         // The signature is checked before anything more costly, because anybody can send an order.
-        if !keys.is_by_operator(DOMAIN, &self.signed_bytes(), &self.signature) {
+        let is_authorised = match configuration.operator == Some(PublicKey::NOBODY) {
+            true => self.signature.as_bytes().is_empty(),
+            false => keys.is_by_operator(DOMAIN, &self.signed_bytes(), &self.signature),
+        };
+        if !is_authorised {
             return Err(Refused::Signature);
         }
         if self.replaces != configuration.digest() {
             return Err(Refused::OtherBase);
         }
-        let known =
-            configuration.replicas.iter().chain(&configuration.clients).chain(&configuration.operator);
+        // A learner that leaves may take a lower place.
+        let staying = self.members().map_or(usize::MAX, |members| members as usize);
+        let known = configuration
+            .replicas
+            .iter()
+            .take(staying)
+            .chain(&configuration.clients)
+            .chain(&configuration.operator);
         let known: std::collections::HashSet<_> = known.collect();
         let mut fresh = std::collections::HashSet::new();
-        let replicas = self.replacements.iter().map(|(_, key)| key);
+        let replicas = self.newcomers().iter().map(|(_, key)| key);
         let clients = self.clients.iter().map(|(_, key)| key);
         // The operator's key removes a client, and may be named several times.
         let clients = clients.filter(|key| configuration.operator.as_ref() != Some(key));
         if replicas.chain(clients).any(|key| known.contains(key) || !fresh.insert(key)) {
             return Err(Refused::KnownKey);
         }
-        Ok(())
+        self.apply(configuration, Sequence(1)).validate().map_err(|_| Refused::Count)
+    }
+
+    /// Whether new learners follow the last member without a gap, only learners are removed, and a new f is the only
+    /// change of replicas. Otherwise the voters of the next configuration might not find the state.
+    fn has_valid_replicas(&self, configuration: &Configuration) -> bool {
+        let mut end = configuration.replicas.len();
+        let follows = self.newcomers().iter().all(|(replica, key)| {
+            end += usize::from(replica.index() == end);
+            replica.index() < end && *key != PublicKey::NOBODY
+        });
+        let learners = configuration.n() as usize..configuration.replicas.len();
+        let removes_learners = self.members().is_none_or(|members| learners.contains(&(members as usize)));
+        let is_alone = self.f().is_none_or(|f| f != configuration.f && self.newcomers().is_empty());
+        follows && removes_learners && is_alone
     }
 
     /// Whether the clients' indices ascend, and new ones follow the last known one without a gap.
@@ -160,11 +235,14 @@ impl Reconfigure {
     /// The configuration that follows `configuration` after batch `start`.
     pub(crate) fn apply(&self, configuration: &Configuration, start: Sequence) -> Configuration {
         let mut next = Configuration { number: self.number, start, ..configuration.clone() };
-        for (index, key) in &self.replacements {
-            if let Some(slot) = next.replicas.get_mut(index.index()) {
-                *slot = key.clone();
+        for (index, key) in self.newcomers() {
+            match next.replicas.get_mut(index.index()) {
+                Some(slot) => *slot = key.clone(),
+                None => next.replicas.push(key.clone()),
             }
         }
+        next.replicas.truncate(self.members().map_or(usize::MAX, |members| members as usize));
+        next.f = self.f().unwrap_or(next.f);
         for (index, key) in &self.clients {
             match next.clients.get_mut(index.index()) {
                 Some(slot) => *slot = key.clone(),
@@ -174,10 +252,10 @@ impl Reconfigure {
         next
     }
 
-    /// Whether the order replaces this replica.
+    /// Whether the order gives this index to a newcomer.
     #[must_use]
     pub fn replaces(&self, replica: ReplicaId) -> bool {
-        self.replacements.iter().any(|(index, _)| *index == replica)
+        self.newcomers().iter().any(|(index, _)| *index == replica)
     }
 }
 
@@ -278,19 +356,21 @@ impl Succession {
     }
 }
 
-/// The configurations of a group, from its genesis to the latest known one.
+/// The configurations of a group, from a trusted one to the latest known one.
 ///
 /// A chain is always valid: each configuration is proven by the one before. It has one step of a few
-/// kilobytes for each order of the operator, and nobody else can make it longer.
+/// kilobytes for each order. It usually begins with the genesis, but need not grow for ever ([`Chain::since`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chain {
-    /// At least the genesis. The index of each configuration is its number.
+    /// At least one.
     configurations: Vec<Configuration>,
     successions: Vec<Succession>,
 }
 
-/// The encoding of a [`Chain`] that this version writes and reads.
-const CHAIN_FORMAT: u8 = 1;
+/// The first byte of a chain that begins with this configuration. Earlier versions read only chains from the genesis.
+fn chain_format(first: &Configuration) -> u8 {
+    if first.number == 0 { 1 } else { 2 }
+}
 
 impl Chain {
     /// Creates a chain with only the genesis.
@@ -299,9 +379,35 @@ impl Chain {
     /// When `genesis` is invalid or not a genesis.
     #[must_use]
     pub fn new(genesis: Configuration) -> Self {
-        genesis.validate().expect("the caller validates its configuration");
         assert_eq!(genesis.number, 0, "a chain begins with the genesis");
-        Self { configurations: vec![genesis], successions: Vec::new() }
+        Self::trusting(genesis)
+    }
+
+    /// Creates a chain that begins with any configuration. Nothing proves that one, so take it from a chain that you
+    /// have verified, or from somebody whom you trust.
+    ///
+    /// # Panics
+    /// When `first` is invalid.
+    #[must_use]
+    pub fn trusting(first: Configuration) -> Self {
+        first.validate().expect("the caller validates its configuration");
+        Self { configurations: vec![first], successions: Vec::new() }
+    }
+
+    /// The part of the chain that begins with this configuration; `None` if the chain does not have it.
+    ///
+    /// A replica can tell only those clients and peers the way that are in a configuration of its own chain. So begin
+    /// the chain of a newcomer with the oldest configuration that one of them may still be in.
+    #[must_use]
+    pub fn since(&self, number: u64) -> Option<Self> {
+        let first = self.place(number)?;
+        let (configurations, successions) = (&self.configurations[first..], &self.successions[first..]);
+        Some(Self { configurations: configurations.to_vec(), successions: successions.to_vec() })
+    }
+
+    fn place(&self, number: u64) -> Option<usize> {
+        let place = usize::try_from(number.checked_sub(self.genesis().number)?).ok()?;
+        (place < self.configurations.len()).then_some(place)
     }
 
     /// Creates a chain from a genesis and its successions in order.
@@ -348,7 +454,7 @@ impl Chain {
         self.latest()
     }
 
-    /// The first configuration.
+    /// The first configuration, which is the genesis unless the chain begins later.
     #[must_use]
     pub fn genesis(&self) -> &Configuration {
         &self.configurations[0]
@@ -363,10 +469,10 @@ impl Chain {
     /// The configuration with this number, if it is known. Use it to verify receipts of this configuration.
     #[must_use]
     pub fn get(&self, number: u64) -> Option<&Configuration> {
-        self.configurations.get(usize::try_from(number).ok()?)
+        self.place(number).map(|place| &self.configurations[place])
     }
 
-    /// The proof of the latest configuration; `None` for the genesis.
+    /// The proof of the latest configuration; `None` if it is the first one.
     #[must_use]
     pub fn last(&self) -> Option<&Succession> {
         self.successions.last()
@@ -381,7 +487,7 @@ impl Chain {
     /// The stable encoding.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
-        let mut out = vec![CHAIN_FORMAT];
+        let mut out = vec![chain_format(self.genesis())];
         let genesis = self.configurations[0].to_bytes();
         let parts = self.successions.iter().map(Succession::to_bytes);
         for part in std::iter::once(genesis).chain(parts) {
@@ -391,16 +497,15 @@ impl Chain {
         out.into()
     }
 
-    /// Reads and verifies the output of [`Chain::to_bytes`]. The bytes can contain any genesis, so compare it
-    /// with the one that you trust.
+    /// Reads and verifies the output of [`Chain::to_bytes`]. The bytes can begin with any configuration, so
+    /// compare [`Chain::genesis`] with the one that you trust.
     ///
     /// # Errors
     /// When the bytes are malformed, or a succession is invalid.
     pub fn from_bytes(mut bytes: &[u8]) -> Result<Self, InvalidSuccession> {
         let malformed = |field| InvalidSuccession::Malformed { field };
-        if bytes.try_get_u8() != Ok(CHAIN_FORMAT) {
-            return Err(malformed("format"));
-        }
+        let format = bytes.try_get_u8().ok().filter(|format| (1..=2).contains(format));
+        let format = format.ok_or_else(|| malformed("format"))?;
         let mut parts = Vec::new();
         while !bytes.is_empty() {
             let length = bytes.try_get_u32().map_err(|_| malformed("length"))?;
@@ -411,8 +516,9 @@ impl Chain {
         }
         let mut parts = parts.into_iter();
         let genesis = parts.next().and_then(|part| Configuration::from_bytes(part).ok());
-        let genesis = genesis.filter(|genesis| genesis.number == 0).ok_or_else(|| malformed("genesis"))?;
-        let mut chain = Self::new(genesis);
+        let genesis =
+            genesis.filter(|first| chain_format(first) == format).ok_or_else(|| malformed("genesis"))?;
+        let mut chain = Self::trusting(genesis);
         for part in parts {
             chain.extend(Succession::from_bytes(Bytes::copy_from_slice(part))?)?;
         }

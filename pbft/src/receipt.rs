@@ -175,7 +175,7 @@ impl Receipt {
         let domain = Domain::new(Kind::Seal, 0);
         let mut last = None;
         for (replica, signature) in &self.signatures {
-            let key = configuration.replicas.get(replica.index());
+            let key = configuration.voters().get(replica.index());
             let key = key.filter(|_| last < Some(*replica));
             let key = key.ok_or(InvalidReceipt::Signer(*replica))?;
             last = Some(*replica);

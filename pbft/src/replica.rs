@@ -22,7 +22,7 @@
 //! * *without progress*: send STATUS; the others send missing messages again.
 //! * *when the primary does not order a request that every correct primary could order*: change the view
 //!   (see `view_change`).
-//! * *when the operator replaces members*: switch to the next configuration (see `succession`).
+//! * *when an order changes the members*: switch to the next configuration (see `succession`).
 //!
 //! "Record, then send" is one rule: a replica sends a promise only after its journal has it. So a replica
 //! that restarts from its journal never contradicts its earlier messages.
@@ -254,13 +254,14 @@ impl<S: Service> Replica<S> {
     fn empty(
         configuration: Configuration,
         me: ReplicaId,
-        keychain: Keychain,
+        mut keychain: Keychain,
         service: S,
         settings: Settings,
     ) -> Self {
         configuration.validate().expect("the caller validates its configuration");
         let group = Group::new(&configuration);
-        assert!(group.has(me), "replica {me} is not in a group of {}", group.n());
+        assert!(group.knows(me), "replica {me} is not in a group of {}", group.members().len());
+        keychain.set_voters(group.n());
         assert_eq!(keychain.me(), Principal::Replica(me), "the keychain is this replica's");
         Self {
             view: View(0),
@@ -292,7 +293,7 @@ impl<S: Service> Replica<S> {
             reads_from: Sequence(0),
             outbox: Outbox::new(settings.journal),
             retransmission: Retransmission::new(&group, &settings),
-            allowances: vec![Allowances::default(); group.n() as usize],
+            allowances: vec![Allowances::default(); group.members().len()],
             actions: VecDeque::new(),
             now: Instant::default(),
             ignored: BTreeMap::new(),
@@ -399,7 +400,7 @@ impl<S: Service> Replica<S> {
             _ if self.succeeding.is_retired() => self.tell_configuration(sender),
             Message::Succession(_) if message.is_padded() => self.put_aside(Ignored::Unproven),
             Message::Succession(succession) => self.on_succession(sender, &succession),
-            Message::Reply(ref reply) => self.on_answer_for_client(&message, reply),
+            Message::Reply(ref reply) if !self.is_learner() => self.on_answer_for_client(&message, reply),
             _ => match message.verify(&self.keychain) {
                 Ok(message) => return self.handle_verified(now, message),
                 Err(_) => {
@@ -430,6 +431,16 @@ impl<S: Service> Replica<S> {
         if self.is_halted() && !matches!(body, Message::Status(_) | Message::Versions(_)) {
             return self.put_aside(Ignored::Halted);
         }
+        if !succession::is_for_learners(&body) {
+            if matches!(sender, Principal::Replica(from) if !self.group.has(from)) {
+                return self.put_aside(Ignored::NotForUs);
+            }
+            if self.is_learner()
+                && !matches!(body, Message::Checkpoint(_) | Message::Committed(_) | Message::Versions(_))
+            {
+                return self.count(Ignored::NotForUs); // no waste, because voters broadcast to all members
+            }
+        }
         match (sender, body) {
             (Principal::Client(client), Message::Request(body)) => {
                 let doubted = !doubts.is_empty();
@@ -438,7 +449,7 @@ impl<S: Service> Replica<S> {
                 }
                 self.on_request(client, Unverified { sender, body, bytes, proof }, doubted);
             }
-            (Principal::Replica(from), body) if self.group.has(from) && from != self.me => {
+            (Principal::Replica(from), body) if self.group.knows(from) && from != self.me => {
                 self.health.hear(from, now);
                 match body {
                     Message::PrePrepare(message) => {
@@ -501,7 +512,9 @@ impl<S: Service> Replica<S> {
         self.on_read_tick();
         if !self.is_halted() {
             self.on_transfer_tick();
-            self.on_view_tick();
+            if !self.is_learner() {
+                self.on_view_tick();
+            }
         }
         self.watch_progress();
         self.conclude();
@@ -513,7 +526,8 @@ impl<S: Service> Replica<S> {
         if self.succeeding.is_retired() {
             return Instant(u64::MAX);
         }
-        let others = self.transfer.due(self.now).into_iter().chain(self.view_due());
+        let others =
+            self.transfer.due(self.now).into_iter().chain(self.view_due().filter(|_| !self.is_learner()));
         let others = others.filter(|_| !self.is_halted());
         others.chain(self.reads.due()).fold(self.status_due(), Instant::min)
     }
@@ -609,8 +623,8 @@ impl<S: Service> Replica<S> {
         let (low, high) = (self.log.low(), self.log.high());
         assert!(self.executed() >= low || self.is_joining(), "what is stable was executed here, or fetched");
         assert!(self.committed() <= high, "nothing is executed above the high watermark");
-        let way = self.succeeding.successions().len() as u64;
-        assert_eq!(way, self.configuration.number, "all of the way from the genesis is known");
+        let way = self.succeeding.successions().last().map_or(0, |last| last.reconfigure.number);
+        assert_eq!(way, self.configuration.number, "the proof of the configuration is known");
         let decided = self.views.decided();
         assert!(self.last_proposed <= high.max(decided), "nothing is proposed above the high watermark");
         assert!(self.view >= self.views.active(), "no view is entered that was left");

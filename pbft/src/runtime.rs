@@ -45,7 +45,7 @@ pub use self::{
         ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed, serve, start, start_parallel,
     },
 };
-pub use crate::journal::{JournalFailed, JournalSetup, SyncPolicy, create_journal};
+pub use crate::journal::{JournalFailed, JournalSetup, SyncPolicy, cached_state, create_journal};
 use crate::{
     group::{Configuration, ReplicaId},
     time::Instant,

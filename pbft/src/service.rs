@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::group::{ClientId, Sequence};
+use crate::group::{ClientId, Configuration, Sequence};
 
 pub mod map;
 mod state;
@@ -132,6 +132,24 @@ pub trait Service {
         Ok((self.read(context, operation, state)?, Bytes::new()))
     }
 
+    /// Whether `next` may follow the `current` configuration. Replicas ask only in a group whose operator is
+    /// [`PublicKey::NOBODY`](crate::crypto::PublicKey::NOBODY), where any client can submit an order.
+    ///
+    /// The answer has to be deterministic, like a result. `context` and `state` are those after the batch before the
+    /// order's, so a vote counts once it was answered. A panic refuses the order.
+    /// [`Roster::leads_through`](crate::membership::Roster::leads_through) tells whether a change is the next step to
+    /// the members that were voted for.
+    fn permits(
+        &self,
+        context: &Context,
+        current: &Configuration,
+        next: &Configuration,
+        state: &State,
+    ) -> bool {
+        let _ = (context, current, next, state);
+        false
+    }
+
     /// Whether an operation or a read certainly takes less than about 100 µs. A replica then executes it between two
     /// messages, which saves the way to another thread and back ([`Task`](crate::Task)). The answer affects only
     /// speed, so it may differ from one replica to another.
@@ -170,6 +188,16 @@ impl<S: Service + ?Sized> Service for Arc<S> {
         state: &State,
     ) -> Result<(Bytes, Bytes), NotReadOnly> {
         S::read_with_remark(self, context, operation, state)
+    }
+
+    fn permits(
+        &self,
+        context: &Context,
+        current: &Configuration,
+        next: &Configuration,
+        state: &State,
+    ) -> bool {
+        S::permits(self, context, current, next, state)
     }
 
     fn is_quick(&self, operation: &[u8]) -> bool {

@@ -172,6 +172,8 @@ pub struct Cluster<S> {
     state: Option<State>,
     keys: Keys,
     nodes: Vec<Node<S>>,
+    /// The number of replicas that were started and not removed.
+    members: u32,
     liars: Liars,
     hosts: Vec<Host>,
     network: Network,
@@ -217,6 +219,7 @@ impl<S: Service + Clone> Cluster<S> {
             checkers: Checkers::new(&setup),
             keys: Keys::new(&setup),
             nodes: Vec::new(),
+            members: setup.configuration.n(),
             liars: Liars::new(&setup.configuration),
             hosts: Vec::new(),
             queue: BinaryHeap::new(),
@@ -236,11 +239,13 @@ impl<S: Service + Clone> Cluster<S> {
             state,
             setup,
         };
-        for id in cluster.replica_ids() {
+        for id in (0..cluster.setup.places()).map(ReplicaId) {
             let origin = Chain::new(cluster.setup.configuration.clone());
             cluster.nodes.push(Node::new(id, origin, cluster.setup.sync));
             cluster.set_system_clock(id, cluster.setup.settings.unix_at_zero, true);
-            cluster.start(id.index());
+            if id.0 < cluster.members {
+                cluster.start(id.index());
+            }
         }
         for index in 0..u32::try_from(cluster.setup.configuration.clients.len()).expect("few") {
             let client = cluster.fresh_client(ClientId(index), Incarnation(1));
@@ -248,7 +253,7 @@ impl<S: Service + Clone> Cluster<S> {
             let (orders, spoils, withholds) = Default::default();
             cluster.hosts.push(Host { client, key, met: 0, orders, life: 0, wake: None, spoils, withholds });
         }
-        for node in 0..cluster.nodes.len() {
+        for node in 0..cluster.members as usize {
             cluster.drive(node);
         }
         cluster
@@ -269,9 +274,9 @@ impl<S: Service + Clone> Cluster<S> {
         client
     }
 
-    /// All replicas.
+    /// All replicas, including learners.
     pub fn replica_ids(&self) -> impl Iterator<Item = ReplicaId> + use<S> {
-        (0..self.setup.configuration.n()).map(ReplicaId)
+        (0..self.members).map(ReplicaId)
     }
 
     /// The statistics so far.
@@ -505,7 +510,10 @@ impl<S: Service + Clone> Cluster<S> {
         let message = if self.setup.through_wire {
             match wire::decode(wire::encode(&message)) {
                 Ok(message) => message,
-                Err(_) if self.is_liar(from) => return,
+                Err(_) if matches!(from, Principal::Replica(id) if self.is_liar(from) || self.nodes[id.index()].impersonated) =>
+                {
+                    return;
+                }
                 Err(error) => panic!("what we encoded, we decode: {error}"),
             }
         } else {

@@ -2,7 +2,7 @@
 
 use super::{Client, ClientAction, Options, Repliers, RequestId, SubmitRefused, Tally};
 use crate::crypto::Principal;
-use crate::group::{Configuration, View};
+use crate::group::{Configuration, Group, View, Voters};
 use crate::membership::{Reconfigure, Succession};
 use crate::message::{Configured, Message, Proof, Unverified, wire};
 use crate::time::Instant;
@@ -82,10 +82,15 @@ impl Client {
             return;
         };
         self.keychain.succeed(next.scope(), next.public_keys());
-        self.configuration = next;
-        self.views.fill(View(0));
-        self.told.fill(None);
+        self.keychain.set_voters(next.n());
+        let is_resized = next.f != self.configuration.f;
+        (self.group, self.configuration) = (Group::new(&next), next);
+        self.views = vec![View(0); self.group.n() as usize];
+        self.told = vec![None; self.group.n() as usize];
         self.repliers = Repliers::new(&self.group);
+        if is_resized {
+            self.follow_size();
+        }
         self.seeking = None;
         for operation in self.operations.iter_mut().flatten() {
             operation.tally = Tally::default();
@@ -102,6 +107,17 @@ impl Client {
         let open: Vec<_> = self.bundles.keys().copied().collect();
         for first in open {
             self.transmit(first, true);
+        }
+    }
+
+    /// Forgets what depends on the number of voters. That includes the repliers in a request.
+    fn follow_size(&mut self) {
+        self.unconvinced = Voters::default();
+        let primary = self.primary();
+        for (first, bundle) in &mut self.bundles {
+            bundle.request.replier = self.repliers.choose(primary, *first, false, false);
+            bundle.bytes = wire::encode_request(&bundle.request);
+            (bundle.silent, bundle.busy) = (None, Voters::default());
         }
     }
 }

@@ -170,11 +170,18 @@ impl fmt::Debug for Identity {
 pub struct PublicKey(Bytes);
 
 impl PublicKey {
+    /// A key that has no private half, so that no signature is valid under it. As the
+    /// [`operator`](crate::Configuration::operator) of a group, it leaves all changes to the service.
+    pub const NOBODY: Self = Self(Bytes::from_static(b"nobody"));
+
     /// Reads a key from PKCS#1 `RSAPublicKey` DER.
     ///
     /// # Errors
     /// When the bytes are malformed, or the modulus is too short or too long.
     pub fn from_der(der: Bytes) -> Result<Self, InvalidPublicKey> {
+        if der == Self::NOBODY.0 {
+            return Ok(Self::NOBODY);
+        }
         let key =
             rsa::PublicKey::from_pkcs1_der(&der).map_err(|_| InvalidPublicKey::Der { bytes: der.len() })?;
         let bits = key.size() * 8;

@@ -203,6 +203,8 @@ pub enum TagRefused {
 pub struct Keychain {
     scope: Scope,
     keys: PublicKeys,
+    /// The number of replicas that vote. Those with higher indices are learners.
+    voters: usize,
     me: Principal,
     mode: Mode,
 }
@@ -253,14 +255,14 @@ impl Keychain {
             replicas: (0..keys.replicas.len()).map(|_| None).collect(),
             clients: (0..clients).map(|_| None).collect(),
         };
-        Self { scope, keys, me, mode: Mode::Real(Box::new(sessions)) }
+        Self { scope, voters: keys.replicas.len(), keys, me, mode: Mode::Real(Box::new(sessions)) }
     }
 
     /// Creates a keychain without cryptography for simulated clusters: it uses 64-bit keyed hashes in place
     /// of MACs and signatures, and needs no sessions. It is not secure.
     #[cfg(feature = "sim")]
     pub fn fast(scope: Scope, keys: PublicKeys, me: Principal) -> Self {
-        Self { scope, keys, me, mode: Mode::Fast }
+        Self { scope, voters: keys.replicas.len(), keys, me, mode: Mode::Fast }
     }
 
     /// The owner of the keychain.
@@ -369,9 +371,10 @@ impl Keychain {
     /// and those with replaced members end.
     pub fn succeed(&mut self, scope: Scope, keys: PublicKeys) {
         let former = std::mem::replace(&mut self.keys, keys.clone());
-        self.scope = scope;
+        (self.scope, self.voters) = (scope, keys.replicas.len());
         let clients = if matches!(self.me, Principal::Replica(_)) { keys.clients.len() } else { 0 };
         let Some(sessions) = self.sessions_mut() else { return };
+        sessions.replicas.resize_with(keys.replicas.len(), || None);
         sessions.clients.resize_with(clients, || None);
         let end = |slots: &mut [Option<Peer>], former: &[PublicKey], keys: &[PublicKey]| {
             for (slot, (former, key)) in slots.iter_mut().zip(former.iter().zip(keys)) {
@@ -380,6 +383,15 @@ impl Keychain {
         };
         end(&mut sessions.replicas, &former.replicas, &keys.replicas);
         end(&mut sessions.clients, &former.clients, &keys.clients);
+    }
+
+    /// Sets the number of replicas that vote in this configuration.
+    pub(crate) fn set_voters(&mut self, voters: u32) {
+        self.voters = voters as usize;
+    }
+
+    pub(crate) fn voters(&self) -> usize {
+        self.voters
     }
 
     /// Whether there is a session with `peer`.

@@ -188,7 +188,7 @@ impl Unverified<Message> {
             Message::Stable(certificate) => certificate.is_valid(keychain),
             Message::ViewChange(body) => body.is_certified(keychain),
             Message::NewView(body) => {
-                let few = body.view_changes.len() <= keychain.public_keys().replicas.len();
+                let few = body.view_changes.len() <= keychain.voters();
                 few && body.view_changes.iter().all(|one| one.is_signed(keychain))
             }
             _ => true,
@@ -243,19 +243,20 @@ impl Unverified<ViewChange> {
 
 /// Verifies signatures of a group's members, which needs only public keys.
 pub(crate) trait Signatures {
-    /// Whether `signer` signed these bytes.
+    /// Whether `signer` signed these bytes. The signature of a learner never counts.
     fn is_signed(&self, signer: Principal, domain: Domain, bytes: &[u8], signature: &Signature) -> bool;
 
     /// Whether the operator signed these bytes; false without an operator.
     fn is_by_operator(&self, domain: Domain, bytes: &[u8], signature: &Signature) -> bool;
 
-    /// The number of replicas.
+    /// The number of replicas that vote.
     fn replicas(&self) -> usize;
 }
 
 impl Signatures for Keychain {
     fn is_signed(&self, signer: Principal, domain: Domain, bytes: &[u8], signature: &Signature) -> bool {
-        self.verify(signer, domain, bytes, signature).is_ok()
+        let is_learner = matches!(signer, Principal::Replica(id) if id.index() >= self.voters());
+        !is_learner && self.verify(signer, domain, bytes, signature).is_ok()
     }
 
     fn is_by_operator(&self, domain: Domain, bytes: &[u8], signature: &Signature) -> bool {
@@ -263,14 +264,14 @@ impl Signatures for Keychain {
     }
 
     fn replicas(&self) -> usize {
-        self.public_keys().replicas.len()
+        self.voters()
     }
 }
 
 impl Signatures for Configuration {
     fn is_signed(&self, signer: Principal, domain: Domain, bytes: &[u8], signature: &Signature) -> bool {
         let Principal::Replica(id) = signer else { return false };
-        let key = self.replicas.get(id.index());
+        let key = self.voters().get(id.index());
         key.is_some_and(|key| self.scope().verify((signer, key), domain, bytes, signature).is_ok())
     }
 
@@ -280,7 +281,7 @@ impl Signatures for Configuration {
     }
 
     fn replicas(&self) -> usize {
-        self.replicas.len()
+        self.voters().len()
     }
 }
 

@@ -14,28 +14,36 @@ use crate::{
     group::{ClientId, ORDER_BYTES_MAX, REPLICAS_MAX, ReplicaId, Sequence},
 };
 
-/// RECONFIGURE: the operator's order to give some indices to other keys.
+/// RECONFIGURE: an order for the next configuration. A [`Roster`](crate::membership::Roster) creates the orders for
+/// every change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reconfigure {
     /// The number of the new configuration.
     pub number: u64,
     /// The digest of the current configuration.
     pub replaces: Digest,
-    /// The new replicas by index; at most f.
+    /// The new replicas by index: at most f voters, and learners. An entry with [`PublicKey::NOBODY`] is no replica,
+    /// but changes the size of the group ([`Reconfigure::f`], [`Reconfigure::members`]).
     pub replacements: Vec<(ReplicaId, PublicKey)>,
     /// The new keys of clients by index; at most [`CLIENTS_PER_ORDER_MAX`].
     pub clients: Vec<(ClientId, PublicKey)>,
-    /// The operator's signature over the other fields.
+    /// The operator's signature over the other fields; empty if the service permits the order.
     pub signature: Signature,
 }
 
 /// The most clients' keys in one order. The order has to fit into a page of the replicated state.
 pub const CLIENTS_PER_ORDER_MAX: usize = 64;
 
-// An order that replaces f replicas and this many clients fits into an operation. Each key is longer than its
+/// The most entries for replicas in one order: the largest f, and the end of the members.
+pub(crate) const REPLICAS_PER_ORDER_MAX: usize = REPLICAS_MAX as usize / 3 + 1;
+
+/// A bit in the index of an entry: the other bits are the next f.
+pub(crate) const SETS_F: u32 = 1 << 31;
+
+// An order with this many replicas and clients fits into an operation. Each key is longer than its
 // modulus by less than 32 bytes, with its index.
 const _: () = {
-    let keys = REPLICAS_MAX as usize / 3 + CLIENTS_PER_ORDER_MAX;
+    let keys = REPLICAS_PER_ORDER_MAX + CLIENTS_PER_ORDER_MAX;
     let bytes = (SIGNATURE_BYTES_MAX + 32) * keys + SIGNATURE_BYTES_MAX + 64;
     assert!(bytes <= ORDER_BYTES_MAX as usize);
 };
@@ -50,8 +58,8 @@ pub enum ReconfigureRefused {
     /// The configuration has no operator, so its members can't be replaced.
     #[error("the configuration has no operator, so its members can't be replaced")]
     NoOperator = 2,
-    /// The operator did not sign it.
-    #[error("the signature is not the operator's")]
+    /// The operator did not sign it, or the service that takes its place does not permit it.
+    #[error("the signature is not the operator's, or the service does not permit the order")]
     Signature = 3,
     /// It is for another configuration than the current one. Perhaps it was already executed.
     #[error("it is not based on the current configuration; create it from the latest one")]
@@ -59,7 +67,8 @@ pub enum ReconfigureRefused {
     /// An index is unknown, repeated or not in order.
     #[error("an index is not in the group, or the indices are not in ascending order")]
     Index = 5,
-    /// It changes no key, more than f replicas, or more than [`CLIENTS_PER_ORDER_MAX`] clients.
+    /// It changes no key, more than f replicas, or more than [`CLIENTS_PER_ORDER_MAX`] clients; or it leads to a size
+    /// that does not fit the members or the group's window.
     #[error(
         "it must change at least one key, and at most f replicas and {CLIENTS_PER_ORDER_MAX} clients; \
          order the rest when the new ones have caught up"
@@ -87,6 +96,28 @@ impl ReconfigureRefused {
 }
 
 impl Reconfigure {
+    /// The next f, if the order changes it. Learners then become voters, or the highest voters become learners.
+    #[must_use]
+    pub fn f(&self) -> Option<u32> {
+        self.size().filter(|index| index & SETS_F != 0).map(|index| index & !SETS_F)
+    }
+
+    /// The number of replicas that stay, if the order removes learners.
+    #[must_use]
+    pub fn members(&self) -> Option<u32> {
+        self.size().filter(|index| index & SETS_F == 0)
+    }
+
+    fn size(&self) -> Option<u32> {
+        self.replacements.last().filter(|(_, key)| *key == PublicKey::NOBODY).map(|(index, _)| index.0)
+    }
+
+    /// The replicas that join with this order, in a former member's place or as further learners.
+    #[must_use]
+    pub fn newcomers(&self) -> &[(ReplicaId, PublicKey)] {
+        &self.replacements[..self.replacements.len() - usize::from(self.size().is_some())]
+    }
+
     /// Parses the group's result: the boundary after which the order takes effect, or the reason for refusing
     /// it.
     ///

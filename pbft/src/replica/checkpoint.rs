@@ -28,6 +28,8 @@ pub(super) struct Checkpoints {
     signatures: BTreeMap<(Sequence, ReplicaId), Signature>,
     /// L / K + 2: other replicas need no more checkpoints of a correct replica.
     votes_max: usize,
+    /// The number of replicas that vote. A learner takes checkpoints, too, but they count for nobody.
+    voters: u32,
     /// The certificate of the low watermark; `None` for the initial state.
     stable: Option<Certificate>,
     /// A certificate for a state that this replica has not reached.
@@ -61,6 +63,7 @@ impl Checkpoints {
             votes: BTreeMap::new(),
             signatures: BTreeMap::new(),
             votes_max: usize::try_from(kept).expect("L is at most 2^21"),
+            voters: configuration.n(),
             stable: None,
             ahead: None,
             diverged: None,
@@ -160,6 +163,7 @@ impl Checkpoints {
     pub(super) fn forget_votes(&mut self, next: &NextConfiguration<'_>) {
         self.own.retain(|own| own.image.sequence >= next.configuration.start);
         self.own.iter_mut().for_each(|own| own.signatures = None);
+        self.voters = next.configuration.n();
         self.votes.clear();
         self.signatures.clear();
         self.ahead = None;
@@ -176,6 +180,9 @@ impl Checkpoints {
 
     /// Counts a vote. If a voter has too many, its lowest one is discarded.
     fn record(&mut self, voter: ReplicaId, sequence: Sequence, state: &Digest) -> Vote {
+        if voter.0 >= self.voters {
+            return Vote::Repeated;
+        }
         let vote = self.votes.entry(sequence).or_default().record(voter, state);
         if vote == Vote::Counted {
             let theirs = self.votes.iter().filter(|(_, ballot)| ballot.has_voter(voter));
@@ -274,7 +281,8 @@ impl<S: Service> Replica<S> {
     /// The same applies to a state from before the current configuration, because the replicas that knew the
     /// acknowledged operations may have been replaced since.
     pub(super) fn may_answer(&self) -> bool {
-        !self.checkpoints.has_diverged() && self.checkpoints.is_durable() && !self.is_joining()
+        let is_right = !self.checkpoints.has_diverged() && self.checkpoints.is_durable();
+        is_right && !self.is_joining() && !self.is_learner()
     }
 
     /// The record of a checkpoint is durable. Meanwhile, a transferred state may have replaced it, whose
@@ -301,7 +309,7 @@ impl<S: Service> Replica<S> {
     }
 
     fn checkpoint_message(&mut self, sequence: Sequence) -> Option<Message> {
-        let image = self.checkpoints.image(sequence)?;
+        let image = self.checkpoints.image(sequence).filter(|_| !self.is_learner())?;
         let (state, size, root) = (image.digest, image.size, image.root);
         let known = self.checkpoints.own_mut(sequence)?.signatures.clone();
         let signatures = known

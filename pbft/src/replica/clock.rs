@@ -25,7 +25,7 @@
 use std::time::Duration;
 
 use super::Replica;
-use super::moments::OfMembers;
+use super::moments::{OfMembers, reset};
 use crate::group::{Group, ReplicaId, Sequence};
 use crate::message::Batch;
 use crate::service::Service;
@@ -77,7 +77,7 @@ struct Span {
 
 impl Clocks {
     pub(super) fn new(group: &Group, me: ReplicaId, unix_at_zero: u64) -> Self {
-        let mut clocks = Self { readings: vec![None; group.n() as usize], me };
+        let mut clocks = Self { readings: vec![None; group.members().len()], me };
         clocks.note(me, unix_at_zero, Instant::default());
         clocks
     }
@@ -101,7 +101,8 @@ impl Clocks {
     }
 
     fn span_of(&self, group: &Group, show: impl Fn(Reading) -> u64) -> Span {
-        let mut shown: Vec<_> = self.readings.iter().flatten().copied().map(&show).collect();
+        let mut shown: Vec<_> =
+            self.readings[..group.n() as usize].iter().flatten().copied().map(&show).collect();
         if shown.len() < group.quorum() as usize {
             let own = show(self.readings[self.me.index()].expect("its own clock is always known"));
             return Span { earliest: own, latest: own };
@@ -114,7 +115,9 @@ impl Clocks {
 
 impl OfMembers for Clocks {
     fn forget(&mut self, replaced: ReplicaId) {
-        self.readings[replaced.index()].take_if(|_| replaced != self.me);
+        if replaced != self.me {
+            reset(&mut self.readings, replaced);
+        }
     }
 }
 
@@ -132,7 +135,7 @@ impl<S: Service> Replica<S> {
     pub fn clock_offsets_ms(&self, now: Instant) -> impl Iterator<Item = (ReplicaId, i64)> {
         let agreed = i128::from(self.clocks.span(&self.group, now).earliest);
         let offset = move |shown: u64| (i128::from(shown) - agreed) / i128::from(NANOS_PER_MS);
-        let known = self.group.replicas().zip(&self.clocks.readings);
+        let known = self.group.members().zip(&self.clocks.readings);
         known.filter_map(move |(id, reading)| Some((id, i64::try_from(offset((*reading)?.now(now))).ok()?)))
     }
 

@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use super::moments::OfMembers;
+use super::moments::{OfMembers, reset};
 use super::{Action, Ignored, Replica};
 use crate::crypto::Principal;
 use crate::group::{Group, ReplicaId};
@@ -49,7 +49,7 @@ struct Peer {
 
 impl Distances {
     pub(super) fn new(group: &Group) -> Self {
-        Self { peers: vec![Peer::default(); group.n() as usize], stamped: 0, turn: 0, quorum: None }
+        Self { peers: vec![Peer::default(); group.members().len()], stamped: 0, turn: 0, quorum: None }
     }
 
     /// The round trip to the nearest 2f other replicas, if it is known.
@@ -65,7 +65,7 @@ impl Distances {
 
 impl OfMembers for Distances {
     fn forget(&mut self, replaced: ReplicaId) {
-        self.peers[replaced.index()] = Peer::default();
+        reset(&mut self.peers, replaced);
     }
 }
 
@@ -81,8 +81,8 @@ impl<S: Service> Replica<S> {
         distances.stamped = (now.0 / 1000).max(distances.stamped + 1);
         let epoch = self.keychain.announcement().map_or(0, |key| key.epoch);
         let stamp = Some(Stamp { epoch, micros: distances.stamped });
-        let peers = self.group.replicas().zip(&distances.peers).collect::<Vec<_>>();
-        let (before, from) = peers.split_at(distances.turn);
+        let peers = self.group.members().zip(&distances.peers).collect::<Vec<_>>();
+        let (before, from) = peers.split_at(distances.turn.min(peers.len()));
         let echo = |(id, peer): &(ReplicaId, &Peer)| {
             let (stamp, at) = peer.stamp.filter(|(_, at)| now.since(*at) < ECHO_TIME)?;
             Some((*id, wrapped(stamp.micros.wrapping_add(now.0.saturating_sub(at.0) / 1000))))
@@ -110,8 +110,8 @@ impl<S: Service> Replica<S> {
             if length < ECHO_TIME {
                 let trip = if micros < 0 { Duration::ZERO } else { length.min(ROUND_TRIP_MAX) };
                 peer.round_trip = Some(peer.round_trip.map_or(trip, |before| (before + trip) / 2));
-                let mut trips: Vec<_> =
-                    self.distances.peers.iter().filter_map(|peer| peer.round_trip).collect();
+                let voters = &self.distances.peers[..self.group.n() as usize];
+                let mut trips: Vec<_> = voters.iter().filter_map(|peer| peer.round_trip).collect();
                 trips.sort_unstable();
                 self.distances.quorum = trips.get(self.group.quorum() as usize - 2).copied();
             }

@@ -6,7 +6,7 @@ use super::moments::NextConfiguration;
 use super::table::{Executed, Known, Table};
 use super::task::{Served, Stage};
 use super::versions::initial_version;
-use crate::crypto::{Digest, Keychain, Scope};
+use crate::crypto::{Digest, Keychain, PublicKey, Scope};
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp};
 use crate::history::History;
 use crate::membership::{Reconfigure, ReconfigureRefused};
@@ -173,6 +173,8 @@ impl<S: Service> Execution<S> {
         configuration: &Configuration,
         keychain: &Keychain,
     ) -> Vec<NewlyExecuted> {
+        // A task has executed all operations of the batch before the first order, so orders see the state before it.
+        let before = batch.requests.iter().any(|request| request.body.reconfigure).then(|| self.stage.fork());
         let mut served = match done {
             Some((stage, served)) => {
                 assert_eq!(stage.sequence, self.executed().next(), "batches are executed in order");
@@ -203,8 +205,9 @@ impl<S: Service> Execution<S> {
                 }
                 let Served { ending, result, remark } = match &mut served {
                     _ if request.reconfigure => {
-                        let result =
-                            Reconfigure::result(self.reconfigure(operation, configuration, keychain));
+                        let before = before.as_ref().expect("the batch has an order");
+                        let outcome = self.reconfigure((client, operation), before, configuration, keychain);
+                        let result = Reconfigure::result(outcome);
                         Served { ending: Ending::Done, result, remark: Bytes::new() }
                     }
                     Some(served) => served.next().expect("a task has all new operations of its batch"),
@@ -256,12 +259,13 @@ impl<S: Service> Execution<S> {
         );
     }
 
-    /// Executes an order of the operator, if it is valid. The boundary is the first checkpoint at least L
+    /// Executes an order to change the group, if it is valid. The boundary is the first checkpoint at least L
     /// batches later. A replica that has not executed the order yet has a lower watermark, so it can't have
     /// voted beyond the boundary.
     fn reconfigure(
         &mut self,
-        operation: &[u8],
+        (client, operation): (ClientId, &[u8]),
+        before: &Stage,
         configuration: &Configuration,
         keychain: &Keychain,
     ) -> Result<Sequence, ReconfigureRefused> {
@@ -272,6 +276,14 @@ impl<S: Service> Execution<S> {
         order.check(configuration, keychain)?;
         let Limits { window, checkpoint_period, .. } = self.limits;
         let boundary = Sequence((self.stage.sequence.0 + window).next_multiple_of(checkpoint_period));
+        if configuration.operator == Some(PublicKey::NOBODY) {
+            // In the batch that switches versions, a build need not support the former one.
+            let is_comparable = before.version() == self.version();
+            let next = order.apply(configuration, boundary);
+            if !is_comparable || !before.permits(&self.service, client, configuration, &next) {
+                return Err(ReconfigureRefused::Signature);
+            }
+        }
         self.pending = Some((order, boundary));
         Ok(boundary)
     }

@@ -27,7 +27,7 @@ impl Held {
 /// and MACs.
 pub(super) fn request_bytes_max(configuration: &Configuration) -> u64 {
     let limits = &configuration.limits;
-    let tags = u64::from(configuration.n()) * crate::crypto::TAG_BYTES as u64;
+    let tags = configuration.replicas.len() as u64 * crate::crypto::TAG_BYTES as u64;
     u64::from(limits.batch_bytes_max.max(limits.operation_bytes(true)))
         + (6 + 32) * u64::from(limits.batch_operations_max)
         + tags
@@ -45,7 +45,7 @@ impl<S: Service> Replica<S> {
     pub fn footprint(&self) -> Vec<Held> {
         let (configuration, settings) = (&self.configuration, &self.settings);
         let limits = &configuration.limits;
-        let (n, window) = (u64::from(self.group.n()), limits.window);
+        let (n, window) = (self.group.members().len() as u64, limits.window);
         let checkpoints = window / limits.checkpoint_period + 2;
         let mut held = self.log.footprint(configuration);
         held.extend(self.admission.footprint(configuration, settings));

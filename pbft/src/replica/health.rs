@@ -14,7 +14,7 @@
 
 use std::fmt;
 
-use super::moments::OfMembers;
+use super::moments::{OfMembers, reset};
 use super::{Misbehaviour, Replica};
 use crate::group::{Group, ReplicaId, Sequence};
 use crate::service::Service;
@@ -23,7 +23,7 @@ use crate::time::Instant;
 /// Whether a replica serves its group and clients, and if not, why.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Readiness {
-    /// The replica is working normally.
+    /// The replica is working normally. A learner has caught up, so it can become a voter.
     #[default]
     Ready,
     /// It has left a view and not entered the next one.
@@ -42,7 +42,7 @@ pub enum Readiness {
     /// It can't go on: more than f replicas have diverged ([`Misbehaviour::Split`]), or the group uses a version
     /// of the service that this build does not support ([`Replica::missing_version`]).
     Halted,
-    /// A replica with another key has replaced it. It can be stopped once 2f+1 other replicas are in a later
+    /// A replica with another key has replaced it, or it was removed. It can be stopped once 2f+1 other replicas are in a later
     /// configuration.
     Retired,
 }
@@ -124,7 +124,7 @@ pub(super) struct Health {
 
 impl Health {
     pub(super) fn new(group: &Group) -> Self {
-        let heard = vec![(None, None); group.n() as usize];
+        let heard = vec![(None, None); group.members().len()];
         Self {
             started: false,
             fetched: false,
@@ -159,7 +159,7 @@ impl Health {
 
 impl OfMembers for Health {
     fn forget(&mut self, replaced: ReplicaId) {
-        self.heard[replaced.index()] = (None, None);
+        reset(&mut self.heard, replaced);
     }
 }
 
@@ -181,7 +181,8 @@ impl<S: Service> Replica<S> {
     /// Whether 2f other replicas have reported their progress, and this replica has reached that of a correct
     /// one.
     fn has_caught_up(&self) -> bool {
-        let mut told: Vec<_> = self.health.heard.iter().filter_map(|(_, executed)| *executed).collect();
+        let voters = &self.health.heard[..self.group.n() as usize];
+        let mut told: Vec<_> = voters.iter().filter_map(|(_, executed)| *executed).collect();
         told.sort_unstable_by(|a, b| b.cmp(a));
         let is_known = told.len() + 1 >= self.group.quorum() as usize;
         is_known && told[self.group.f() as usize] <= self.committed()
@@ -221,6 +222,7 @@ impl<S: Service> Replica<S> {
             Readiness::Halted if self.missing_version().is_some() => {
                 "outdated: the group runs a newer version of the service"
             }
+            Readiness::Ready if self.is_learner() => "learning: it has the state, and does not vote",
             readiness => readiness.as_str(),
         }
     }

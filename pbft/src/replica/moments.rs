@@ -1,7 +1,7 @@
 //! What becomes of each part of a replica when something around it changes.
 //!
 //! * *A view begins*: this replica enters it, or learns from it because it has already left.
-//! * *A configuration begins*: members or clients have other keys, and no vote of the former one counts.
+//! * *A configuration begins*: members or clients have other keys, or their number differs, and no vote of the former one counts.
 //! * *A state is installed*: one from another replica or from the journal, or the one that a new group
 //!   begins with.
 //! * *The process restarts*, perhaps with another build: only the journal is left. A copy of the state
@@ -14,7 +14,7 @@
 //! | --- | --- |
 //! | `stays` | does not depend on it |
 //! | `forgotten` | begins empty |
-//! | `of_members` | forgets what it knows about replaced members |
+//! | `of_members` | forgets what it knows about replaced members, and makes room for further ones |
 //! | `given` | comes from whoever starts the process |
 //! | `lost` | begins empty; the other replicas and clients repeat what matters |
 //! | `kept` | is in the copy of the state, or in the records that it does not replace |
@@ -27,7 +27,7 @@ use super::{
     SuccessionState, Transfer, Views,
 };
 use crate::crypto::{Keychain, Principal};
-use crate::group::{Configuration, Group, ReplicaId, Sequence, View};
+use crate::group::{Configuration, Group, ReplicaId, Sequence, View, Voters};
 use crate::journal::Record;
 use crate::membership::Succession;
 use crate::message::Certificate;
@@ -38,6 +38,8 @@ pub(super) struct NextConfiguration<'a> {
     pub(super) configuration: &'a Configuration,
     /// Its proof.
     pub(super) succession: &'a Succession,
+    /// The indices whose replicas are others than before, or are added or removed.
+    pub(super) replaced: Voters,
     pub(super) me: ReplicaId,
 }
 
@@ -53,13 +55,20 @@ pub(super) struct NextState<'a> {
 
 /// A part that knows something about single members.
 pub(super) trait OfMembers {
-    /// Another key has taken the place of a member.
+    /// Another key has taken the place of a member, or the place is new or gone.
     fn forget(&mut self, replaced: ReplicaId);
+}
+
+/// Resets a member's entry in a list by index, or adds it. Lists never shrink, so that a replica that was removed
+/// still finds its own entry.
+pub(super) fn reset<T: Default>(list: &mut Vec<T>, member: ReplicaId) {
+    list.resize_with(list.len().max(member.index() + 1), T::default);
+    list[member.index()] = T::default();
 }
 
 impl OfMembers for Vec<Allowances> {
     fn forget(&mut self, replaced: ReplicaId) {
-        self[replaced.index()] = Allowances::default();
+        reset(self, replaced);
     }
 }
 
@@ -74,7 +83,7 @@ impl NextConfiguration<'_> {
     pub(super) fn replaces(&self, who: Principal) -> bool {
         let order = &self.succession.reconfigure;
         match who {
-            Principal::Replica(id) => order.replaces(id),
+            Principal::Replica(id) => self.replaced.has(id),
             Principal::Client(id) => order.clients.iter().any(|(client, _)| *client == id),
         }
     }
@@ -87,7 +96,7 @@ fn forgotten<T: Default, M>(part: &mut T, _: &M) {
 }
 
 fn of_members(part: &mut impl OfMembers, next: &NextConfiguration<'_>) {
-    next.succession.reconfigure.replacements.iter().for_each(|(id, _)| part.forget(*id));
+    next.replaced.iter().for_each(|id| part.forget(id));
 }
 
 fn given<T>(_: &T) -> Option<Record> {
@@ -116,6 +125,7 @@ fn members(part: &mut Group, next: &NextConfiguration<'_>) {
 
 fn keys(part: &mut Keychain, next: &NextConfiguration<'_>) {
     part.succeed(next.configuration.scope(), next.configuration.public_keys());
+    part.set_voters(next.configuration.n());
 }
 
 /// Writes a function for each column.

@@ -116,6 +116,10 @@ impl<S: Service> Replica<S> {
     /// `initial` is the state that a new group begins with ([`Replica::begin_with`]). Give it to all members,
     /// and at each start: a crash may have interrupted writing it. A replica whose journal has it ignores it.
     ///
+    /// For a replica that joins later, `initial` is a cache, such as the pages of the replica that it
+    /// [renews](crate::membership#renewal). It may be outdated or forged: the replica hashes it again, keeps the pages
+    /// that the group's state has, too, and fetches the others.
+    ///
     /// The replica keeps all its promises, and asks the others for everything that it missed, including later
     /// views. If it was the primary of its view, it continues as the primary.
     ///
@@ -193,12 +197,15 @@ impl<S: Service> Replica<S> {
         }
         replica.checkpoints.set_replaying(false);
         replica.outbox.resume(last);
-        match initial.filter(|_| is_new) {
-            Some(state) => replica.write_initial(state),
+        match initial {
+            Some(state) if is_new => replica.write_initial(state),
+            Some(cache) if replica.executed() == Sequence(0) && replica.is_joining() => {
+                replica.use_cache(cache)
+            }
             None if is_new && replica.outbox.has_history() => {
                 return Err(RecoveryFailed::Snapshot { sequence: Sequence(0) });
             }
-            None => {}
+            _ => {}
         }
         let promised = Some(replica.promised_version()).filter(|version| !replica.is_computable(*version));
         if let Some(version) = replica.missing_version().or(promised) {

@@ -47,14 +47,14 @@ impl Retransmission {
             told: Instant(0),
             moved: false,
             ahead: Sequence(0),
-            answered: vec![None; group.n() as usize],
+            answered: vec![None; group.members().len()],
         }
     }
 
     /// A configuration begins: asks its members at once.
-    pub(super) fn ask_again(&mut self, _: &NextConfiguration<'_>) {
+    pub(super) fn ask_again(&mut self, next: &NextConfiguration<'_>) {
         (self.patience, self.due, self.moved, self.ahead) = (self.period, Instant(0), false, Sequence(0));
-        self.answered.fill(None);
+        self.answered = vec![None; next.configuration.replicas.len()];
     }
 
     /// Notes progress, which delays the next STATUS.
@@ -95,7 +95,9 @@ impl<S: Service> Replica<S> {
         }
         self.ask_for_operations();
         self.relay_overdue();
-        let waits = self.waits();
+        // A learner hears of batches only when it asks.
+        let is_learner = self.is_learner();
+        let waits = self.waits() || is_learner;
         self.retransmission.period = self.status_period();
         let pace = &mut self.retransmission;
         let moved = std::mem::take(&mut pace.moved);
@@ -103,7 +105,7 @@ impl<S: Service> Replica<S> {
             pace.patience = pace.period;
         }
         pace.due = self.now + if waits { pace.patience } else { pace.idle };
-        if waits && moved {
+        if waits && moved && !is_learner {
             // The messages will arrive without asking. But the others have to know, from time to time, which view and
             // version this replica wants, and what its clock shows.
             if self.now.since(pace.told) < pace.idle {
@@ -186,7 +188,8 @@ impl<S: Service> Replica<S> {
     pub(super) fn on_status(&mut self, from: ReplicaId, message: &Status) {
         let (halted, committed) = (self.is_halted(), self.committed());
         self.health.hear_progress(from, message.executed);
-        if !halted {
+        let both_vote = self.group.has(from) && !self.is_learner();
+        if both_vote && !halted {
             self.hear_wish(from, message.view, message.active);
         }
         let pace = &mut self.retransmission;
@@ -206,13 +209,15 @@ impl<S: Service> Replica<S> {
             pace.ahead = ahead;
             pace.wake(self.now);
         }
-        self.help_with_view(from, message);
+        if both_vote {
+            self.help_with_view(from, message);
+        }
         self.send_checkpoints(from, message.stable);
-        if message.executed >= self.log.high() {
-            return; // it needs nothing from here, or the number is invalid
+        if message.executed >= self.log.high() || self.is_learner() {
+            return; // it needs nothing that counts from here, or the number is invalid
         }
         // A replica that has left this view can still learn which batches were committed.
-        let together = message.active == self.view && !self.is_changing();
+        let together = both_vote && message.active == self.view && !self.is_changing();
         let mut bytes_left = PRE_PREPARE_BYTES;
         let first = message.executed.max(self.log.low()).next();
         for place in first.0..=self.log.high().0 {

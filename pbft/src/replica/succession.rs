@@ -14,13 +14,15 @@
 //!   CONFIGURED of a later one*: answer with CONFIGURED.
 //! * *upon a SUCCESSION that follows this replica's configuration*: switch to the new one, and fetch the
 //!   state at the boundary if the replica has not reached it.
-//! * *when another key has got this replica's index*: stop taking part, but still send SUCCESSIONs to
+//! * *while this replica is a learner*: ask for committed batches with STATUS, fetch and serve states, and take part
+//!   in nothing else. Voters accept only these messages from it.
+//! * *when another key has got this replica's index, or the index is gone*: stop taking part, but still send SUCCESSIONs to
 //!   others.
 //!
 //! **Why nothing is lost or ordered twice.** A replica could vote beyond the boundary only after executing
 //! up to L batches before it. By then, it has executed the operator's order and knows the boundary. All
 //! batches up to the boundary are in the state that 2f+1 replicas signed; at least f+1 of them are correct,
-//! and at most f are replaced. Votes of the two configurations can't be confused, because every MAC and
+//! and at most f are replaced. Only learners are removed, and they have signed nothing. Votes of the two configurations can't be confused, because every MAC and
 //! signature covers its configuration. Requests that wait at the boundary are discarded, because their MACs
 //! are no longer valid; clients send them again. Earlier seals are kept, and signed again if a client still
 //! needs them, because a receipt has 2f+1 signatures of the same configuration.
@@ -49,8 +51,8 @@ const WRONG_PER_PERIOD_MAX: u32 = 8;
 /// The proofs of this replica's configuration, and whom it has informed.
 #[derive(Debug, Default)]
 pub(super) struct SuccessionState {
-    /// The proofs of all configurations from the genesis to the current one, for replicas and clients that
-    /// lag. There is one of a few kilobytes for each order of the operator.
+    /// The proofs of all configurations since the first one of this replica's chain, for replicas and clients that
+    /// lag. There is one of a few kilobytes for each order.
     successions: Vec<Succession>,
     /// Whether another key has this replica's index.
     retired: bool,
@@ -91,11 +93,11 @@ impl SuccessionState {
 }
 
 impl<S: Service> Replica<S> {
-    /// Creates a replica that replaces a former member. It starts without a state, fetches the one at the
+    /// Creates a newcomer: a learner, or the successor of a former member. It starts without a state, fetches the one at the
     /// boundary from the others, and does not vote below it.
     ///
-    /// `chain` leads from the genesis to the configuration that added the replica. The replica learns of
-    /// later configurations by itself, and can send the whole chain to clients that know only the genesis. A
+    /// `chain` leads from any earlier configuration to the one that added the replica. The replica learns of
+    /// later configurations by itself, and can send the whole chain to clients that know only its beginning. A
     /// replica that has run before with this key must restart with [`Replica::recover`].
     ///
     /// # Panics
@@ -121,6 +123,7 @@ impl<S: Service> Replica<S> {
         service: S,
         settings: Settings,
     ) -> Self {
+        assert!(chain.last().is_some() || chain.latest().number == 0, "a newcomer needs its succession");
         let mut replica = Self::empty(chain.latest().clone(), me, keychain, service, settings);
         replica.succeeding = SuccessionState::new(chain.successions());
         if chain.last().is_some() {
@@ -137,7 +140,13 @@ impl<S: Service> Replica<S> {
         self.succeeding.retired
     }
 
-    /// The proofs of all configurations from the genesis to the one that this replica is in.
+    /// Whether this replica is a [learner](crate::membership#learners), which does not vote.
+    #[must_use]
+    pub fn is_learner(&self) -> bool {
+        !self.group.has(self.me)
+    }
+
+    /// The proofs from the first configuration of this replica's chain to the one that it is in.
     #[must_use]
     pub fn successions(&self) -> &[Succession] {
         &self.succeeding.successions
@@ -203,7 +212,8 @@ impl<S: Service> Replica<S> {
 
     /// Starts the next configuration.
     fn adopt(&mut self, succession: &Succession, configuration: &Configuration) {
-        self.begin_configuration(&NextConfiguration { configuration, succession, me: self.me });
+        let replaced = self.configuration.other_replicas(configuration);
+        self.begin_configuration(&NextConfiguration { configuration, succession, replaced, me: self.me });
         self.compare_boundary(&succession.certificate(configuration));
         if self.is_joining() || self.checkpoints.has_diverged() {
             self.views.not_witnessed();
@@ -241,8 +251,9 @@ impl<S: Service> Replica<S> {
     }
 
     fn following(&self, number: u64) -> Option<&Succession> {
-        // The succession at index `n` leads to the configuration with number `n + 1`.
-        self.succeeding.successions.get(usize::try_from(number).ok()?)
+        let successions = &self.succeeding.successions;
+        let first = self.configuration.number - successions.len() as u64;
+        successions.get(usize::try_from(number.checked_sub(first)?).ok()?)
     }
 
     /// Handles a CONFIGURED, which is not authenticated.
@@ -254,7 +265,9 @@ impl<S: Service> Replica<S> {
         if theirs.number > ours {
             return self.tell_configuration(from);
         }
-        let succession = self.following(theirs.number).expect("all of the way is known").clone();
+        let Some(succession) = self.following(theirs.number).cloned() else {
+            return self.put_aside(Ignored::Stale); // it is before this replica's chain
+        };
         if self.may_tell(from, Hint::Succession(succession.reconfigure.number)) {
             self.send(from, Message::Succession(succession));
         }
@@ -271,7 +284,7 @@ impl<S: Service> Replica<S> {
     /// Whether it is time to send this information to an unauthenticated peer again.
     fn may_tell(&mut self, to: Principal, what: Hint) -> bool {
         let known = match to {
-            Principal::Replica(id) => self.group.has(id) && id != self.me,
+            Principal::Replica(id) => self.group.knows(id) && id != self.me,
             Principal::Client(id) => id.index() < self.configuration.clients.len(),
         };
         let period = self.settings.status_period / 2;
@@ -291,7 +304,7 @@ impl<S: Service> Replica<S> {
     /// ensure that peers can't use the name of another replica.
     pub(super) fn on_succession(&mut self, from: Principal, succession: &Succession) {
         let from = match from {
-            Principal::Replica(from) if self.group.has(from) && from != self.me => from,
+            Principal::Replica(from) if self.group.knows(from) && from != self.me => from,
             _ => return self.put_aside(Ignored::NotForUs),
         };
         if self.is_halted() {
@@ -326,11 +339,17 @@ impl<S: Service> Replica<S> {
     }
 }
 
+/// Whether a message may pass to or from a learner. It proves itself, or only asks for something.
+pub(super) fn is_for_learners(message: &Message) -> bool {
+    use Message::{Body, Data, Fetch, MetaData, Stable, Status, Want};
+    matches!(message, Status(_) | Stable(_) | Want(_) | Body(_) | Fetch(_) | MetaData(_) | Data(_))
+}
+
 #[cfg(feature = "sim")]
 impl SuccessionState {
     pub(super) fn footprint(&self, configuration: &Configuration) -> Vec<super::footprint::Held> {
         use super::footprint::Held;
-        let everybody = u64::from(configuration.n()) + configuration.clients.len() as u64;
+        let everybody = (configuration.replicas.len() + configuration.clients.len()) as u64;
         vec![
             Held::new("successions", self.successions.len(), configuration.number),
             Held::new(

@@ -190,6 +190,18 @@ impl Stage {
         }
     }
 
+    /// Asks the service whether a client may change the configuration.
+    pub(super) fn permits(
+        &self,
+        service: &impl Service,
+        client: ClientId,
+        current: &Configuration,
+        next: &Configuration,
+    ) -> bool {
+        let ask = || service.permits(&self.context(client), current, next, &self.pages);
+        catch_unwind(AssertUnwindSafe(ask)).unwrap_or(false)
+    }
+
     /// Ends a batch: hashes the changed pages, if it is time for that.
     pub(super) fn digest(&mut self) {
         let period = (self.checkpoint_period / DIGESTS_PER_PERIOD).max(1);

@@ -4,7 +4,7 @@
 //! The rules, as events:
 //!
 //! * *when this replica lags too far, or its state has diverged*: take the digest of the certified state as
-//!   the target, and begin with the pages that this replica has.
+//!   the target, and begin with the pages that this replica has. A newcomer may begin with a cache of pages instead.
 //! * *while pages are missing and a source is available*: FETCH some partitions or pages from one of the
 //!   replicas that signed the certificate: the one with the fewest open requests, and among those the
 //!   fastest. The settings limit the open requests to each replica and to all, and the bytes per second from
@@ -42,7 +42,7 @@ use super::{Ignored, Misbehaviour, Replica};
 use crate::crypto::{Digest, Principal};
 use crate::group::{ReplicaId, Sequence};
 use crate::message::{Certificate, Data, Fetch, Message, MetaData, Page, PageCursor, Space};
-use crate::service::{Branch, LEVELS, Service};
+use crate::service::{Branch, LEVELS, Service, Snapshot, State};
 use crate::time::Instant;
 
 mod descent;
@@ -55,6 +55,8 @@ use sources::Sources;
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
     active: Option<Active>,
+    /// Pages of the service from an untrusted source, until the replica has a state.
+    cache: Option<Snapshot>,
     /// Statistics about the replicas that can serve the state.
     sources: Sources,
     /// The rate limits for serving others; at most one for each replica.
@@ -98,9 +100,9 @@ impl Transfer {
     /// A configuration begins. Stops the current transfer, and removes the data about replaced members.
     pub(super) fn renew(&mut self, next: &NextConfiguration<'_>) {
         self.stop();
-        for (replaced, _) in &next.succession.reconfigure.replacements {
-            self.sources.forget(*replaced);
-            self.served.remove(replaced);
+        for replaced in next.replaced.iter() {
+            self.sources.forget(replaced);
+            self.served.remove(&replaced);
         }
     }
 
@@ -119,6 +121,13 @@ impl Transfer {
 }
 
 impl<S: Service> Replica<S> {
+    /// Lets the first transfer begin with these pages. They are hashed again, because a wrong digest would let a wrong
+    /// page pass.
+    pub(super) fn use_cache(&mut self, mut pages: State) {
+        pages.forget_digests();
+        self.transfer.cache = Some(pages.snapshot(&self.configuration.scope()).0);
+    }
+
     /// Starts to fetch a certified state, or makes it the new target. At least f+1 correct replicas have it.
     pub(super) fn start_transfer(&mut self, certificate: Certificate) {
         let current = self.transfer.sequence();
@@ -131,6 +140,7 @@ impl<S: Service> Replica<S> {
             _ => {
                 self.transfer.sources.forgive();
                 let (protocol, service) = self.execution.pages();
+                let service = self.transfer.cache.clone().unwrap_or(service);
                 Descent::new(self.configuration.scope(), protocol, service)
             }
         };
@@ -300,6 +310,7 @@ impl<S: Service> Replica<S> {
             }
             return self.accuse(Misbehaviour::UnreadableState { sequence });
         };
+        self.transfer.cache = None;
         let (image, certificate, end) = (&image, &active.certificate, self.boundary());
         self.begin_state(&NextState { image, certificate, durable: false, end });
         // The copy has to be durable before the replica makes promises that rely on the state.

@@ -109,6 +109,9 @@ impl<S: Service> Replica<S> {
 
     /// Sends VERSIONS.
     pub(super) fn tell_versions(&mut self) {
+        if self.is_learner() {
+            return;
+        }
         let versions = Versions { newest: self.execution.newest() };
         if !self.failed_steps.0.is_empty() && self.may_answer() {
             let bytes = added::encode_versions(&versions, (self.executed(), self.version()));

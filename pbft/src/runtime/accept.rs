@@ -21,7 +21,7 @@ use tokio::{
 use super::{
     connection::{self, ConnectionWriter, Reader},
     dial::Dialler as _,
-    frame::{self, Frame, GREETING_BYTES_MAX, Hello, Refusal},
+    frame::{self, Frame, GENESIS_UNKNOWN, GREETING_BYTES_MAX, Hello, Refusal},
     serve::Shared,
     useful_share::UsefulShare,
 };
@@ -157,7 +157,10 @@ impl<S: Service> IncomingConnection<'_, S> {
         if genesis.is_none() && inner.incoming.joined >= self.shared.transport.connections_max {
             return Err(Refusal::Full);
         }
-        self.other_genesis = genesis.is_some_and(|genesis| genesis != self.shared.genesis);
+        let differs = |theirs| {
+            theirs != self.shared.genesis && ![theirs, self.shared.genesis].contains(&GENESIS_UNKNOWN)
+        };
+        self.other_genesis = genesis.is_some_and(differs);
         let keychain = inner.replica.keychain();
         if let Some(later) = hello.new_key.as_ref().and_then(|claimed| keychain.later_key(claimed)) {
             self.outgoing.put_bytes(&frame::new_key(later));
@@ -297,6 +300,6 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
     }
 
     fn frame_bytes_max(&self) -> usize {
-        if self.principals.is_empty() { GREETING_BYTES_MAX } else { self.shared.frame_bytes_max }
+        if self.principals.is_empty() { GREETING_BYTES_MAX } else { self.shared.frame_bytes_max() }
     }
 }

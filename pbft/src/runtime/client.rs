@@ -145,7 +145,7 @@ impl Suspicion {
 /// The status of a link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientStatus {
-    /// The connected replicas.
+    /// The connected replicas, including learners.
     pub connected: Vec<ReplicaId>,
     /// The replicas whose answers contradicted a quorum. Replaced replicas are removed.
     pub suspects: BTreeMap<ReplicaId, Suspicion>,

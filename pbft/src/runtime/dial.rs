@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tokio::{
     net::TcpStream,
     sync::watch,
+    task::JoinSet,
     time::{Instant, sleep, timeout},
 };
 
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{
     crypto::{KeyRefused, Keychain, NewKey, Principal},
-    group::{Configuration, ReplicaId},
+    group::{Configuration, ReplicaId, Voters},
     message::{Message, Proof, Unverified},
 };
 
@@ -66,14 +67,31 @@ pub(super) trait Dialler {
     fn on_end(&self, peer: ReplicaId, outgoing: &Rc<ConnectionWriter>, refusal: Option<&Refusal>);
 }
 
-/// Keeps a connection to `peer` in an endless loop.
-pub(super) async fn dial<D: Dialler>(
+/// Keeps a connection to each of the `wanted` replicas in an endless loop.
+pub(super) async fn dial_all<D: Dialler + 'static>(
+    dialler: Rc<D>,
+    mut wanted: watch::Receiver<Voters>,
+    peers: watch::Receiver<AddressBook>,
+) {
+    let (mut tasks, mut dialled) = (JoinSet::new(), Voters::default()); // the tasks end with the set
+    loop {
+        let now = *wanted.borrow_and_update();
+        for peer in now.iter().filter(|peer| dialled.insert(*peer)) {
+            tasks.spawn_local(dial(Rc::clone(&dialler), peer, wanted.clone(), peers.clone()));
+        }
+        wanted.changed().await.expect("the dialler has the sender");
+    }
+}
+
+/// Connects to `peer` again and again, as long as it is wanted.
+async fn dial<D: Dialler>(
     dialler: Rc<D>,
     peer: ReplicaId,
+    mut wanted: watch::Receiver<Voters>,
     mut peers: watch::Receiver<AddressBook>,
 ) {
     let mut backoff = Backoff::new(dialler.transport());
-    loop {
+    while wanted.wait_for(|wanted| wanted.has(peer)).await.is_ok() {
         let address = peers.borrow_and_update().get(peer).map(str::to_owned);
         if let Some(address) = &address
             && let Ok(Ok(stream)) =

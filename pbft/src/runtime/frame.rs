@@ -70,6 +70,10 @@ pub(super) struct Hello {
     pub(super) new_key: Option<NewKey>,
 }
 
+/// What a replica sends as its genesis if its chain begins later. The signatures in its chain cover the whole
+/// configuration, so there is nothing to compare.
+pub(super) const GENESIS_UNKNOWN: Digest = Digest([u8::MAX; 32]);
+
 impl Hello {
     /// The digest of the dialer's genesis. Clients and earlier builds send zeros instead.
     pub(super) fn genesis(&self) -> Option<Digest> {

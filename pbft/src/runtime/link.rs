@@ -19,13 +19,13 @@ use super::{
     AddressBook, Alarm, Clock, TransportSettings,
     client::{Caller, ClientStatus, Invocation, LinkCommand, Suspicion},
     connection::ConnectionWriter,
-    dial::{Dialler, accept_key, dial, same_group},
+    dial::{Dialler, accept_key, dial_all, same_group},
     frame::{self, Hello, Refusal},
 };
 use crate::{
     client::{self, ClientAction, ClientSettings, RequestId, SubmitRefused},
     crypto::{Identity, Keychain, NewKey, Principal, SeedRng},
-    group::{ClientId, Configuration, Group, Incarnation, ReplicaId, Voters},
+    group::{ClientId, Configuration, Group, Incarnation, ReplicaId, Voters, quorum_of},
     membership::Succession,
     message::{Message, Unverified},
     time::Instant,
@@ -64,9 +64,7 @@ async fn run_one(start: Start) {
     let Start { configuration, seed, transport, peers, orders, status } = start;
     let shared = Rc::new(Shared::new(configuration, seed, transport, status));
     let mut tasks = JoinSet::new(); // the tasks end with the set
-    for replica in shared.group.replicas() {
-        tasks.spawn_local(dial(Rc::clone(&shared), replica, peers.clone()));
-    }
+    tasks.spawn_local(dial_all(Rc::clone(&shared), shared.members.subscribe(), peers));
     tasks.spawn_local(renew_keys(Rc::clone(&shared)));
     drive(&shared, orders).await;
 }
@@ -80,12 +78,16 @@ struct Shared {
     clock: Clock,
     /// The time of the current read. The first message sets it, so that not every message reads the clock.
     read_at: Cell<Option<Instant>>,
-    group: Group,
+    /// The replicas to connect to. They include learners, so that the link has a quorum as soon as they vote.
+    members: watch::Sender<Voters>,
+    /// The configuration that the link started with.
     configuration: Arc<Configuration>,
     transport: TransportSettings,
 }
 
 struct Inner {
+    /// The latest configuration.
+    current: Configuration,
     rng: SeedRng,
     /// By index.
     clients: Vec<Option<Box<LinkClient>>>,
@@ -135,8 +137,9 @@ impl Shared {
         transport: TransportSettings,
         status: watch::Sender<ClientStatus>,
     ) -> Self {
-        let group = Group::new(&configuration);
+        let members = watch::Sender::new(Group::new(&configuration).members().collect());
         let inner = Inner {
+            current: Configuration::clone(&configuration),
             rng: SeedRng::new(seed),
             clients: configuration.clients.iter().map(|_| None).collect(),
             replicas: configuration.replicas.iter().map(|_| None).collect(),
@@ -152,7 +155,7 @@ impl Shared {
             status,
         };
         let (inner, fed, clock) = (inner.into(), Notify::new(), Clock::new());
-        Self { inner, fed, clock, read_at: Cell::default(), group, configuration, transport }
+        Self { inner, fed, clock, read_at: Cell::default(), members, configuration, transport }
     }
 
     fn add(&self, id: ClientId, identity: Identity, incarnation: Incarnation, mut settings: ClientSettings) {
@@ -171,7 +174,7 @@ impl Shared {
         for succession in &inner.successions {
             client.handle_succession(self.clock.now(), succession);
         }
-        for (replica, connected) in self.group.replicas().zip(&inner.replicas) {
+        for (replica, connected) in (0..).map(ReplicaId).zip(&inner.replicas) {
             let Some(ConnectedReplica { outgoing, nonce, new_key }) = connected else { continue };
             if accept_key(client.keychain_mut(), new_key).is_ok() {
                 join(&client, replica, outgoing, nonce);
@@ -203,7 +206,8 @@ impl Shared {
                 member.client.handle_succession(now, &succession);
                 fed.push(id);
             }
-            inner.go_over(succession);
+            inner.go_over(now, succession);
+            self.members.send_replace(Group::new(&inner.current).members().collect());
         }
         fed.into_iter().for_each(|id| inner.touch(id));
     }
@@ -255,7 +259,7 @@ async fn drive(shared: &Shared, mut orders: mpsc::UnboundedReceiver<LinkCommand>
             }
         }
         let inner = &mut *shared.inner.borrow_mut();
-        inner.step(shared.clock.now(), shared.group.n());
+        inner.step(shared.clock.now());
         stale = true;
         if published.elapsed() >= STATUS_PERIOD {
             inner.publish();
@@ -295,14 +299,18 @@ impl Inner {
     }
 
     /// Switches all clients to the next configuration.
-    fn go_over(&mut self, succession: Succession) {
-        // The connections to replaced replicas are no longer needed.
-        for (index, _) in &succession.reconfigure.replacements {
+    fn go_over(&mut self, now: Instant, succession: Succession) {
+        let next = succession.reconfigure.apply(&self.current, succession.start);
+        self.replicas.resize_with(self.replicas.len().max(next.replicas.len()), || None);
+        // The connections to replaced and removed replicas are no longer needed.
+        for index in self.current.other_replicas(&next).iter() {
             if let Some(gone) = self.replicas[index.index()].take() {
                 gone.outgoing.close();
             }
-            self.suspects.remove(index);
+            self.suspects.remove(&index);
         }
+        self.current = next;
+        self.note_quorum(now);
         for (id, _) in &succession.reconfigure.clients {
             // Their callers get the error `Ended`.
             if let Some(former) = self.clients.get_mut(id.index()).and_then(Option::take) {
@@ -321,13 +329,24 @@ impl Inner {
         due.into_iter().chain(ready).min()
     }
 
-    fn is_ready(&self, now: Instant, n: u32) -> bool {
-        let all = self.replicas.iter().flatten().count() == n as usize;
+    /// The connections to the replicas that vote.
+    fn voters(&self) -> &[Option<ConnectedReplica>] {
+        &self.replicas[..self.current.n() as usize]
+    }
+
+    fn note_quorum(&mut self, now: Instant) {
+        if self.voters().iter().flatten().count() >= quorum_of(self.voters().len()) {
+            self.quorum_since.get_or_insert(now);
+        }
+    }
+
+    fn is_ready(&self, now: Instant) -> bool {
+        let all = self.voters().iter().all(Option::is_some);
         self.quorum_since.is_some_and(|since| all || since + STRAGGLERS <= now)
     }
 
-    fn step(&mut self, now: Instant, n: u32) {
-        self.ready = self.is_ready(now, n);
+    fn step(&mut self, now: Instant) {
+        self.ready = self.is_ready(now);
         while let Some((due, id)) = self.due.first().copied().filter(|(due, _)| *due <= now) {
             self.due.remove(&(due, id));
             if let Some(member) = self.clients.get_mut(id.index()).and_then(Option::as_mut) {
@@ -370,7 +389,7 @@ impl Inner {
                     // The primary comes last, so that the backups have large operations before it orders
                     // them.
                     let primary = member.client.primary().index();
-                    let (before, from) = self.replicas.split_at(primary.min(self.replicas.len()));
+                    let (before, from) = self.replicas[..self.current.n() as usize].split_at(primary);
                     for connected in from.iter().skip(1).chain(before).chain(from.first()).flatten() {
                         connected.send(&message, &mut self.dirty);
                     }
@@ -481,7 +500,7 @@ impl Dialler for Shared {
     }
 
     fn frame_bytes_max(&self) -> usize {
-        self.transport.frame_bytes_max(&self.configuration)
+        self.transport.frame_bytes_max(&self.inner.borrow().current)
     }
 
     fn seed(&self) -> [u8; 32] {
@@ -517,10 +536,7 @@ impl Dialler for Shared {
         }
         let outgoing = Rc::clone(outgoing);
         inner.replicas[peer.index()] = Some(ConnectedReplica { outgoing, nonce, new_key });
-        let connected = inner.replicas.iter().flatten().count();
-        if connected >= self.group.quorum() as usize {
-            inner.quorum_since.get_or_insert(self.clock.now());
-        }
+        inner.note_quorum(self.clock.now());
         self.fed.notify_one();
         Ok(())
     }
@@ -573,7 +589,7 @@ impl Dialler for Shared {
             let now = self.read_at.get().unwrap_or_else(|| self.clock.now());
             self.read_at.set(Some(now));
             if let Principal::Replica(from) = message.sender
-                && self.group.has(from)
+                && from.0 < inner.current.n()
                 && !member.answered.has(from)
                 && message.clone().verify(member.client.keychain()).is_ok()
             {
@@ -588,7 +604,7 @@ impl Dialler for Shared {
     }
 
     fn configuration(&self) -> u64 {
-        self.configuration.number + self.inner.borrow().successions.len() as u64
+        self.inner.borrow().current.number
     }
 
     fn configured(&self) -> Option<Unverified<Message>> {
@@ -647,10 +663,10 @@ mod tests {
         assert_eq!(inner.wake(), None);
         let since = Instant(1);
         inner.quorum_since = Some(since);
-        inner.step(since, 4);
+        inner.step(since);
         // The result does not depend on how late the driver asks.
         assert_eq!(inner.wake(), Some(since + STRAGGLERS));
-        inner.step(since + STRAGGLERS, 4);
+        inner.step(since + STRAGGLERS);
         assert!(inner.ready);
         assert_eq!(inner.wake(), None);
     }

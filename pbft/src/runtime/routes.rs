@@ -51,15 +51,19 @@ impl Routes {
         }
     }
 
+    /// The route to a principal that the keychain has accepted. It may have been added since the start.
+    pub(super) fn make(&mut self, principal: Principal) -> &mut Route {
+        let (routes, index) = match principal {
+            Principal::Replica(id) => (&mut self.replicas, id.index()),
+            Principal::Client(id) => (&mut self.clients, id.index()),
+        };
+        routes.resize_with(routes.len().max(index + 1), Route::default);
+        &mut routes[index]
+    }
+
     /// Adds an incoming connection of a principal.
     pub(super) fn join(&mut self, principal: Principal, outgoing: &Rc<ConnectionWriter>) {
-        // The keychain accepted the principal, so it is a client that was added since the start.
-        if let Principal::Client(id) = principal
-            && id.index() >= self.clients.len()
-        {
-            self.clients.resize_with(id.index() + 1, Route::default);
-        }
-        let Some(route) = self.get_mut(principal) else { return };
+        let route = self.make(principal);
         if route.came_in.iter().flatten().any(|known| Rc::ptr_eq(known, outgoing)) {
             return;
         }

@@ -31,16 +31,16 @@ use super::{
     AddressBook, Alarm, Clock, TransportSettings,
     accept::{Incoming, accept},
     connection::ConnectionWriter,
-    dial::{Dialler, accept_key, dial, same_group},
+    dial::{Dialler, accept_key, dial_all, same_group},
     disk::{Disk, Progress, write_initial_state},
-    frame::{self, Hello, Refusal},
+    frame::{self, GENESIS_UNKNOWN, Hello, Refusal},
     routes::{Route, Routes},
 };
 use crate::{
     backup::Backup,
     crypto::{Digest, Identity, Keychain, NewKey, Principal, SeedRng},
     evidence::Evidence,
-    group::{Configuration, InvalidConfiguration, ReplicaId, Sequence},
+    group::{Configuration, InvalidConfiguration, ReplicaId, Sequence, Voters},
     journal::{Journal, JournalFailed, JournalSetup, Opened, Owner},
     membership::{Chain, InvalidSuccession, Succession},
     message::{Message, Unverified},
@@ -57,9 +57,9 @@ const EVIDENCE_MAX: usize = 256;
 /// The setup of a replica.
 #[derive(Debug)]
 pub struct ReplicaSetup {
-    /// The group's genesis.
+    /// The group's genesis. For a newcomer, it may be a later configuration ([`Chain::since`]).
     pub configuration: Configuration,
-    /// The successions from the genesis to the configuration that added the replica. They never change, and
+    /// The successions from there to the configuration that added the replica. They never change, and
     /// are empty for a member of the genesis. A [`Chain`] or a client's status has them.
     pub successions: Vec<Succession>,
     /// The index of this replica.
@@ -80,6 +80,9 @@ pub struct ReplicaSetup {
     pub transport: TransportSettings,
     /// The initial state of the service in a new group, for example from a [`Backup`]. It has to be the same
     /// for all replicas. As soon as the journal contains it, it is not needed any more.
+    ///
+    /// For a newcomer, it is an untrusted cache, from [`cached_state`](super::cached_state) for example. The replica
+    /// fetches only the pages in which the group's state differs.
     pub state: Option<State>,
     /// The longest time that a restart may need to execute the operations in the journal again, without reading
     /// the state itself. The replica measures how long they take, and copies its state into the journal in time.
@@ -143,7 +146,7 @@ pub enum ServeFailed {
     /// The configuration is invalid.
     #[error("configuration: {0}")]
     Configuration(#[from] InvalidConfiguration),
-    /// The configuration is not a genesis.
+    /// The configuration is not a genesis, and no succession follows it.
     #[error("configuration {0} is not a genesis; provide the genesis and its successions")]
     Genesis(u64),
     /// A succession is invalid.
@@ -298,10 +301,11 @@ fn launch(
         return Err(ServeFailed::Abort);
     }
     setup.configuration.validate()?;
-    if setup.configuration.number > 0 {
+    if setup.configuration.number > 0 && setup.successions.is_empty() {
         return Err(ServeFailed::Genesis(setup.configuration.number));
     }
-    let chain = Chain::of(setup.configuration.clone(), setup.successions.clone())?;
+    let mut chain = Chain::trusting(setup.configuration.clone());
+    setup.successions.iter().try_for_each(|succession| chain.extend(succession.clone()).map(drop))?;
     let (configuration, index) = (chain.latest(), setup.index);
     if chain.last().is_some_and(|succession| !succession.reconfigure.replaces(index)) {
         return Err(ServeFailed::Member { number: configuration.number, replica: index });
@@ -350,9 +354,7 @@ fn run<S: Service + Send + Sync + 'static>(
     let ended = local.block_on(&runtime, async {
         let listener = TcpListener::from_std(listener)?;
         spawn_local(accept(Rc::clone(shared), listener));
-        for peer in shared.others() {
-            spawn_local(dial(Rc::clone(shared), peer, peers.clone()));
-        }
+        spawn_local(dial_all(Rc::clone(shared), shared.members.subscribe(), peers.clone()));
         spawn_local(renew_keys(Rc::clone(shared)));
         let giving = Rc::clone(shared);
         spawn_local(async move {
@@ -380,8 +382,9 @@ pub(super) struct Shared<S> {
     pub(super) fed: Notify,
     pub(super) clock: Clock,
     pub(super) transport: TransportSettings,
-    pub(super) frame_bytes_max: usize,
-    /// The digest of the group's genesis.
+    /// The other members of the current configuration.
+    members: watch::Sender<Voters>,
+    /// The digest of the group's genesis, or [`GENESIS_UNKNOWN`].
     pub(super) genesis: Digest,
 }
 
@@ -462,7 +465,7 @@ impl<S: Service> Shared<S> {
             clients: routes(configuration.clients.len()),
             dirty: Vec::new(),
         };
-        let frame_bytes_max = transport.frame_bytes_max(configuration);
+        let members = watch::Sender::new(others(&replica));
         let inner = Inner {
             replica,
             rng,
@@ -482,16 +485,18 @@ impl<S: Service> Shared<S> {
             status,
             details,
         };
-        let (inner, fed, genesis) = (inner.into(), Notify::new(), chain.genesis().digest());
-        let shared = Self { inner, fed, clock, transport, frame_bytes_max, genesis };
+        let first = chain.genesis();
+        let genesis = if first.number == 0 { first.digest() } else { GENESIS_UNKNOWN };
+        let (inner, fed) = (inner.into(), Notify::new());
+        let shared = Self { inner, fed, clock, transport, members, genesis };
         Ok((shared, listener, peers))
     }
+}
 
-    fn others(&self) -> Vec<ReplicaId> {
-        let inner = self.inner.borrow();
-        let count = u32::try_from(inner.routes.replicas.len()).expect("a group has few replicas");
-        (0..count).map(ReplicaId).filter(|id| *id != inner.replica.id()).collect()
-    }
+/// The other members of a replica's configuration.
+fn others<S: Service>(replica: &Replica<S>) -> Voters {
+    let members = (0..).map(ReplicaId).take(replica.configuration().replicas.len());
+    members.filter(|id| *id != replica.id()).collect()
 }
 
 /// Feeds, polls and flushes the state machine until the disk fails.
@@ -545,6 +550,10 @@ async fn drive<S: Service + Send + Sync + 'static>(
         inner.replay.limit(&mut inner.replica);
         let now = shared.clock.now();
         inner.step(now);
+        if !inner.replica.is_retired() {
+            let others = others(&inner.replica);
+            shared.members.send_if_modified(|known| std::mem::replace(known, others) != others);
+        }
         std::iter::from_fn(|| inner.replica.poll_task(now)).for_each(|task| crew.take(task));
         if inner.replica.is_retired() && !std::mem::replace(&mut warned, true) {
             let (index, configuration) = (inner.replica.id(), inner.replica.configuration().number);
@@ -601,15 +610,12 @@ impl<S: Service> Inner<S> {
         if self.replica.poll_timeout() <= now {
             self.replica.handle_timeout(now);
         }
-        let others = 0..u32::try_from(self.routes.replicas.len()).expect("a group has few replicas");
         while let Some(action) = self.replica.poll_action(now) {
             match action {
                 Action::Send { to, message } => self.send(to, &message),
                 Action::Broadcast { message } => {
-                    for other in others.clone().map(ReplicaId) {
-                        if other != self.replica.id() {
-                            self.send(Principal::Replica(other), &message);
-                        }
+                    for other in others(&self.replica).iter() {
+                        self.send(Principal::Replica(other), &message);
                     }
                 }
                 Action::Append { position, record } => {
@@ -675,7 +681,7 @@ impl<S: Service> Dialler for Shared<S> {
     }
 
     fn frame_bytes_max(&self) -> usize {
-        self.frame_bytes_max
+        self.transport.frame_bytes_max(self.inner.borrow().replica.configuration())
     }
 
     fn seed(&self) -> [u8; 32] {
@@ -703,7 +709,7 @@ impl<S: Service> Dialler for Shared<S> {
         let join = frame::join(inner.replica.keychain(), Principal::Replica(peer), &nonce);
         outgoing.put_bytes(&join.expect("keys are renewed before anybody is dialled"));
         outgoing.flush();
-        inner.routes.replicas[peer.index()].dialled = Some(Rc::clone(outgoing));
+        inner.routes.make(Principal::Replica(peer)).dialled = Some(Rc::clone(outgoing));
         Ok(())
     }
 

@@ -88,7 +88,7 @@ impl<S: Service + Clone> Cluster<S> {
 
     /// The node on which the second twin runs or ran.
     fn twin(&self, id: ReplicaId) -> Option<usize> {
-        (self.setup.configuration.n() as usize..self.nodes.len()).find(|node| self.nodes[*node].id == id)
+        (self.setup.places() as usize..self.nodes.len()).find(|node| self.nodes[*node].id == id)
     }
 
     /// The node on which the replica runs that communicates with `peer` now.

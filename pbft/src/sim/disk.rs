@@ -18,7 +18,6 @@ use crate::replica::{JournalPosition, Record};
 /// One replica's journal.
 #[derive(Debug)]
 pub(super) struct Disk {
-    group: Group,
     owner: Owner,
     /// The shortest and the longest duration of a sync.
     pub(super) sync_time: (Duration, Duration),
@@ -37,6 +36,7 @@ pub(super) struct Disk {
 /// The time of one configuration.
 #[derive(Clone, Copy, Debug)]
 struct Era {
+    f: u32,
     number: u64,
     start: Sequence,
 }
@@ -63,9 +63,8 @@ impl Disk {
         replica: ReplicaId,
         sync_time: (Duration, Duration),
     ) -> Self {
-        let era = Era { number: configuration.number, start: configuration.start };
+        let era = Era { f: configuration.f, number: configuration.number, start: configuration.start };
         Self {
-            group: Group::new(configuration),
             owner: Owner { group: configuration.group, configuration: configuration.digest(), replica },
             sync_time,
             eras: vec![(JournalPosition(0), era)],
@@ -81,7 +80,6 @@ impl Disk {
     /// Another disk with everything that was written to this one.
     pub(super) fn duplicate(&self) -> Self {
         Self {
-            group: self.group.clone(),
             eras: self.eras.clone(),
             records: self.records.clone(),
             durable: self.last,
@@ -124,7 +122,7 @@ impl Disk {
         assert_eq!(position, self.last.next(), "records come in order and without gaps");
         self.last = position;
         let nowhere = Sequence(0);
-        let Era { number, start } = self.era();
+        let Era { f, number, start } = self.era();
         let mut promise = |promise, view, sequence| {
             self.promises.entry((number, promise, view, sequence)).or_insert(position);
         };
@@ -140,13 +138,15 @@ impl Disk {
                 let view = m.body.view;
                 promise(Promise::NewView, view, nowhere);
                 let set: Vec<_> = m.body.view_changes.iter().map(|one| &one.body).collect();
-                let decision = decide(&self.group, Digest([0; 32]), start, &set).expect("it was decided");
+                let group = Group::new(&Configuration::fixture(f, 0));
+                let decision = decide(&group, Digest([0; 32]), start, &set).expect("it was decided");
                 for (sequence, _) in decision.chosen {
                     promise(Promise::Proposal, view, sequence);
                 }
             }
             Record::Succession(succession) => {
-                let era = Era { number: succession.reconfigure.number, start: succession.start };
+                let (order, start) = (&succession.reconfigure, succession.start);
+                let era = Era { f: order.f().unwrap_or(f), number: order.number, start };
                 self.eras.push((position, era));
             }
             _ => {}

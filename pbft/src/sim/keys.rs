@@ -70,11 +70,13 @@ pub(super) fn hear(keychain: &mut Keychain, new_key: &NewKey) {
 pub(super) fn silent(real: bool, configuration: &Configuration) -> Keychain {
     let (scope, public, me) =
         (configuration.scope(), configuration.public_keys(), Principal::Replica(ReplicaId(0)));
-    if real {
+    let mut keychain = if real {
         Keychain::new(scope, public, me, identity(Holder::Member(me, 0)).clone())
     } else {
         Keychain::fast(scope, public, me)
-    }
+    };
+    keychain.set_voters(configuration.n());
+    keychain
 }
 
 /// The secret of an epoch. It is unique, but the same in every run.

@@ -13,10 +13,10 @@ use crate::crypto::{Keychain, NewKey, Principal};
 use crate::group::{Configuration, ReplicaId};
 use crate::membership::Chain;
 use crate::replica::{RecoveryFailed, Replica};
-use crate::service::Service;
+use crate::service::{Service, State};
 use crate::time::Instant;
 
-/// A node on which a replica runs. The members of the configuration come first, in the order of their
+/// A node on which a replica runs. The places of members come first, in the order of their
 /// indices, followed by the twins of Byzantine ones.
 #[derive(Debug)]
 pub(super) struct Node<S> {
@@ -37,6 +37,8 @@ pub(super) struct Node<S> {
     pub(super) met: u64,
     /// The chain with which its process is started, now and after every restart.
     pub(super) origin: Chain,
+    /// The pages that a renewed replica begins with.
+    pub(super) cache: Option<State>,
     /// Whether the next operation is executed incorrectly.
     pub(super) strays: Rc<Cell<bool>>,
     /// Whether it has executed an operation incorrectly without being Byzantine.
@@ -68,6 +70,7 @@ impl<S: Service + Clone> Node<S> {
             seen: Rc::default(),
             met: origin.latest().number,
             origin,
+            cache: None,
             strays: Rc::default(),
             strayed: false,
             impersonated: false,
@@ -167,7 +170,8 @@ impl<S: Service + Clone> Cluster<S> {
         self.nodes[node].met = origin.latest().number;
         let (settings, place) = (self.setup.settings.clone(), &mut self.nodes[node]);
         let witness = place.witness(&self.service);
-        let (records, initial) = (place.disk.records(), self.state.clone());
+        let (records, initial) =
+            (place.disk.records(), place.cache.as_ref().or(self.state.as_ref()).cloned());
         let started = if self.setup.seed % 2 == 1 {
             let copy = place.disk.open_store(origin.latest().scope());
             Replica::start_with_pages(&origin, id, keys, witness, settings, records, copy, initial)

@@ -11,7 +11,6 @@ use super::checker::Violation;
 use super::schedule::{CLIENT_WINDOW, Course, Event, Schedule, Scheme, Step};
 use super::{Cluster, Ledger, Weather};
 use crate::client::Options;
-use crate::crypto::Principal;
 use crate::group::{ClientId, Incarnation, ReplicaId, Sequence};
 use crate::message::Ending;
 
@@ -352,11 +351,11 @@ impl Run {
             }
             Step::Crash(id) => {
                 faults.add("crashes", u64::from(self.cluster.replica(*id).is_some()));
-                self.cluster.crash(*id);
+                self.machine(*id).for_each(|id| self.cluster.crash(id));
             }
             Step::Restart(id) => {
                 faults.add("restarts", u64::from(self.cluster.replica(*id).is_none()));
-                self.restart(*id);
+                self.machine(*id).for_each(|id| self.restart(id));
             }
             Step::RestartClient(id) => {
                 faults.add("restarts of clients", 1);
@@ -401,6 +400,11 @@ impl Run {
             Step::Away(id) => _ = self.away.insert(*id),
         }
         Ok(())
+    }
+
+    /// A replica, and the newcomer that shares its machine if the group has grown.
+    fn machine(&self, id: ReplicaId) -> impl Iterator<Item = ReplicaId> + use<> {
+        (id.0..self.cluster.members).step_by(self.cluster.setup.configuration.n() as usize).map(ReplicaId)
     }
 
     /// Adds an operation to a client's backlog.
@@ -525,7 +529,7 @@ impl Run {
         if let Some(violation) = self.cluster.violation() {
             return Err(violation.clone().into());
         }
-        if let Some(Principal::Replica(id)) = self.operator.act(&mut self.cluster)
+        if let Some(id) = self.operator.act(&mut self.cluster)
             && self.away.contains(&id)
         {
             self.cluster.crash(id);

@@ -30,6 +30,9 @@
 //! ```text
 //! replace 2                      the operator replaces this replica by a new one with an empty disk
 //! lose 2                         the same, because the replica has crashed and lost its disk
+//! renew 2                        the operator replaces this replica by one that has its pages as a cache, some forged
+//! resize 2                       the group grows to f = 2, or shrinks back to 1; `liar` at the end makes a newcomer
+//!                                Byzantine. Replicas 4 to 6 crash and restart together with 0 to 2
 //! replace c1                     the operator gives this client's index to another key, and registers one more client
 //! build 2 newest=1               this replica restarts with a build that has the service's versions up to this one
 //! backup 2                       this replica's backup is checked
@@ -136,6 +139,15 @@ pub enum Event {
     Replace(ReplicaId),
     /// A replica crashes and loses its disk, so the operator replaces it.
     Lose(ReplicaId),
+    /// The operator replaces a replica by a new one that has its pages as a cache, some of which are forged.
+    Renew(ReplicaId),
+    /// A group that began with f = 1 grows or shrinks.
+    Resize {
+        /// Its next f: 1 or 2.
+        f: u32,
+        /// Whether one of the newcomers is Byzantine.
+        has_liar: bool,
+    },
     /// The operator gives a client's index to another key, and registers one more client.
     ReplaceClient(ClientId),
     /// A replica restarts with another build.

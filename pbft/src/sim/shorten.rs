@@ -202,7 +202,7 @@ fn plainer(event: &Event) -> Option<Event> {
         }
         Event::Step(Step::Wait(time)) => Event::Step(Step::Wait(shorter(*time)?)),
         Event::Step(Step::Cut(pairs)) if pairs.len() > 1 => Event::Step(Step::Cut(pairs[1..].to_vec())),
-        Event::Lose(id) => Event::Replace(*id),
+        Event::Lose(id) | Event::Renew(id) => Event::Replace(*id),
         Event::Pause(id, time) => Event::Pause(*id, shorter(*time)?),
         Event::Suspend(id, time) => Event::Suspend(*id, shorter(*time)?),
         _ => return None,

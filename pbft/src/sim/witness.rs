@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use crate::group::{ClientId, Sequence};
+use crate::group::{ClientId, Configuration, Sequence};
 use crate::service::{Context, NotReadOnly, Service, State};
 
 /// An executed operation, as the service saw it.
@@ -71,6 +71,16 @@ impl<S: Service> Service for Witness<S> {
         state: &State,
     ) -> Result<(Bytes, Bytes), NotReadOnly> {
         self.service.read_with_remark(context, operation, state)
+    }
+
+    fn permits(
+        &self,
+        context: &Context,
+        current: &Configuration,
+        next: &Configuration,
+        state: &State,
+    ) -> bool {
+        self.service.permits(context, current, next, state)
     }
 
     fn is_quick(&self, operation: &[u8]) -> bool {

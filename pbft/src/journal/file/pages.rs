@@ -3,12 +3,13 @@
 use std::{
     fs::{self, File},
     io::{Read as _, Seek as _, SeekFrom, Write as _},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
-use super::{Folder, Journal, JournalFailed, JournalSetup, SEGMENT_BYTES, io_at, read_segment};
+use super::{Folder, Journal, JournalFailed, JournalSetup, SEGMENT_BYTES, SyncPolicy, io_at, read_segment};
 use crate::{
     crypto::Scope,
+    group::{Configuration, ReplicaId},
     journal::{
         Damage, JournalPosition, Owner, PageFile, PageFiles, PageStore, Record, StateCopy,
         pages::{has_pages, last_copy},
@@ -82,6 +83,19 @@ impl Journal {
         }
         Ok(StateCopy(states.map(|mut state| state.snapshot(scope).0)))
     }
+}
+
+/// The service's pages in the journal of a former replica, as a cache for the newcomer that
+/// [renews](crate::membership#renewal) it. `joined` is the configuration that the former replica joined, or the genesis.
+/// Its process must have ended.
+///
+/// # Errors
+/// When the journal is missing, damaged or in use. The newcomer then starts without a cache.
+pub fn cached_state(path: &Path, joined: &Configuration, replica: ReplicaId) -> Result<State, JournalFailed> {
+    let setup = JournalSetup { path: path.to_owned(), sync: SyncPolicy::Process, create: false };
+    let owner = Owner { group: joined.group, configuration: joined.digest(), replica };
+    let StateCopy([_, service]) = Journal::open_with_pages(&setup, owner, joined.scope())?.copy;
+    Ok(service.into())
 }
 
 impl PageFolder {

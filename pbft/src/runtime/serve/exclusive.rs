@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 
+use crate::group::Configuration;
 use crate::service::{Context, NotReadOnly, Service, State};
 
 /// A call that takes longer is slow.
@@ -69,6 +70,16 @@ impl<S: Service> Service for Exclusive<S> {
         state: &State,
     ) -> Result<(Bytes, Bytes), NotReadOnly> {
         self.call(|service| service.read_with_remark(context, operation, state))
+    }
+
+    fn permits(
+        &self,
+        context: &Context,
+        current: &Configuration,
+        next: &Configuration,
+        state: &State,
+    ) -> bool {
+        self.call(|service| service.permits(context, current, next, state))
     }
 
     fn is_quick(&self, _: &[u8]) -> bool {

@@ -114,7 +114,7 @@ impl Lie for ForgedCertificates {
             }
             Message::Commit(commit) if voice.random.chance(50) => {
                 let mut view = commit.view.next();
-                while voice.plot.group.primary(view) != voice.me {
+                while voice.plot.group.has(voice.me) && voice.plot.group.primary(view) != voice.me {
                     view = view.next();
                 }
                 let set: Vec<_> = self.heard.iter().cloned().collect();

@@ -2,9 +2,9 @@
 //! bytes and the configuration.
 
 use super::Violation;
-use crate::crypto::{Keychain, Principal};
 use crate::evidence::{Evidence, MisbehaviourProof};
-use crate::group::{ClientId, Configuration, ReplicaId};
+use crate::group::{Configuration, ReplicaId};
+use crate::sim::keys;
 
 /// Verifies a proof like an uninvolved party that only knows the accuser's configuration.
 pub(super) fn check(
@@ -17,8 +17,7 @@ pub(super) fn check(
     if let Evidence::Provable(proof) = evidence
         && proof.configuration == configuration.number
     {
-        let me = Principal::Client(ClientId(0));
-        let keys = Keychain::fast(configuration.scope(), configuration.public_keys(), me);
+        let keys = keys::silent(false, configuration);
         let read = MisbehaviourProof::from_bytes(&proof.to_bytes());
         let verified = read.and_then(|read| read.verify_by(configuration, &keys));
         verified.map_err(|why| Violation::Unconvincing { accuser, accused, why })?;

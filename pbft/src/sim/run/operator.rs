@@ -1,4 +1,4 @@
-//! The operator of a simulated group: replaces members and clients one after the other, installs other builds, and
+//! The operator of a simulated group: replaces members and clients one after the other, changes their number, installs other builds, and
 //! begins new groups with backups.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -21,11 +21,25 @@ pub(super) const BEGIN: u64 = 1 << 60;
 /// The operator sends all orders through this client.
 const CHANNEL: ClientId = ClientId(0);
 
+/// What one order is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wish {
+    Replace(Principal),
+    Renew(ReplicaId),
+    /// One of the two steps to a group with this f.
+    Resize {
+        f: u32,
+        has_liar: bool,
+    },
+}
+
 /// What the operator still has to do.
 #[derive(Debug, Default)]
 pub(super) struct Operator {
-    /// The principals to replace, in order.
-    wanted: VecDeque<Principal>,
+    /// The orders to give, the next one first.
+    wanted: VecDeque<Wish>,
+    /// The f that the last change of size leads to.
+    resized: Option<u32>,
     /// The number of orders that have taken effect.
     number: u64,
     /// The current order, until it has taken effect or was refused.
@@ -35,9 +49,16 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn replace(&mut self, principal: Principal) {
-        if !self.wanted.contains(&principal) {
-            self.wanted.push_back(principal);
+    fn replace(&mut self, principal: Principal) {
+        if !self.wanted.contains(&Wish::Replace(principal)) {
+            self.wanted.push_back(Wish::Replace(principal));
+        }
+    }
+
+    /// Does not wait for the learners between the two orders, which must only cost time.
+    fn resize(&mut self, f: u32, has_liar: bool) {
+        if self.resized.replace(f).unwrap_or(1) != f {
+            self.wanted.extend([Wish::Resize { f, has_liar }, Wish::Resize { f, has_liar: false }]);
         }
     }
 
@@ -60,34 +81,66 @@ impl Operator {
         is_order
     }
 
-    /// Orders the next replacement, or starts the new member that the last one was for.
-    pub(super) fn act<S: Service + Clone>(&mut self, cluster: &mut Cluster<S>) -> Option<Principal> {
+    /// Gives the next order, or starts the new members that the last one was for. Returns a replica that was replaced.
+    pub(super) fn act<S: Service + Clone>(&mut self, cluster: &mut Cluster<S>) -> Option<ReplicaId> {
         let next = *self.wanted.front()?;
         let known = cluster.client(CHANNEL).configuration().number;
         if cluster.configuration_number().max(known) <= self.number {
             if self.ordered.is_none() {
-                let order = match next {
-                    Principal::Replica(id) => cluster.order_replacement(CHANNEL, &[id]),
-                    Principal::Client(id) => {
-                        let added = cluster.client(CHANNEL).configuration().clients.len();
-                        let added = ClientId(u32::try_from(added).expect("few"));
-                        cluster.order_clients(CHANNEL, &[id, added])
-                    }
-                };
-                self.ordered = order.ok();
+                self.ordered = self.order(cluster, next);
             }
             return None;
         }
-        if let Principal::Replica(id) = next {
-            // The others may not know yet that they can prove it.
-            if !cluster.replace(id) {
-                return None;
+        // The others may not know yet that they can prove it.
+        let replaced = match next {
+            Wish::Replace(Principal::Client(_)) => None,
+            Wish::Replace(Principal::Replica(id)) => Some(cluster.replace(id).then_some(id)?),
+            Wish::Renew(id) => Some(cluster.renew(id).then_some(id)?),
+            Wish::Resize { has_liar, .. } => {
+                self.follow_size(cluster, has_liar)?;
+                None
             }
-            self.lost.remove(&id);
-        }
+        };
+        self.lost.retain(|id| Some(*id) != replaced);
         self.ordered = None;
         self.number += 1;
-        self.wanted.pop_front()
+        self.wanted.pop_front();
+        replaced
+    }
+
+    fn order<S: Service + Clone>(&self, cluster: &mut Cluster<S>, wish: Wish) -> Option<RequestId> {
+        let configuration = cluster.client(CHANNEL).configuration();
+        match wish {
+            Wish::Replace(Principal::Replica(id)) | Wish::Renew(id) => {
+                cluster.order_replacement(CHANNEL, &[id]).ok()
+            }
+            Wish::Replace(Principal::Client(id)) => {
+                let added = ClientId(u32::try_from(configuration.clients.len()).expect("few"));
+                cluster.order_clients(CHANNEL, &[id, added]).ok()
+            }
+            // The group refuses any order for a former configuration, and the client learns of the current one.
+            Wish::Resize { .. } if configuration.number < self.number => {
+                cluster.order_replacement(CHANNEL, &[ReplicaId(0)]).ok()
+            }
+            Wish::Resize { f, .. } => cluster.order_size(CHANNEL, f).ok()?,
+        }
+    }
+
+    /// Starts or ends learners; `None` if no replica that is up can prove the order yet.
+    fn follow_size<S: Service + Clone>(&self, cluster: &mut Cluster<S>, has_liar: bool) -> Option<()> {
+        if cluster.longest_chain(|_| true).latest().number <= self.number {
+            return None;
+        }
+        let before = cluster.members;
+        let newest = cluster.nodes.iter().filter_map(|node| Some(*node.versions.as_ref()?.end())).max();
+        for node in &mut cluster.nodes[before as usize..cluster.setup.places() as usize] {
+            node.versions = newest.map(|newest| 0..=newest);
+        }
+        cluster.resize();
+        if has_liar && cluster.members > before {
+            cluster.corrupt(ReplicaId(before));
+        }
+        Some(())
     }
 }
 
@@ -117,6 +170,14 @@ impl Run {
                 self.operator.lost.insert(*id);
                 self.operator.replace(Principal::Replica(*id));
                 "lost disks"
+            }
+            Event::Renew(id) => {
+                self.operator.wanted.push_back(Wish::Renew(*id));
+                "renewed replicas"
+            }
+            Event::Resize { f, has_liar } => {
+                self.operator.resize(*f, *has_liar);
+                "changes of size"
             }
             Event::ReplaceClient(id) => {
                 self.operator.replace(Principal::Client(*id));
@@ -201,7 +262,8 @@ impl Run {
         self.add_counts();
         let mut setup = self.cluster.setup.clone();
         setup.configuration.group.0[0] ^= 1;
-        let is_liar = |id: &ReplicaId| self.cluster.adversary(*id).is_some();
+        let is_liar =
+            |id: &ReplicaId| id.0 < setup.configuration.n() && self.cluster.adversary(*id).is_some();
         let liars: Vec<_> = self.cluster.replica_ids().filter(is_liar).collect();
         let weather = self.cluster.network.weather.clone();
         let (distance, work) = (self.cluster.network.distance, self.cluster.work);
@@ -251,7 +313,11 @@ impl Run {
         let works = |id| self.cluster.replica(id).is_some_and(|replica| replica.missing_version().is_none());
         let outdated: Vec<_> = present.into_iter().filter(|id| !works(*id)).collect();
         let f = self.cluster.setup.configuration.f as usize;
-        assert!(outdated.len() <= f, "replicas {outdated:?} lack the version of the group");
+        // The voters for a version may have been those of a larger group.
+        assert!(
+            outdated.len() <= f || self.operator.resized.is_some(),
+            "replicas {outdated:?} lack the version of the group"
+        );
         for id in outdated {
             self.cluster.install(id, self.oldest()..=newest);
         }

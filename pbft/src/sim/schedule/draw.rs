@@ -43,6 +43,7 @@ pub(super) fn faults(seed: u64, operations: u64) -> Course {
             draw.steps.push(Step::Refresh);
         }
         changes.draw(&mut draw);
+        changes.members(&draw);
         draw.pause();
     }
     draw.away();
@@ -52,6 +53,10 @@ pub(super) fn faults(seed: u64, operations: u64) -> Course {
 /// Changes of the group that are being generated. They have random numbers of their own.
 struct Changes {
     random: Random,
+    /// The random numbers for renewals and sizes.
+    members: Random,
+    /// Whether the group has grown.
+    is_grown: bool,
     /// Whether the run has changes. Most have none, because they take longer.
     happen: bool,
     /// The newest version that the build of each replica has.
@@ -64,7 +69,9 @@ impl Changes {
     fn begin(seed: u64, terms: &Terms) -> Self {
         let mut random = Random::new(seed ^ 0x3c6e_f372_fe94_f82b);
         let happen = random.chance(330);
-        Self { random, happen, builds: vec![0; 3 * terms.f as usize + 1], made: Vec::new() }
+        let (members, builds) =
+            (Random::new(seed ^ 0x510e_527f_ade6_82d1), vec![0; 3 * terms.f as usize + 1]);
+        Self { random, members, is_grown: false, happen, builds, made: Vec::new() }
     }
 
     /// Draws how far apart the members are, up to a round trip of 300 ms, and how long operations take, up to 4 s. Some
@@ -119,6 +126,23 @@ impl Changes {
                 Event::Spoil { client: ClientId(client), replicas }
             }
             _ => self.date(replica),
+        };
+        self.made.push((draw.steps.len(), change));
+    }
+
+    /// Randomly renews a replica or changes the size of the group.
+    fn members(&mut self, draw: &Draw) {
+        if !self.happen || !self.members.chance(80) {
+            return;
+        }
+        let change = if draw.terms.f > 1 || self.members.chance(330) {
+            Event::Renew(ReplicaId(self.members.below_u32(3 * draw.terms.f + 1)))
+        } else {
+            self.is_grown ^= true;
+            Event::Resize {
+                f: 1 + u32::from(self.is_grown),
+                has_liar: self.is_grown && self.members.chance(500),
+            }
         };
         self.made.push((draw.steps.len(), change));
     }
@@ -419,6 +443,6 @@ mod tests {
         let never = |pair: &(String, String)| !pairs.contains(pair);
         let all = kinds.iter().flat_map(|one| kinds.iter().map(move |other| (one.clone(), other.clone())));
         assert_eq!(all.filter(never).collect::<Vec<_>>(), []);
-        assert_eq!(kinds.len(), 27, "{kinds:?}");
+        assert_eq!(kinds.len(), 29, "{kinds:?}");
     }
 }

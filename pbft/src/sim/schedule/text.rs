@@ -47,6 +47,10 @@ impl fmt::Display for Event {
             Self::Step(step) => step.fmt(f),
             Self::Replace(id) => write!(f, "replace {id}"),
             Self::Lose(id) => write!(f, "lose {id}"),
+            Self::Renew(id) => write!(f, "renew {id}"),
+            Self::Resize { f: next, has_liar } => {
+                write!(f, "resize {next}{}", if *has_liar { " liar" } else { "" })
+            }
             Self::ReplaceClient(id) => write!(f, "replace c{id}"),
             Self::Build { replica, newest } => write!(f, "build {replica} newest={newest}"),
             Self::Distance(delay) => write!(f, "distance {}", Micros(*delay)),
@@ -239,6 +243,9 @@ fn change(terms: &Terms, line: &str) -> Option<Event> {
     match words[..] {
         ["distance", delay] => return micros(delay).map(Event::Distance),
         ["work", most] => return micros(most).map(Event::Work),
+        ["resize", f @ ("1" | "2"), ref liar @ ..] if terms.f == 1 && matches!(liar, [] | ["liar"]) => {
+            return Some(Event::Resize { f: f.parse().ok()?, has_liar: !liar.is_empty() });
+        }
         ["calm"] => return Some(Event::Calm),
         _ => {}
     }
@@ -254,6 +261,7 @@ fn change(terms: &Terms, line: &str) -> Option<Event> {
     let replica = terms.replica(who)?;
     Some(match (*verb, rest) {
         ("replace", []) => Event::Replace(replica),
+        ("renew", []) => Event::Renew(replica),
         ("lose", []) => Event::Lose(replica),
         ("build", [newest]) => {
             Event::Build { replica, newest: newest.strip_prefix("newest=")?.parse().ok()? }
