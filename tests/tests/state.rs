@@ -6,6 +6,7 @@ mod members;
 mod outcomes;
 mod receipts;
 mod saved;
+mod sizes;
 mod versions;
 
 use quorate_tests::{BYZANTINE, Data, Ledger, NONE, Platform, eventually, process};

@@ -7,7 +7,7 @@ pub mod process;
 use async_trait::async_trait;
 use quorate_pbft::{Configuration, membership::Reconfigure};
 use quorate_transport::{
-    identity::{Identities, IdentityError, SetKeys},
+    identity::{Identities, IdentityError, MemberChange, SetKeys},
     pod::{FromPod, PodSpec, ToPod},
     tls::Role,
 };
@@ -92,6 +92,15 @@ pub trait Backend: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Adapts the other resources of a set to its current size. `worker` describes the set, and `removed` the last
+    /// replica of each index that the set no longer has. Their journals are not needed any more.
+    ///
+    /// # Errors
+    /// When the backend can't be reached.
+    async fn follow_size(&self, _worker: &PodSpec, _removed: &[PodSpec]) -> Result<(), BackendError> {
+        Ok(())
+    }
+
     /// Provides the keys of a set with the given number of replicas for its pods. `identities` generates
     /// missing ones.
     ///
@@ -128,7 +137,7 @@ pub trait Backend: Send + Sync + 'static {
         identities.retire(is_over)
     }
 
-    /// Signs the order to replace the replica with this index, and provides the key of its successor.
+    /// Signs an order for a set's group, and provides the keys of its newcomers.
     ///
     /// # Errors
     /// When keys can't be generated or stored, or the set's group would reject the order.
@@ -137,10 +146,10 @@ pub trait Backend: Send + Sync + 'static {
         identities: &Identities,
         set: &str,
         members: &Configuration,
-        index: u32,
+        change: MemberChange,
     ) -> Result<Reconfigure, IdentityError> {
         let (set, members) = (set.to_owned(), members.clone());
-        identities.beside(move |identities| identities.order(&set, &members, index)).await
+        identities.beside(move |identities| identities.order(&set, &members, change)).await
     }
 }
 

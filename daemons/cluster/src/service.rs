@@ -11,6 +11,7 @@ mod installation;
 mod journals;
 mod leftovers;
 mod members;
+mod size;
 mod succession;
 
 use crate::{
@@ -193,6 +194,7 @@ async fn work(setup: Setup) -> Result<(), ClusterError> {
         gateways_at: Instant::now(),
         away: BTreeSet::new(),
         whole: HashMap::new(),
+        sized: HashMap::new(),
         stops: BTreeMap::new(),
         stock_after: Some(Instant::now()),
         shutdown: setup.shutdown,
@@ -225,7 +227,7 @@ struct Cluster {
     /// Sets whose keys are being generated.
     making: BTreeMap<String, Function>,
     made: mpsc::UnboundedSender<(String, creation::CreatedKeys)>,
-    /// Sets in which a replica is being replaced, and since when.
+    /// Sets whose members are being changed, and since when.
     succeeding: BTreeMap<String, Instant>,
     made_orders: mpsc::UnboundedSender<succession::SignedOrder>,
     /// Failed attempts to generate keys, for functions whose last attempt failed.
@@ -252,6 +254,8 @@ struct Cluster {
     away: BTreeSet<QueueName>,
     /// For each set, the number of its successions when the journals of its former members were last deleted.
     whole: HashMap<String, usize>,
+    /// For each set, the number of its successions when this service last adapted the backend to its size.
+    sized: HashMap<String, usize>,
     /// What this service has last reported about each state: why its replicas can't answer, or nothing.
     stops: BTreeMap<Function, Option<String>>,
 }
@@ -296,16 +300,6 @@ impl Cluster {
         for name in self.config.functions.deployed() {
             if deployed::find(self.engine.store(), name).await?.is_none() {
                 tracing::warn!(function = %name, "the configuration has a section for a function that is not deployed");
-            }
-        }
-        for set in self.sets.values().filter(|set| set.function.keeps_state()) {
-            let (replicas, configured) =
-                (set.replication.replicas(), self.replication_of(set.function).replicas());
-            if replicas != configured {
-                tracing::warn!(
-                    set = %set.name, replicas, configured,
-                    "a group with state keeps its replication; `quorate functions recover --force` begins one of the configured size"
-                );
             }
         }
         let changed = |set: &SetRecord| {
@@ -591,6 +585,7 @@ impl Cluster {
         }
         self.since.retain(|name, _| self.sets.contains_key(name));
         self.whole.retain(|name, _| self.sets.contains_key(name));
+        self.sized.retain(|name, _| self.sets.contains_key(name));
         self.forget_restarts(now);
         for (name, set) in &self.sets {
             let since = self.since.entry(name.clone()).or_insert((set.state, now));
@@ -613,6 +608,7 @@ impl Cluster {
             }
         }
         self.end_successions().await?;
+        self.resize().await?;
         self.stock_identities();
         if self.clean_at.is_some_and(|at| at <= now) {
             self.clean().await?;

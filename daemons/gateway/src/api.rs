@@ -210,7 +210,8 @@ pub struct ProcessStatus {
     pub pod: Option<String>,
     /// The address at which it listens.
     pub address: Option<String>,
-    /// `starting`, `ready`, `paused`, `draining` or `down`.
+    /// `starting`, `ready`, `paused`, `draining` or `down`; `learning` for a replica that does not vote, because its
+    /// set is changing its size.
     pub state: String,
     /// The number of times it was started, from 1.
     pub incarnation: Option<u64>,

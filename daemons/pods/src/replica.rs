@@ -197,6 +197,7 @@ async fn serve_as(
     let (backups, mut asked) = mpsc::channel(1);
     let backups =
         size.is_some().then(|| BackupsServer::new(SendsBackups { status: status.clone(), backups }));
+    let mut catching_up = size.is_some().then(|| status.clone());
     let status = ReplicaServer::new(StatusOf { index: ReplicaId(index), status, details, size });
     let mut routes = Routes::new(status)
         .add_service(witness::server(witness::of_replica(handle.status())))
@@ -213,12 +214,22 @@ async fn serve_as(
             stopped = handle.stopped() => break stopped.map_err(ReplicaError::Served),
             () = &mut reporting => break Ok(()),
             _ = ended.wait_for(|ended| *ended) => break Ok(()),
+            Some(()) = caught_up(catching_up.as_mut()) => {
+                catching_up = None;
+                send(&FromPod::Resizable);
+                continue;
+            }
             Some(answer) = asked.recv() => answer,
         };
         // If nobody waits for it any more, it is not needed.
         let _ = answer.send(handle.backup().await);
     }?;
     handle.shutdown().await.map_err(ReplicaError::Served)
+}
+
+/// Waits until the replica with this status is ready; `None` without a status, or if the replica has stopped.
+async fn caught_up(status: Option<&mut watch::Receiver<ReplicaStatus>>) -> Option<()> {
+    status?.wait_for(|status| status.readiness == Readiness::Ready).await.ok().map(drop)
 }
 
 fn initial_state(spec: &PodSpec, path: &Path) -> Result<State, SpecError> {

@@ -130,6 +130,7 @@ async fn serve_with(
         };
         keepers.open(&send).await;
         send(&FromPod::Ready);
+        send(&FromPod::Resizable);
         tokio::join!(reporting, keepers.keep_up(), keepers.ring_alarms());
     };
     tokio::select! {

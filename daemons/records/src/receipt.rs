@@ -606,7 +606,7 @@ impl SignedOperation {
             set: self.set.clone(),
             position: receipt.position,
             replicas: receipt.signers().iter().map(|replica| replica.0).collect(),
-            of: members.replicas.len(),
+            of: members.voters().len(),
         })
     }
 }

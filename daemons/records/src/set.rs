@@ -61,15 +61,16 @@ pub struct SetRecord {
     pub state: SetState,
     /// The worker: the only member of an unreplicated set.
     pub worker: Member,
-    /// The 3f+1 replicas in order of their index; empty when unreplicated.
+    /// The 3f+1 replicas in order of their index; empty when unreplicated. While a set with state changes its size,
+    /// learners follow them.
     pub replicas: Vec<Member>,
     /// The PBFT genesis of a replicated set (`quorate_pbft::Configuration`), hexadecimal.
     pub genesis: Option<String>,
-    /// The proofs of all replacements of members since then (`quorate_pbft::membership::Succession`), in
+    /// The proofs of all changes of members since then (`quorate_pbft::membership::Succession`), in
     /// order, hexadecimal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub successions: Vec<String>,
-    /// The ordered replacement of a member that its group has not executed yet.
+    /// The ordered change of members that its group has not executed yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub succession: Option<ReplacementOrder>,
     /// When its pods were ordered, in milliseconds since the Unix epoch.
@@ -100,10 +101,10 @@ pub struct Code {
     pub switch: Option<Switch>,
 }
 
-/// An order to replace a replica.
+/// An order to change the members of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplacementOrder {
-    /// The replica's pod.
+    /// The pod of the replica to replace; empty for a change of size.
     pub pod: String,
     /// The order (`quorate_pbft::membership::Reconfigure`), hexadecimal.
     pub order: String,
@@ -113,15 +114,7 @@ impl SetRecord {
     /// A new set, whose members are starting for the first time.
     #[must_use]
     pub fn new(name: &str, function: Function, replication: Replication) -> Self {
-        let member = |index| Member {
-            pod: pod_name(name, index),
-            state: MemberState::Starting,
-            address: None,
-            transport: None,
-            pid: None,
-            incarnation: 1,
-            journal: Journal::None,
-        };
+        let member = |index| Member::new(name, index);
         Self {
             name: name.into(),
             function,
@@ -184,11 +177,17 @@ impl SetRecord {
         self.successions[..count].to_vec()
     }
 
+    /// The replicas that vote: all except learners.
+    #[must_use]
+    pub fn voters(&self) -> &[Member] {
+        &self.replicas[..self.replicas.len().min(self.replication.replicas() as usize)]
+    }
+
     /// The number of replicas that have lost their journals, if the others are too few to replace them.
     #[must_use]
     pub fn too_many_lost(&self) -> Option<usize> {
         let is_lost = |replica: &&Member| matches!(replica.journal, Journal::Missing | Journal::Damaged);
-        Some(self.replicas.iter().filter(is_lost).count())
+        Some(self.voters().iter().filter(is_lost).count())
             .filter(|lost| *lost > self.replication.faulty() as usize)
     }
 
@@ -200,7 +199,7 @@ impl SetRecord {
             return Some(format!(
                 "{lost} of the {} replicas of `{name}` have lost their journals; bring the disks back, or begin a new group \
                  with `quorate functions recover {name}`",
-                self.replicas.len()
+                self.voters().len()
             ));
         }
         self.is_waiting.then(|| {
@@ -247,6 +246,26 @@ pub struct Member {
     /// What is known about a replica's journal.
     #[serde(default)]
     pub journal: Journal,
+    /// Whether this incarnation has said that it can take part in a change of the set's size.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_resizable: bool,
+}
+
+impl Member {
+    /// The worker of a set, or the replica with this index, which starts for the first time.
+    #[must_use]
+    pub fn new(set: &str, index: Option<u32>) -> Self {
+        Self {
+            pod: pod_name(set, index),
+            state: MemberState::Starting,
+            address: None,
+            transport: None,
+            pid: None,
+            incarnation: 1,
+            journal: Journal::None,
+            is_resizable: false,
+        }
+    }
 }
 
 /// What is known about the journal of a replica.

@@ -2,8 +2,8 @@
 //!
 //! `<data>/identities/add-0/` contains the private keys `worker.der`, `replica-0.der`, … (PKCS#8, readable
 //! only by their owner) and their public keys with the additional suffix `.pub`. `replica-0.1.der` belongs to
-//! the replica that replaced a lost one in configuration 1 of the set's group. The cluster service signs the
-//! orders for such replacements with `<data>/identities/operator.der`.
+//! the replica that joined the set's group with configuration 1. The cluster service signs the orders for such
+//! changes with `<data>/identities/operator.der`.
 //!
 //! A set that is created again has its former keys, even after a restart of the platform. Missing keys are
 //! generated in parallel. Because this takes a good part of a second and sets should start at once, a few
@@ -15,12 +15,12 @@ use crate::temporary_file::write_new;
 use quorate_pbft::{
     Configuration, ReplicaId,
     crypto::{Identity, InvalidIdentity, InvalidPublicKey, PublicKey, SeedRng},
-    membership::{Reconfigure, ReconfigureRefused},
+    membership::{Reconfigure, ReconfigureRefused, Roster},
 };
 #[cfg(feature = "kubernetes")]
 use std::sync::Mutex;
 use std::{
-    fs, io,
+    fmt, fs, io,
     num::NonZeroUsize,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
@@ -66,6 +66,62 @@ pub struct SetKeys {
     pub operator: PublicKey,
 }
 
+/// What an order for a set's group is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    /// A replica with a new key takes this index.
+    Replace(u32),
+    /// The group takes the next step towards this number of replicas.
+    Resize(u32),
+}
+
+impl fmt::Display for MemberChange {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Replace(index) => write!(out, "replace replica {index}"),
+            Self::Resize(replicas) => write!(out, "give {replicas} replicas to the group"),
+        }
+    }
+}
+
+impl MemberChange {
+    /// The names of the new keys that it needs.
+    #[must_use]
+    pub fn keys(self, members: &Configuration) -> Vec<String> {
+        let indices = match self {
+            Self::Replace(index) => index..index + 1,
+            Self::Resize(replicas) => u32::try_from(members.replicas.len()).unwrap_or(u32::MAX)..replicas,
+        };
+        indices.map(|index| successor(index, members.number + 1)).collect()
+    }
+
+    /// Signs the order. `fresh` has the keys that [`MemberChange::keys`] names.
+    ///
+    /// # Errors
+    /// When the group would refuse the order, or has that size already.
+    pub fn order(
+        self,
+        set: &str,
+        members: &Configuration,
+        fresh: Vec<MemberKey>,
+        operator: &Identity,
+    ) -> Result<Reconfigure, IdentityError> {
+        let fresh = fresh.into_iter().map(|key| key.public);
+        let order = match self {
+            Self::Replace(index) => {
+                Reconfigure::sign(members, fresh.map(|key| (ReplicaId(index), key)).collect(), operator)
+            }
+            Self::Resize(replicas) => {
+                let mut roster = Roster::of(members);
+                roster.replicas =
+                    members.replicas.iter().cloned().chain(fresh).take(replicas as usize).collect();
+                roster.order(members, operator).and_then(|order| order.ok_or(ReconfigureRefused::Count))
+            }
+        };
+        order.map_err(|source| IdentityError::Order { set: set.into(), change: self, source })
+    }
+}
+
 /// Why keys can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
@@ -105,12 +161,12 @@ pub enum IdentityError {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The set's group would refuse the order.
-    #[error("can't replace replica {index} of worker set {set}: {source}")]
+    #[error("can't {change} of worker set {set}: {source}")]
     Order {
         /// The set.
         set: String,
-        /// The replica.
-        index: u32,
+        /// The change.
+        change: MemberChange,
         /// The reason.
         source: ReconfigureRefused,
     },
@@ -140,7 +196,7 @@ impl Identities {
         Ok(SetKeys { set: set.into(), worker, replicas: keys.collect(), operator: operator.public })
     }
 
-    /// Creates the order to replace a replica of a set by one with a new key. This blocks.
+    /// Creates an order for a set's group, and the keys of its newcomers. This blocks.
     ///
     /// # Errors
     /// When files can't be read or written, or the set's group would refuse the order.
@@ -148,11 +204,10 @@ impl Identities {
         &self,
         set: &str,
         members: &Configuration,
-        index: u32,
+        change: MemberChange,
     ) -> Result<Reconfigure, IdentityError> {
-        let name = successor(index, members.number + 1);
-        let fresh = self.at_paths(vec![self.path(set, &name)])?.remove(0);
-        order(set, members, index, fresh.public, &load(&self.operator())?)
+        let fresh = self.at_paths(change.keys(members).iter().map(|name| self.path(set, name)).collect())?;
+        change.order(set, members, fresh, &load(&self.operator())?)
     }
 
     /// The cluster service's private key, from which other keys are derived. Creates it if it is missing. This blocks.
@@ -351,21 +406,9 @@ pub fn member(index: Option<u32>) -> String {
     index.map_or_else(|| "worker".into(), |index| format!("replica-{index}"))
 }
 
-/// The name of the key files of a replica that replaced another one in a configuration.
+/// The name of the key files of a replica that joined its group with a configuration.
 pub fn successor(index: u32, number: u64) -> String {
     format!("{}.{number}", member(Some(index)))
-}
-
-/// The operator's order to replace a replica by one with a new key.
-pub fn order(
-    set: &str,
-    members: &Configuration,
-    index: u32,
-    fresh: PublicKey,
-    operator: &Identity,
-) -> Result<Reconfigure, IdentityError> {
-    let order = Reconfigure::sign(members, vec![(ReplicaId(index), fresh)], operator);
-    order.map_err(|source| IdentityError::Order { set: set.into(), index, source })
 }
 
 /// Reads the public key, and derives it from the private key only if its file is missing. Checking a private

@@ -242,6 +242,13 @@ impl PodSpec {
             .map_err(|_| SpecError::Successions { pod: self.pod.clone() })
     }
 
+    /// The number of replicas in the last configuration that it knows, including learners.
+    #[must_use]
+    pub fn replicas(&self) -> u32 {
+        let known = self.chain().ok().and_then(|chain| u32::try_from(chain.latest().replicas.len()).ok());
+        known.unwrap_or_else(|| self.replication.replicas())
+    }
+
     /// Its RSA identity.
     ///
     /// # Errors
@@ -395,7 +402,10 @@ pub enum FromPod {
     /// The pod is ready: an unreplicated worker at once, a replica when it participates in the protocol, a
     /// replicated set's worker when it has reached a quorum of its replicas.
     Ready,
-    /// A replicated set's worker has seen that its group replaced a member.
+    /// A member of a set with state can take part in a change of its size: a worker when it is ready, a replica when it
+    /// has caught up. Earlier builds, which would refuse the orders, never say so.
+    Resizable,
+    /// A replicated set's worker has seen that its group changed its members.
     Succeeded {
         /// The proof (`quorate_pbft::membership::Succession`), hexadecimal.
         succession: String,
@@ -426,7 +436,7 @@ pub enum ToPod {
         /// The addresses.
         transports: Vec<Option<String>>,
     },
-    /// Orders a replicated set's worker to replace a member of its group.
+    /// Orders a replicated set's worker to change the members of its group.
     Reconfigure {
         /// The order (`quorate_pbft::membership::Reconfigure`), hexadecimal.
         order: String,

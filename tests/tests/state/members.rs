@@ -2,7 +2,7 @@
 
 use super::counter;
 use hyper::Method;
-use quorate_tests::{BYZANTINE, Data, Platform, Status, eventually, process};
+use quorate_tests::{BYZANTINE, Data, Platform, eventually, process};
 use rustix::process::Signal;
 use std::{fs, path::PathBuf};
 
@@ -11,7 +11,7 @@ fn inside(folder: PathBuf) -> impl Iterator<Item = PathBuf> {
 }
 
 /// The folders of the counter's replicas, in the order of their names.
-fn folders(data: &Data) -> Vec<PathBuf> {
+pub(super) fn folders(data: &Data) -> Vec<PathBuf> {
     let mut folders: Vec<_> =
         inside(data.path().join("platform/sets/counter-s1-0")).flat_map(inside).collect();
     folders
@@ -194,19 +194,5 @@ async fn a_new_group_decides_about_a_version_only_when_it_has_the_state() {
             .await;
     assert_eq!((&decided["current"], &decided["refused"]["version"]), (&1.into(), &2.into()), "{decided}");
     assert_eq!(platform.result("counter.add(0)").await, "2");
-    platform.stop().await;
-}
-
-#[tokio::test]
-async fn another_replication_is_reported_and_applies_to_a_new_group() {
-    let data = counter::up(BYZANTINE, &["counter"]).await.stop().await;
-    let platform = Platform::up_on(data, "[functions.counter]\nreplication = { f = 2 }").await;
-    let is_warning = |line: &String| line.contains("keeps its replication") && line.contains("configured=7");
-    eventually("the warning", async || platform.log().iter().any(is_warning).then_some(())).await;
-    platform.data.answer(&["functions", "save", "counter", "saved"]).await;
-    platform.data.answer(&["functions", "recover", "counter", "saved", "--force"]).await;
-    assert_eq!(platform.result("counter.add(0)").await, "2");
-    let is_new = |process: &&_| matches!(process, Status { set: Some(set), index: Some(_), .. } if set == "counter-s1-1");
-    assert_eq!(platform.status().await.iter().filter(is_new).count(), 7);
     platform.stop().await;
 }

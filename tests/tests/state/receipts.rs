@@ -8,14 +8,14 @@ use serde_json::Value;
 use std::fs;
 
 /// The receipt of an expression, and the keys that verify it.
-async fn proven(platform: &Platform, expression: &str) -> (String, ReplicaKeys) {
+pub(super) async fn proven(platform: &Platform, expression: &str) -> (String, ReplicaKeys) {
     let path = platform.data.place("receipt.json");
     platform.data.run(&["eval", expression, "--receipt", &path]).await;
     let keys = platform.data.answer(&["keys", "show", "--json"]).await;
     (fs::read_to_string(path).expect("was written"), serde_json::from_str(&keys).expect("they are keys"))
 }
 
-fn is_valid(receipt: &str, keys: &ReplicaKeys) -> bool {
+pub(super) fn is_valid(receipt: &str, keys: &ReplicaKeys) -> bool {
     serde_json::from_str::<ExpressionReceipt>(receipt).is_ok_and(|receipt| receipt.verify(Some(keys)).is_ok())
 }
 

@@ -26,6 +26,7 @@ use claims::Claims;
 use futures::StreamExt;
 use incarnations::Incarnations;
 use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{
     Api, Client, Config,
     api::{Patch, PatchParams, PostParams},
@@ -37,7 +38,7 @@ use quorate_formats::hex;
 use quorate_pbft::{Configuration, membership::Reconfigure};
 use quorate_records::set::{keeps_state, pod_name};
 use quorate_transport::{
-    identity::{self, Identities, IdentityError, SetKeys},
+    identity::{self, Identities, IdentityError, MemberChange, SetKeys},
     network::Network,
     pod::{PodSpec, ToPod},
     tls::Authority,
@@ -226,6 +227,17 @@ impl KubernetesBackend {
             && ready >= (replicas - spec.replication.faulty()) as usize
     }
 
+    /// Creates or updates the disruption budget of a worker's set. The set works without one, too.
+    async fn keep_budget(&self, worker: &PodSpec, owner: Option<&OwnerReference>) -> Result<(), CallError> {
+        match self.budgets.keep(worker, owner).await {
+            Err(error) if error.is_lasting() => {
+                tracing::warn!(set = %worker.set, %error, "can't create the disruption budget; a node drain may evict too many replicas of the set");
+                Ok(())
+            }
+            kept => kept,
+        }
+    }
+
     /// Reports a pod that can't be started as ended.
     fn can_t_start(&self, spec: &PodSpec, status: String) -> Result<(), BackendError> {
         let ended = PodEvent::Ended { pod: spec.pod.clone(), incarnation: spec.incarnation, status };
@@ -255,14 +267,7 @@ impl Backend for KubernetesBackend {
             return self.can_t_start(spec, format!("the Secret {name} with its signing key is missing"));
         }
         if daemon == PodDaemon::Worker && spec.replication.faulty() > 0 {
-            match self.budgets.keep(spec, owner.as_ref()).await {
-                Ok(()) => {}
-                // The set works without a budget, too.
-                Err(error) if error.is_lasting() => {
-                    tracing::warn!(set = %spec.set, %error, "can't create the disruption budget; a node drain may evict too many replicas of the set");
-                }
-                Err(error) => return Err(unavailable("started")(error)),
-            }
+            self.keep_budget(spec, owner.as_ref()).await.map_err(unavailable("started"))?;
         }
         if manifest::has_disk(spec) {
             match self.claims.keep(spec).await {
@@ -370,6 +375,14 @@ impl Backend for KubernetesBackend {
         self.claims.remove_former(replicas).await.map_err(unavailable("forgotten"))
     }
 
+    async fn follow_size(&self, worker: &PodSpec, removed: &[PodSpec]) -> Result<(), BackendError> {
+        let follow = async {
+            self.keep_budget(worker, self.secrets.owner(&worker.set).await?.as_ref()).await?;
+            self.claims.remove_with_former(removed).await
+        };
+        follow.await.map_err(unavailable("resized"))
+    }
+
     async fn keys(
         &self,
         identities: &Identities,
@@ -396,9 +409,9 @@ impl Backend for KubernetesBackend {
         identities: &Identities,
         set: &str,
         members: &Configuration,
-        index: u32,
+        change: MemberChange,
     ) -> Result<Reconfigure, IdentityError> {
-        self.secrets.order(identities, set, members, index).await
+        self.secrets.order(identities, set, members, change).await
     }
 }
 

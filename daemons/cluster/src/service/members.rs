@@ -84,7 +84,7 @@ impl Cluster {
             }
             self.forget_former(after).await?;
         }
-        Ok(())
+        self.resize().await
     }
 
     /// Handles a fault from the event bus: restarts the member, unless this has already happened.
@@ -181,7 +181,7 @@ impl Cluster {
             if let Some(member) = set.member_mut(pod).filter(|member| member.incarnation == incarnation) {
                 member.state = MemberState::Starting;
                 member.incarnation += 1;
-                member.pid = None;
+                (member.pid, member.is_resizable) = (None, false);
             }
         })
         .await?;
@@ -261,6 +261,7 @@ fn apply_message(set: &mut SetRecord, pod: &str, message: &FromPod, now_ms: u64)
                 member.journal = Journal::Begun;
             }
         }
+        FromPod::Resizable => member.is_resizable = true,
         FromPod::Succeeded { succession } => apply_succession(set, succession),
         // The record of the function has the version that is current.
         FromPod::Installed { is_waiting, .. } => set.is_waiting = *is_waiting,

@@ -13,17 +13,21 @@
 //! the order is repeated instead, because nothing else has the state.
 
 use super::{Cluster, ClusterError};
-use quorate_formats::hex;
-use quorate_pbft::membership::Reconfigure;
-use quorate_records::set::{Journal, LOST, MemberState, ReplacementOrder, SetRecord, SetState, succession};
-use quorate_transport::{identity::IdentityError, pod::ToPod};
+use crate::backend::Stop;
+use quorate_formats::{group::Replication, hex};
+use quorate_pbft::{Configuration, membership::Reconfigure};
+use quorate_records::set::{LOST, Member, ReplacementOrder, SetRecord, SetState, succession};
+use quorate_transport::{
+    identity::{IdentityError, MemberChange},
+    pod::ToPod,
+};
 use std::{sync::Arc, time::Instant};
 
 /// After this number of replacements, the whole set is replaced, because its record, its pods' specifications
 /// and its receipts contain the proofs of all replacements.
 const SUCCESSIONS_MAX: usize = 8;
 /// The same for sets that keep state, which then go on with the replicas that are left. etcd limits records to 1.5 MiB.
-const SUCCESSIONS_OF_STATE_MAX: usize = 100;
+pub(super) const SUCCESSIONS_OF_STATE_MAX: usize = 100;
 
 /// An order that was signed in the background.
 pub(super) struct SignedOrder {
@@ -60,15 +64,20 @@ impl Cluster {
             return self.give_up(set, pod, "a replica has lost its journal and can't be replaced").await;
         }
         tracing::warn!(set, pod, why, "replacing a replica by a new one");
+        self.begin_order(set, pod, members, MemberChange::Replace(index));
+        Ok(())
+    }
+
+    /// Signs an order in the background. [`Cluster::on_order`] then passes it on.
+    pub(super) fn begin_order(&mut self, set: &str, pod: &str, members: Configuration, change: MemberChange) {
         self.succeeding.insert(set.into(), Instant::now());
         let (backend, identities) = (Arc::clone(&self.backend), self.identities.clone());
         let (set, pod, made) = (set.to_owned(), pod.to_owned(), self.made_orders.clone());
         tokio::spawn(async move {
-            let order = backend.order(&identities, &set, &members, index).await;
+            let order = backend.order(&identities, &set, &members, change).await;
             // The receiver is only gone when the daemon shuts down.
             let _ = made.send(SignedOrder { set, pod, order });
         });
-        Ok(())
     }
 
     /// Stores an order and sends it to the set's worker.
@@ -76,6 +85,11 @@ impl Cluster {
         let SignedOrder { set, pod, order } = made;
         let order = match order {
             Ok(order) => hex::encode(&order.to_bytes()),
+            // A change of size is tried again when its time limit is over, and not at once.
+            Err(error) if pod.is_empty() => {
+                tracing::error!(set, %error, "can't change the size of a group; retrying");
+                return Ok(());
+            }
             Err(error) => return self.give_up(&set, &pod, &error.to_string()).await,
         };
         let ordered = ReplacementOrder { pod, order };
@@ -91,16 +105,28 @@ impl Cluster {
         Ok(self.backend.tell(&set.worker.pod, message).await?)
     }
 
-    /// Starts new members after their set's record has changed.
+    /// Starts new members and ends removed ones after their set's record has changed.
     pub(super) async fn start_newcomers(&mut self, before: &SetRecord) -> Result<(), ClusterError> {
         let Some(after) = self.sets.get(&before.name).cloned() else { return Ok(()) };
         if after.successions.len() == before.successions.len() {
             return Ok(());
         }
         self.succeeding.remove(&after.name);
-        for (old, new) in before.replicas.iter().zip(&after.replicas) {
-            if old.incarnation != new.incarnation {
-                tracing::info!(set = %after.name, pod = %new.pod, "a new replica has replaced a lost one");
+        for removed in before.replicas.iter().skip(after.replicas.len()) {
+            tracing::info!(set = %after.name, pod = %removed.pod, "a replica has left its group");
+            self.backend.stop(&removed.pod, Stop::Gently).await?;
+        }
+        for new in &after.replicas {
+            let old = before.member(&new.pod);
+            if old.is_none_or(|old| old.incarnation != new.incarnation) {
+                match old {
+                    Some(_) => {
+                        tracing::info!(set = %after.name, pod = %new.pod, "a new replica has replaced a lost one")
+                    }
+                    None => {
+                        tracing::info!(set = %after.name, pod = %new.pod, "a replica joins its group as a learner")
+                    }
+                }
                 self.due.retain(|(_, fault)| fault.pod != new.pod);
                 self.restarts.remove(&new.pod);
                 self.start_pod(&after, &new.pod).await?;
@@ -122,7 +148,7 @@ impl Cluster {
         let late: Vec<_> = self.succeeding.extract_if(.., |_, since| since.elapsed() >= patience).collect();
         for (set, _) in late {
             let pod = self.sets.get(&set).and_then(|set| Some(set.succession.as_ref()?.pod.clone()));
-            let why = "its group did not replace a member in time";
+            let why = "its group did not change its members in time";
             self.give_up(&set, &pod.unwrap_or_default(), why).await?;
         }
         Ok(())
@@ -133,15 +159,20 @@ impl Cluster {
         self.succeeding.remove(set);
         let Some(record) = self.sets.get(set).filter(|_| !self.replaced.contains(set)) else { return Ok(()) };
         if record.function.keeps_state() {
-            tracing::error!(set, pod, why, "a replica of a function with state is still missing");
+            match pod {
+                "" => {
+                    tracing::warn!(set, why, "a function with state has not reached its configured size yet")
+                }
+                _ => tracing::error!(set, pod, why, "a replica of a function with state is still missing"),
+            }
             return self.tell_order(set).await;
         }
         self.replace_whole(LOST, set, pod, why).await
     }
 }
 
-/// Applies a group's succession to its set's record, if it is new. The replaced replica's entry then
-/// describes the new member, which does not listen yet.
+/// Applies a group's succession to its set's record, if it is new. The entries of newcomers then describe
+/// members that do not listen yet.
 pub(super) fn apply_succession(set: &mut SetRecord, text: &str) {
     if set.successions.iter().any(|known| known == text) {
         return; // it is already known, because messages are processed again with each comparison
@@ -157,11 +188,14 @@ pub(super) fn apply_succession(set: &mut SetRecord, text: &str) {
     }
     set.successions.push(text.to_owned());
     set.succession = None;
-    for (index, _) in &succession.reconfigure.replacements {
-        let Some(member) = set.replicas.get_mut(index.index()) else { continue };
-        member.state = MemberState::Starting;
-        member.incarnation += 1;
-        member.journal = Journal::None;
-        (member.address, member.transport, member.pid) = (None, None, None);
+    let members = chain.latest();
+    set.replication = Replication::Byzantine { f: members.f };
+    set.replicas.truncate(members.replicas.len());
+    for (index, _) in succession.reconfigure.newcomers() {
+        let newcomer = Member::new(&set.name, Some(index.0));
+        match set.replicas.get_mut(index.index()) {
+            Some(member) => *member = Member { incarnation: member.incarnation + 1, ..newcomer },
+            None => set.replicas.push(newcomer),
+        }
     }
 }

@@ -87,6 +87,7 @@ fn of_member(daemon: &str, set: &SetRecord, member: &Member) -> ProcessStatus {
         address: member.address.clone(),
         state: match member.state {
             MemberState::Starting => "starting",
+            MemberState::Ready if set.replicas[set.voters().len()..].contains(member) => "learning",
             MemberState::Ready => "ready",
             MemberState::Down => "down",
         }

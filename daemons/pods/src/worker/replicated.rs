@@ -36,7 +36,6 @@ pub(super) type Connect = fn(ClientSetup) -> Result<Client, ClientFailed>;
 pub(super) struct Replicas {
     client: Client,
     status: watch::Receiver<ClientStatus>,
-    quorum: usize,
     /// A checkpoint is taken after every batch whose number is a multiple of this.
     checkpoint_period: u64,
     members: Arc<Mutex<Members>>,
@@ -57,6 +56,13 @@ impl Members {
 
     fn number(&self) -> u64 {
         self.chain.latest().number
+    }
+
+    /// Whether 2f+1 of the replicas that vote are connected.
+    fn has_quorum(&mut self, status: &ClientStatus) -> bool {
+        self.follow(status);
+        let group = Group::new(self.chain.latest());
+        status.connected.iter().filter(|replica| group.has(**replica)).count() >= group.quorum() as usize
     }
 
     /// Adds the successions that the client has seen.
@@ -94,7 +100,6 @@ impl Replicas {
     ) -> Result<Self, WorkerError> {
         let members = Members::new(spec.chain()?);
         let latest = members.chain.latest().clone();
-        let quorum = usize::try_from(Group::new(&latest).quorum()).unwrap_or(usize::MAX);
         let checkpoint_period = latest.limits.checkpoint_period;
         let seed = identity::seed().map_err(SpecError::from)?;
         // The cluster service numbers the incarnations of a worker in ascending order, as required for the
@@ -106,7 +111,7 @@ impl Replicas {
         let client = connect(setup)?;
         let members = Arc::new(Mutex::new(members));
         let (status, wrong) = (client.status(), WrongAnswers::default());
-        Ok(Self { status, client, quorum, checkpoint_period, members, wrong })
+        Ok(Self { status, client, checkpoint_period, members, wrong })
     }
 
     /// Submits operations without an effect until there is a checkpoint after all earlier ones, and returns its batch.
@@ -125,23 +130,23 @@ impl Replicas {
 
     /// Returns when 2f+1 replicas are connected.
     pub(super) async fn ready(&self) {
-        self.when(|connected| connected >= self.quorum).await;
+        self.when(true).await;
     }
 
     /// Returns when fewer than 2f+1 replicas are connected.
     pub(super) async fn unready(&self) {
-        self.when(|connected| connected < self.quorum).await;
+        self.when(false).await;
     }
 
-    async fn when(&self, is: impl Fn(usize) -> bool) {
+    async fn when(&self, has_quorum: bool) {
         let mut status = self.status.clone();
-        if status.wait_for(|status| is(status.connected.len())).await.is_err() {
+        if status.wait_for(|status| locked(&self.members).has_quorum(status) == has_quorum).await.is_err() {
             // The client only ends with this process.
             std::future::pending::<()>().await;
         }
     }
 
-    /// Executes orders to replace members and reports the results. Never returns.
+    /// Executes orders to change the members and reports the results. Never returns.
     pub(super) async fn succeed(&self, mut orders: watch::Receiver<Option<String>>, send: impl Fn(&FromPod)) {
         let mut status = self.status.clone();
         let mut said = locked(&self.members).chain.successions().len();
@@ -171,14 +176,14 @@ impl Replicas {
                     match order.map(|bytes| Reconfigure::from_bytes(&bytes)) {
                         Some(Ok(order)) if order.number <= said as u64 => {}
                         Some(Ok(order)) => asked = Some(self.client.reconfigure(order).boxed()),
-                        _ => tracing::warn!("ignored a malformed order to replace a replica"),
+                        _ => tracing::warn!("ignored a malformed order to change the members"),
                     }
                 }
                 outcome = async { asked.as_mut().expect("it is asked").await }, if is_asked => {
                     asked = None;
                     match outcome {
-                        Ok(boundary) => tracing::info!(%boundary, "the group has agreed to replace a replica"),
-                        Err(error) => tracing::warn!(%error, "can't replace a replica"),
+                        Ok(boundary) => tracing::info!(%boundary, "the group has agreed to change its members"),
+                        Err(error) => tracing::warn!(%error, "can't change the members of the group"),
                     }
                 }
                 // The client only ends with this process, and there are no more orders.

@@ -75,6 +75,14 @@ impl Claims {
         self.remove_if(&replicas[0].set, |name| former.contains(name)).await
     }
 
+    /// Deletes the disks of replicas that their group has removed, and those of their predecessors.
+    pub(super) async fn remove_with_former(&self, removed: &[PodSpec]) -> Result<(), CallError> {
+        let Some(first) = removed.first() else { return Ok(()) };
+        self.remove_former(removed).await?;
+        let last: Vec<_> = removed.iter().map(|spec| manifest::claim_name(&self.settings, spec)).collect();
+        self.remove_if(&first.set, |name| last.iter().any(|one| one == name)).await
+    }
+
     /// Deletes the disks of a set's group.
     pub(super) async fn remove(&self, set: &str, life: &str) -> Result<(), CallError> {
         self.remove_if(set, |name| manifest::life_of_claim(name) == Some(life)).await

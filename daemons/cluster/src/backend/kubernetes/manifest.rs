@@ -272,7 +272,7 @@ pub(super) fn budget(
             "labels": labels(settings, [(SET, &*spec.set), (FUNCTION, &spec.function)]),
         },
         "spec": {
-            "minAvailable": spec.replication.replicas() - spec.replication.faulty(),
+            "minAvailable": spec.replicas() - spec.replication.faulty(),
             "selector": { "matchLabels": replicas_of(settings, spec) },
         },
     });

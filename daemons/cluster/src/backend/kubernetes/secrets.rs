@@ -181,15 +181,16 @@ impl Secrets {
         identities: &Identities,
         set: &str,
         members: &Configuration,
-        index: u32,
+        change: identity::MemberChange,
     ) -> Result<Reconfigure, IdentityError> {
-        let name = identity::successor(index, members.number + 1);
-        let fresh = public_of(&*self.have(identities, set, std::slice::from_ref(&name)).await?, &name)?;
+        let names = change.keys(members);
+        let of_set = self.have(identities, set, &names).await?;
+        let fresh = names.iter().map(|name| public_of(&of_set, name)).collect::<Result<_, _>>()?;
         let kept = self.have(identities, OPERATOR, &[OPERATOR.into()]).await?;
         let item = private(OPERATOR);
         let operator = Identity::from_pkcs8(&kept.data[&item].0)
             .map_err(|source| IdentityError::Private { path: path(&kept, &item), source })?;
-        identity::order(set, members, index, fresh.public, &operator)
+        change.order(set, members, fresh, &operator)
     }
 
     /// The cluster service's private key.
@@ -279,7 +280,7 @@ impl Secrets {
                 return Ok(kept.owner());
             }
             kept.data.insert(CA.into(), ByteString(authority.pem().into()));
-            for index in identity::members(spec.replication.replicas()) {
+            for index in identity::members(spec.replicas()) {
                 if !is_of_authority || !has(&kept, index) {
                     let role = index.map_or(Role::Worker, |_| Role::Replica);
                     let issued = authority.issue(role, Some(&Name::of_pod(&pod_name(set, index))))?;

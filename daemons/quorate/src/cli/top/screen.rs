@@ -189,7 +189,7 @@ fn sets(processes: &[ProcessStatus]) -> Vec<Line> {
         let sign = |replica: &&ProcessStatus| match (replica.state.as_str(), replica.primary) {
             ("ready", Some(true)) => Style::Bold.on("P"),
             ("ready", _) => Style::Plain.on("o"),
-            ("starting", _) => Style::Yellow.on("."),
+            ("starting" | "learning", _) => Style::Yellow.on("."),
             _ => Style::Red.on("x"),
         };
         let incarnation = set.worker.and_then(|worker| worker.incarnation);
