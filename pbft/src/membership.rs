@@ -73,7 +73,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use thiserror::Error;
 
 pub use crate::message::succession::{CLIENTS_PER_ORDER_MAX, Reconfigure, ReconfigureRefused, Succession};
-use crate::message::succession::{REPLICAS_PER_ORDER_MAX, SETS_F};
+use crate::message::succession::{REPLICAS_PER_ORDER_MAX, SETS_F, SETS_MEMBERS};
 use crate::{
     crypto::{Digest, Domain, Identity, Kind, PublicKey, Signature},
     group::{CLIENTS_MAX, ClientId, Configuration, ReplicaId, Sequence},
@@ -150,6 +150,45 @@ impl Reconfigure {
         order
     }
 
+    /// Reads and checks an order that a client has submitted.
+    ///
+    /// Anybody can do that, and the refusal becomes a part of the state. So while a group is upgraded, an order that the
+    /// operator did not sign has to be refused for the same reason as in builds that know neither sizes nor
+    /// [`PublicKey::NOBODY`].
+    pub(crate) fn admit(
+        bytes: &[u8],
+        is_pending: bool,
+        configuration: &Configuration,
+        keys: &impl Signatures,
+    ) -> Result<Self, ReconfigureRefused> {
+        use ReconfigureRefused::{Count, Index, Malformed, Pending, Signature};
+        let order = Self::from_bytes(bytes)?;
+        let mut named =
+            order.replacements.iter().map(|(_, key)| key).chain(order.clients.iter().map(|(_, key)| key));
+        if configuration.operator != Some(PublicKey::NOBODY) && named.any(|key| *key == PublicKey::NOBODY) {
+            return Err(Malformed);
+        }
+        if is_pending {
+            return Err(Pending);
+        }
+        let resizes =
+            order.replacements.iter().any(|(index, _)| index.index() >= configuration.replicas.len());
+        match order.check(configuration, keys) {
+            Err(Index | Signature) if resizes && !order.is_authorised(configuration, keys) => {
+                Err(if order.replacements.len() > configuration.f as usize { Count } else { Index })
+            }
+            checked => checked.map(|()| order),
+        }
+    }
+
+    /// Whether the operator signed the order. If the service decides in its place, there is nothing to sign.
+    fn is_authorised(&self, configuration: &Configuration, keys: &impl Signatures) -> bool {
+        match configuration.operator == Some(PublicKey::NOBODY) {
+            true => self.signature.as_bytes().is_empty(),
+            false => keys.is_by_operator(DOMAIN, &self.signed_bytes(), &self.signature),
+        }
+    }
+
     /// Checks whether the order is valid in `configuration`.
     pub(crate) fn check(
         &self,
@@ -177,11 +216,7 @@ impl Reconfigure {
             return Err(Refused::Index);
         }
         // The signature is checked before anything more costly, because anybody can send an order.
-        let is_authorised = match configuration.operator == Some(PublicKey::NOBODY) {
-            true => self.signature.as_bytes().is_empty(),
-            false => keys.is_by_operator(DOMAIN, &self.signed_bytes(), &self.signature),
-        };
-        if !is_authorised {
+        if !self.is_authorised(configuration, keys) {
             return Err(Refused::Signature);
         }
         if self.replaces != configuration.digest() {
@@ -211,14 +246,16 @@ impl Reconfigure {
     /// change of replicas. Otherwise the voters of the next configuration might not find the state.
     fn has_valid_replicas(&self, configuration: &Configuration) -> bool {
         let mut end = configuration.replicas.len();
-        let follows = self.newcomers().iter().all(|(replica, key)| {
+        let follows = self.newcomers().iter().all(|(replica, _)| {
             end += usize::from(replica.index() == end);
-            replica.index() < end && *key != PublicKey::NOBODY
+            replica.index() < end && self.members().is_none_or(|members| replica.0 < members)
         });
+        let size = &self.replacements[self.newcomers().len()..];
+        let has_one_encoding = size.iter().all(|(_, key)| configuration.operator.as_ref() == Some(key));
         let learners = configuration.n() as usize..configuration.replicas.len();
         let removes_learners = self.members().is_none_or(|members| learners.contains(&(members as usize)));
         let is_alone = self.f().is_none_or(|f| f != configuration.f && self.newcomers().is_empty());
-        follows && removes_learners && is_alone
+        follows && has_one_encoding && removes_learners && is_alone
     }
 
     /// Whether the clients' indices ascend, and new ones follow the last known one without a gap.

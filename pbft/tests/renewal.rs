@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_pbft::crypto::PublicKey;
 use quorate_pbft::message::{Ending, Message, Space};
 use quorate_pbft::sim::{Adversary, Cluster, Ledger, Setup, checker::Violation};
-use quorate_pbft::{ClientId, Limits, Options, ReplicaId, Sequence};
+use quorate_pbft::{ClientId, Limits, Options, Replica, ReplicaId, Sequence};
 
 use crate::fixtures::{made, operation, replica, reply};
 
@@ -27,6 +27,18 @@ fn order(cluster: &mut Cluster<Ledger>, id: ReplicaId) {
     cluster.run_for(10 * SECOND);
 }
 
+/// Lets replica 2 catch up, and counts the service's pages that it fetches.
+fn fetched_pages(cluster: &mut Cluster<Ledger>) -> usize {
+    cluster.run_for(SECOND);
+    let first = |id| cluster.replica(ReplicaId(id)).expect("it is up").state().page(0).to_vec();
+    assert_eq!(first(2), first(0));
+    let pages = cluster.take_sent().into_iter().flat_map(|sent| match sent.message {
+        Message::Data(data) => data.pages,
+        _ => Vec::new(),
+    });
+    pages.filter(|page| page.at.space == Space::Service).count()
+}
+
 #[test]
 fn a_renewed_replica_fetches_only_the_pages_that_differ() {
     let fetched = |start: fn(&mut Cluster<Ledger>, ReplicaId) -> bool| {
@@ -38,17 +50,29 @@ fn a_renewed_replica_fetches_only_the_pages_that_differ() {
         order(&mut cluster, ReplicaId(2));
         cluster.take_sent();
         assert!(start(&mut cluster, ReplicaId(2)));
-        cluster.run_for(SECOND);
-        let pages = cluster.take_sent().into_iter().flat_map(|sent| match sent.message {
-            Message::Data(data) => data.pages,
-            _ => Vec::new(),
-        });
-        let first = |id| cluster.replica(ReplicaId(id)).expect("it is up").state().page(0).to_vec();
-        assert_eq!(first(2), first(0));
-        pages.filter(|page| page.at.space == Space::Service).count()
+        fetched_pages(&mut cluster)
     };
     assert_eq!(fetched(Cluster::replace), 51);
     assert_eq!(fetched(Cluster::renew), 1, "the forged one");
+}
+
+/// The pages of a former group have other digests, as forged ones might. With these, none would seem right.
+#[test]
+fn a_cache_is_hashed_again() {
+    let mut former = Setup::new(1, 1);
+    former.configuration.group.0[0] ^= 1;
+    former.configuration.limits = Limits { checkpoint_period: 1, window: 2, ..Limits::default() };
+    let mut former = Cluster::new(former, Ledger);
+    let mut cluster = cluster(0);
+    for group in [&mut former, &mut cluster] {
+        group.submit(ME, operation(1), Options::default()).expect("there is room");
+        group.run_for(SECOND);
+    }
+    let cache = former.replica(ReplicaId(0)).and_then(Replica::backup).expect("there is one").into_state();
+    order(&mut cluster, ReplicaId(2));
+    cluster.take_sent();
+    assert!(cluster.replace_with(ReplicaId(2), Some(cache)));
+    assert_eq!(fetched_pages(&mut cluster), 0);
 }
 
 /// An attacker who takes over one replica in each window, and keeps every key that it has seen.

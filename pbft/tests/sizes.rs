@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_pbft::crypto::{Digest, PublicKey, Signature};
-use quorate_pbft::membership::{Chain, Reconfigure, ReconfigureRefused};
+use quorate_pbft::membership::{
+    Chain, InvalidSuccession, Reconfigure, ReconfigureRefused, Roster, Succession,
+};
 use quorate_pbft::message::{Certificate, Checkpoint, Committed, Ending, Message};
 use quorate_pbft::sim::{Adversary, Cluster, Ledger, Setup, prove};
 use quorate_pbft::{
@@ -152,6 +154,22 @@ fn learners_prove_neither_a_state_nor_a_batch() {
     cluster.run_for(3 * SECOND);
     let believes = |message: &Message| matches!(message, Message::Fetch(_) | Message::Want(_));
     assert!(!cluster.take_sent().iter().any(|sent| sent.from == replica(0) && believes(&sent.message)));
+}
+
+#[test]
+fn only_learners_are_removed_and_f_changes_alone() {
+    let (cluster, learning) = with_learners();
+    let learning = Configuration { operator: Some(PublicKey::NOBODY), ..learning };
+    let seven = Configuration { f: 2, ..learning.clone() };
+    let four = Roster::of(&learning);
+    let [mut removal, mut demotion] = [&learning, &seven].map(|it| four.proposal(it).unwrap().unwrap());
+    removal.replaces = seven.digest();
+    demotion.replacements.insert(0, (ReplicaId(0), Setup::new(3, 0).configuration.replicas[9].clone()));
+    let proof = cluster.chain_beside(ReplicaId(0)).last().cloned().expect("there was an order");
+    for reconfigure in [removal, demotion] {
+        let refused = Succession { reconfigure, ..proof.clone() }.verify(&seven);
+        assert_eq!(refused, Err(InvalidSuccession::Order { number: 2, source: ReconfigureRefused::Index }));
+    }
 }
 
 /// Permits changes once the operation `yes` was executed.

@@ -1,6 +1,8 @@
 //! All members that a group shall have, and the orders that lead there.
 
-use super::{CLIENTS_PER_ORDER_MAX, REPLICAS_PER_ORDER_MAX, Reconfigure, ReconfigureRefused, SETS_F};
+use super::{
+    CLIENTS_PER_ORDER_MAX, REPLICAS_PER_ORDER_MAX, Reconfigure, ReconfigureRefused, SETS_F, SETS_MEMBERS,
+};
 use crate::crypto::{Identity, PublicKey};
 use crate::group::{ClientId, Configuration, REPLICAS_MAX, ReplicaId};
 
@@ -63,15 +65,16 @@ impl Roster {
         if self.clients.len() < current.clients.len() {
             return Err(ReconfigureRefused::Index);
         }
+        let operator = current.operator.clone().ok_or(ReconfigureRefused::NoOperator)?;
         let leaving = current.replicas.get(self.replicas.len()..).unwrap_or_default();
         let (moved, fresh): (Vec<_>, Vec<_>) =
             changes(&current.replicas, &self.replicas, ReplicaId).partition(|(_, key)| leaving.contains(key));
         let replacements = if !fresh.is_empty() {
             within_limits(fresh, current)
         } else if size / 3 != current.f {
-            vec![(ReplicaId(SETS_F | (size / 3)), PublicKey::NOBODY)]
+            vec![(ReplicaId(SETS_F + size / 3), operator)]
         } else if !leaving.is_empty() {
-            [within_limits(moved, current), vec![(ReplicaId(size), PublicKey::NOBODY)]].concat()
+            [within_limits(moved, current), vec![(ReplicaId(SETS_MEMBERS + size), operator)]].concat()
         } else {
             Vec::new()
         };
@@ -150,16 +153,18 @@ mod tests {
         let learning = way(&roster(0..7), four.clone()).remove(0);
         let (key, nobody) = (PublicKey::fixture, PublicKey::NOBODY);
         for (current, entries, refusal) in [
-            (&four, vec![(SETS_F | 2, nobody.clone())], Count),
+            (&four, vec![(SETS_F + 2, nobody.clone())], Count),
             (&seven, vec![(SETS_F, nobody.clone())], Count),
             (&seven, vec![(u32::MAX, nobody.clone())], Count),
-            (&four, vec![(SETS_F | 1, nobody.clone())], Index),
-            (&seven, vec![(0, key(50)), (SETS_F | 1, nobody.clone())], Index),
-            (&seven, vec![(4, nobody.clone())], Index),
+            (&four, vec![(SETS_F + 1, nobody.clone())], Index),
+            (&seven, vec![(0, key(50)), (SETS_F + 1, nobody.clone())], Index),
+            (&seven, vec![(SETS_MEMBERS + 4, nobody.clone())], Index),
             (&four, vec![(5, key(50))], Index),
-            (&learning, vec![(7, nobody.clone())], Index),
-            (&learning, vec![(0, nobody.clone()), (4, key(50))], Index),
-            (&learning, vec![(0, key(4)), (5, nobody.clone())], KnownKey),
+            (&learning, vec![(SETS_MEMBERS + 7, nobody.clone())], Index),
+            (&learning, vec![(5, key(50)), (SETS_MEMBERS + 4, nobody.clone())], Index),
+            (&learning, vec![(SETS_MEMBERS + 4, key(50))], Index),
+            (&learning, vec![(0, nobody.clone())], KnownKey),
+            (&learning, vec![(0, key(4)), (SETS_MEMBERS + 5, nobody.clone())], KnownKey),
         ] {
             let replacements = entries.iter().map(|(index, key)| (ReplicaId(*index), key.clone())).collect();
             let order = Reconfigure { replacements, ..Reconfigure::unsigned(current) };
@@ -169,6 +174,20 @@ mod tests {
         assert_eq!(Roster { clients: Vec::new(), ..roster(0..4) }.proposal(&four), Err(Index));
         let with_operator = Configuration { operator: Some(key(99)), ..four };
         assert_eq!(roster(0..7).proposal(&with_operator), Err(Signature));
+    }
+
+    #[test]
+    fn an_order_without_the_operator_is_refused_as_in_builds_that_know_no_sizes() {
+        use ReconfigureRefused::{Count, Index, Malformed};
+        let seven = Configuration { operator: Some(PublicKey::fixture(99)), ..genesis(2) };
+        let refusal = |order: Reconfigure| Reconfigure::admit(&order.to_bytes(), false, &seven, &seven).err();
+        let step = |roster: Roster| roster.step(&seven).unwrap().unwrap();
+        assert_eq!(refusal(step(roster(0..10))), Some(Count));
+        assert_eq!(refusal(step(roster(0..4))), Some(Index));
+        assert_eq!(
+            refusal(step(Roster { clients: vec![PublicKey::NOBODY], ..roster(0..7) })),
+            Some(Malformed)
+        );
     }
 
     proptest! {

@@ -22,8 +22,8 @@ pub struct Reconfigure {
     pub number: u64,
     /// The digest of the current configuration.
     pub replaces: Digest,
-    /// The new replicas by index: at most f voters, and learners. An entry with [`PublicKey::NOBODY`] is no replica,
-    /// but changes the size of the group ([`Reconfigure::f`], [`Reconfigure::members`]).
+    /// The new replicas by index: at most f voters, and learners. A last entry with the operator's key and an index far
+    /// above any replica's changes the size of the group ([`Reconfigure::f`], [`Reconfigure::members`]).
     pub replacements: Vec<(ReplicaId, PublicKey)>,
     /// The new keys of clients by index; at most [`CLIENTS_PER_ORDER_MAX`].
     pub clients: Vec<(ClientId, PublicKey)>,
@@ -37,7 +37,9 @@ pub const CLIENTS_PER_ORDER_MAX: usize = 64;
 /// The most entries for replicas in one order: the largest f, and the end of the members.
 pub(crate) const REPLICAS_PER_ORDER_MAX: usize = REPLICAS_MAX as usize / 3 + 1;
 
-/// A bit in the index of an entry: the other bits are the next f.
+/// The index of an entry that removes learners, minus the number of replicas that stay.
+pub(crate) const SETS_MEMBERS: u32 = 1 << 30;
+/// The index of an entry that changes f, minus the next f.
 pub(crate) const SETS_F: u32 = 1 << 31;
 
 // An order with this many replicas and clients fits into an operation. Each key is longer than its
@@ -99,17 +101,17 @@ impl Reconfigure {
     /// The next f, if the order changes it. Learners then become voters, or the highest voters become learners.
     #[must_use]
     pub fn f(&self) -> Option<u32> {
-        self.size().filter(|index| index & SETS_F != 0).map(|index| index & !SETS_F)
+        self.size()?.checked_sub(SETS_F)
     }
 
     /// The number of replicas that stay, if the order removes learners.
     #[must_use]
     pub fn members(&self) -> Option<u32> {
-        self.size().filter(|index| index & SETS_F == 0)
+        self.size().filter(|index| *index < SETS_F).map(|index| index - SETS_MEMBERS)
     }
 
     fn size(&self) -> Option<u32> {
-        self.replacements.last().filter(|(_, key)| *key == PublicKey::NOBODY).map(|(index, _)| index.0)
+        self.replacements.last().map(|(index, _)| index.0).filter(|index| *index >= SETS_MEMBERS)
     }
 
     /// The replicas that join with this order, in a former member's place or as further learners.

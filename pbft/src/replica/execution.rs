@@ -269,11 +269,7 @@ impl<S: Service> Execution<S> {
         configuration: &Configuration,
         keychain: &Keychain,
     ) -> Result<Sequence, ReconfigureRefused> {
-        let order = Reconfigure::from_bytes(operation)?;
-        if self.pending.is_some() {
-            return Err(ReconfigureRefused::Pending);
-        }
-        order.check(configuration, keychain)?;
+        let order = Reconfigure::admit(operation, self.pending.is_some(), configuration, keychain)?;
         let Limits { window, checkpoint_period, .. } = self.limits;
         let boundary = Sequence((self.stage.sequence.0 + window).next_multiple_of(checkpoint_period));
         if configuration.operator == Some(PublicKey::NOBODY) {

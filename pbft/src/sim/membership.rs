@@ -162,7 +162,8 @@ impl<S: Service + Clone> Cluster<S> {
         self.replace_with(id, cache)
     }
 
-    fn replace_with(&mut self, id: ReplicaId, cache: Option<State>) -> bool {
+    /// As [`Cluster::replace`], with any cache for the new member.
+    pub fn replace_with(&mut self, id: ReplicaId, cache: Option<State>) -> bool {
         let known = self.nodes[id.index()].origin.latest().number;
         let origin = self.chain_beside(id);
         let given = origin.last().is_some_and(|succession| succession.reconfigure.replaces(id));
