@@ -53,23 +53,22 @@
 //! former replica's pages can serve as a cache ([`Replica::start`](crate::Replica::start)), so that only those which
 //! differ are fetched. Renew one replica at a time, a missing one first, and the next when it is ready.
 //!
-//! If each replica is renewed within some time, any number of them may fail over the years, as long as no configuration
-//! has more than f faulty ones. A stolen key counts against every configuration that has it. So with a thief who takes
-//! at most f replicas in any *window* of twice that time:
+//! Any number of replicas may then fail over the years, as long as no configuration has more than f faulty ones. A
+//! stolen key counts against every configuration that has it. If each replica is renewed within a time T, that holds
+//! against a thief who takes at most f replicas in any *window* of 2T, and keeps their keys for ever:
 //!
-//! * A client that knows a configuration from the last half of the window accepts no wrong answer.
-//! * A client with an older configuration can be deceived once the thief has 2f+1 of its keys. Store the
-//!   successions that a client reports, and give one that was away for long a recent configuration from a source that
-//!   you trust ([`Chain::trusting`]).
-//! * The same holds for receipts and backups: one proves something if it was checked, or stored out of the thief's
-//!   reach, before 2f+1 keys of its configuration were stolen. Delete the private keys of former members.
+//! * No client accepts a wrong answer, and no receipt or backup can be forged.
+//! * That needs the private keys of former members to be gone. Whoever finds 2f+1 keys of one configuration later, on
+//!   old disks for example, can deceive a client that is still in it, and forge receipts and backups of that time. A
+//!   client that knows a later configuration is safe. So store the successions that a client reports, give one that was
+//!   away for long a recent configuration ([`Chain::trusting`]), and check receipts when you get them.
 //!
 //! The paper changes no members, and keeps the keys in a secure coprocessor. The rule for the boundary comes from Lamport, Malkhi & Zhou, *Reconfiguring
 //! a State Machine*, SIGACT News 41(1), 2010 (there, R-alpha), with alpha = L.
 
 use std::sync::Arc;
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::Bytes;
 use thiserror::Error;
 
 pub use crate::message::succession::{CLIENTS_PER_ORDER_MAX, Reconfigure, ReconfigureRefused, Succession};
@@ -80,8 +79,10 @@ use crate::{
     message::{Certificate, Signatures, boundary_digest},
 };
 
+mod chain;
 mod roster;
 
+pub use chain::Chain;
 pub use roster::Roster;
 
 const DOMAIN: Domain = Domain { kind: Kind::Reconfigure, view: 0 };
@@ -390,176 +391,6 @@ impl Succession {
     /// The certificate of the state at the boundary, signed by the former members.
     pub(crate) fn certificate(&self, next: &Configuration) -> Certificate {
         Certificate { sequence: self.start, state: self.state(next), votes: Arc::clone(&self.votes) }
-    }
-}
-
-/// The configurations of a group, from a trusted one to the latest known one.
-///
-/// A chain is always valid: each configuration is proven by the one before. It has one step of a few
-/// kilobytes for each order. It usually begins with the genesis, but need not grow for ever ([`Chain::since`]).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chain {
-    /// At least one.
-    configurations: Vec<Configuration>,
-    successions: Vec<Succession>,
-}
-
-/// The first byte of a chain that begins with this configuration. Earlier versions read only chains from the genesis.
-fn chain_format(first: &Configuration) -> u8 {
-    if first.number == 0 { 1 } else { 2 }
-}
-
-impl Chain {
-    /// Creates a chain with only the genesis.
-    ///
-    /// # Panics
-    /// When `genesis` is invalid or not a genesis.
-    #[must_use]
-    pub fn new(genesis: Configuration) -> Self {
-        assert_eq!(genesis.number, 0, "a chain begins with the genesis");
-        Self::trusting(genesis)
-    }
-
-    /// Creates a chain that begins with any configuration. Nothing proves that one, so take it from a chain that you
-    /// have verified, or from somebody whom you trust.
-    ///
-    /// # Panics
-    /// When `first` is invalid.
-    #[must_use]
-    pub fn trusting(first: Configuration) -> Self {
-        first.validate().expect("the caller validates its configuration");
-        Self { configurations: vec![first], successions: Vec::new() }
-    }
-
-    /// The part of the chain that begins with this configuration; `None` if the chain does not have it.
-    ///
-    /// A replica can tell only those clients and peers the way that are in a configuration of its own chain. So begin
-    /// the chain of a newcomer with the oldest configuration that one of them may still be in.
-    #[must_use]
-    pub fn since(&self, number: u64) -> Option<Self> {
-        let first = self.place(number)?;
-        let (configurations, successions) = (&self.configurations[first..], &self.successions[first..]);
-        Some(Self { configurations: configurations.to_vec(), successions: successions.to_vec() })
-    }
-
-    fn place(&self, number: u64) -> Option<usize> {
-        let place = usize::try_from(number.checked_sub(self.genesis().number)?).ok()?;
-        (place < self.configurations.len()).then_some(place)
-    }
-
-    /// Creates a chain from a genesis and its successions in order.
-    ///
-    /// # Errors
-    /// When a succession is invalid.
-    ///
-    /// # Panics
-    /// As [`Chain::new`].
-    pub fn of(
-        genesis: Configuration,
-        successions: impl IntoIterator<Item = Succession>,
-    ) -> Result<Self, InvalidSuccession> {
-        let mut chain = Self::new(genesis);
-        for succession in successions {
-            chain.extend(succession)?;
-        }
-        Ok(chain)
-    }
-
-    /// Verifies and adds the next succession.
-    ///
-    /// # Errors
-    /// When the succession is invalid.
-    pub fn extend(&mut self, succession: Succession) -> Result<&Configuration, InvalidSuccession> {
-        let next = succession.verify(self.latest())?;
-        Ok(self.push(next, succession))
-    }
-
-    /// As [`Chain::extend`], with the latest configuration's signatures in a form that `keys` can check.
-    #[cfg(feature = "sim")]
-    pub(crate) fn extend_by(
-        &mut self,
-        succession: Succession,
-        keys: &impl Signatures,
-    ) -> Result<&Configuration, InvalidSuccession> {
-        let next = succession.verify_by(self.latest(), keys)?;
-        Ok(self.push(next, succession))
-    }
-
-    fn push(&mut self, next: Configuration, succession: Succession) -> &Configuration {
-        self.configurations.push(next);
-        self.successions.push(succession);
-        self.latest()
-    }
-
-    /// The first configuration, which is the genesis unless the chain begins later.
-    #[must_use]
-    pub fn genesis(&self) -> &Configuration {
-        &self.configurations[0]
-    }
-
-    /// The latest known configuration.
-    #[must_use]
-    pub fn latest(&self) -> &Configuration {
-        self.configurations.last().expect("a chain has the genesis at least")
-    }
-
-    /// The configuration with this number, if it is known. Use it to verify receipts of this configuration.
-    #[must_use]
-    pub fn get(&self, number: u64) -> Option<&Configuration> {
-        self.place(number).map(|place| &self.configurations[place])
-    }
-
-    /// The proof of the latest configuration; `None` if it is the first one.
-    #[must_use]
-    pub fn last(&self) -> Option<&Succession> {
-        self.successions.last()
-    }
-
-    /// All proofs in order.
-    #[must_use]
-    pub fn successions(&self) -> &[Succession] {
-        &self.successions
-    }
-
-    /// The stable encoding.
-    #[must_use]
-    pub fn to_bytes(&self) -> Bytes {
-        let mut out = vec![chain_format(self.genesis())];
-        let genesis = self.configurations[0].to_bytes();
-        let parts = self.successions.iter().map(Succession::to_bytes);
-        for part in std::iter::once(genesis).chain(parts) {
-            out.put_u32(u32::try_from(part.len()).expect("a configuration is far below 4 GiB"));
-            out.put_slice(&part);
-        }
-        out.into()
-    }
-
-    /// Reads and verifies the output of [`Chain::to_bytes`]. The bytes can begin with any configuration, so
-    /// compare [`Chain::genesis`] with the one that you trust.
-    ///
-    /// # Errors
-    /// When the bytes are malformed, or a succession is invalid.
-    pub fn from_bytes(mut bytes: &[u8]) -> Result<Self, InvalidSuccession> {
-        let malformed = |field| InvalidSuccession::Malformed { field };
-        let format = bytes.try_get_u8().ok().filter(|format| (1..=2).contains(format));
-        let format = format.ok_or_else(|| malformed("format"))?;
-        let mut parts = Vec::new();
-        while !bytes.is_empty() {
-            let length = bytes.try_get_u32().map_err(|_| malformed("length"))?;
-            let length = usize::try_from(length).map_err(|_| malformed("length"))?;
-            let (part, rest) = bytes.split_at_checked(length).ok_or_else(|| malformed("part"))?;
-            parts.push(part);
-            bytes = rest;
-        }
-        let mut parts = parts.into_iter();
-        let genesis = parts.next().and_then(|part| Configuration::from_bytes(part).ok());
-        let genesis =
-            genesis.filter(|first| chain_format(first) == format).ok_or_else(|| malformed("genesis"))?;
-        let mut chain = Self::trusting(genesis);
-        for part in parts {
-            chain.extend(Succession::from_bytes(Bytes::copy_from_slice(part))?)?;
-        }
-        Ok(chain)
     }
 }
 

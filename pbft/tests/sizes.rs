@@ -119,6 +119,23 @@ fn learners_send_no_votes_and_no_answers() {
     }
 }
 
+/// The checkers verify the certificates that it sends to the voters.
+#[test]
+fn a_learner_that_reaches_a_checkpoint_before_it_is_stable_does_not_sign_it() {
+    let (mut cluster, _) = with_learners();
+    for (from, to) in (0..4).flat_map(|from| (0..4).map(move |to| (from, to))) {
+        cluster.slow(replica(from), replica(to), SECOND / 5);
+    }
+    cluster.take_sent();
+    assert_eq!(answered(&mut cluster, 10..16), 6);
+    assert!(
+        cluster
+            .take_sent()
+            .iter()
+            .any(|sent| sent.from == replica(4) && matches!(sent.message, Message::Stable(_)))
+    );
+}
+
 #[test]
 fn learners_cannot_answer_a_client() {
     let (mut cluster, configuration) = with_learners();

@@ -557,7 +557,7 @@ async fn drive<S: Service + Send + Sync + 'static>(
         std::iter::from_fn(|| inner.replica.poll_task(now)).for_each(|task| crew.take(task));
         if inner.replica.is_retired() && !std::mem::replace(&mut warned, true) {
             let (index, configuration) = (inner.replica.id(), inner.replica.configuration().number);
-            tracing::warn!(%index, configuration, "this replica was replaced and no longer participates");
+            tracing::info!(%index, configuration, "this replica was replaced or removed, and no longer participates");
         }
         stale = true;
         if published.elapsed() >= STATUS_PERIOD {

@@ -98,6 +98,28 @@ async fn a_group_grows_shrinks_and_is_renewed_without_a_failed_request() {
     }
     assert!(receipts.iter().any(|receipt| receipt.signatures.len() >= 5));
     assert_eq!(operator.chain.latest().number, 2 + 2 + 4 + 3);
+    check_abridged(&operator.chain);
+}
+
+/// Only the operator's signature may bridge the gap in a chain.
+fn check_abridged(whole: &Chain) {
+    let abridged = whole.abridged(9).unwrap();
+    assert_eq!((abridged.genesis(), abridged.latest()), (whole.genesis(), whole.latest()));
+    assert_eq!([1, 2, 8, 9].map(|number| abridged.get(number).is_some()), [true, false, false, true]);
+    assert_eq!([whole.abridged(1), whole.abridged(11)], [None, None]);
+    let bytes = abridged.to_bytes();
+    assert_eq!(Chain::from_abridged_bytes(&bytes).as_ref(), Ok(&abridged));
+    Chain::from_bytes(&bytes).unwrap_err();
+    let head = &bytes[..bytes.len() - whole.since(9).unwrap().to_bytes().len()];
+    let unsigned = Chain::trusting(whole.latest().clone()).to_bytes();
+    Chain::from_abridged_bytes(&[head, &unsigned].concat()).unwrap_err();
+    // The genesis names another operator, or no replica has signed it.
+    let other = Configuration { operator: Some(KEYS.clients[0].public_key().clone()), ..configuration() };
+    for genesis in [configuration(), other].map(|genesis| Chain::new(genesis).to_bytes()) {
+        let length = u32::try_from(genesis.len()).unwrap().to_be_bytes();
+        Chain::from_abridged_bytes(&[&head[..1], &length, &genesis, &bytes[head.len()..]].concat())
+            .unwrap_err();
+    }
 }
 
 #[test]
