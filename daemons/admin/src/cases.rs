@@ -45,9 +45,9 @@ impl Cases {
         Ok(Self(faults.filter_map(|fault| Some((key(&fault)?, fault))).collect()))
     }
 
-    /// Keeps the cases that still matter, by their group and configuration.
-    pub(super) fn retain(&mut self, matters: impl Fn(&str, u64) -> bool) {
-        self.0.retain(|(group, _, configuration), _| matters(group, *configuration));
+    /// Keeps the cases that still matter, by their group, pod and configuration.
+    pub(super) fn retain(&mut self, matters: impl Fn(&str, &str, u64) -> bool) {
+        self.0.retain(|(group, pod, configuration), _| matters(group, pod, *configuration));
     }
 
     /// The convictions.

@@ -179,14 +179,13 @@ impl Admin {
 
     /// Publishes convictions again if their sets still exist, because events may be lost.
     async fn press(&mut self) -> Result<(), AdminError> {
-        // A set that keeps state replaces the liar alone, and then has another configuration.
-        let since =
-            |set: &SetRecord| if set.function.keeps_state() { set.successions.len() as u64 } else { 0 };
-        let groups = self.sets.values().filter_map(|set| Some((set.group()?, since(set))));
-        let groups: HashMap<String, u64> = groups.collect();
+        let groups: HashMap<_, _> = self.sets.values().filter_map(|set| Some((set.group()?, set))).collect();
         if let Some(cases) = &mut self.cases {
-            cases.retain(|group, configuration| {
-                groups.get(group).is_some_and(|since| *since <= configuration)
+            // A set that keeps state replaces the liar alone.
+            cases.retain(|group, pod, configuration| {
+                groups
+                    .get(group)
+                    .is_some_and(|set| !set.function.keeps_state() || set.still_has(pod, configuration))
             });
         }
         let convicted = self.cases.iter().flat_map(Cases::convicted);
@@ -281,7 +280,7 @@ impl Admin {
         let set = self.sets.values().find(|set| set.name == fault.set);
         if let Some((set, lie)) = set.zip(fault.lie.as_ref()).filter(|(set, _)| set.function.keeps_state()) {
             let successor = set.member(&fault.pod)?;
-            let is_replaced = set.successions.len() as u64 > lie.configuration;
+            let is_replaced = !set.still_has(&fault.pod, lie.configuration);
             return Some(is_replaced && successor.state == MemberState::Ready);
         }
         if let (FailureMode::Lying, Some(group)) = (fault.how, fault.lie.as_ref().map(|lie| &lie.group)) {

@@ -11,6 +11,14 @@ const POD: &str = "pod";
 pub(super) fn describe() {
     describe_gauge!("quorate_pod_alive", "1 if the worker or replica answered its last probe, 0 otherwise");
     describe_gauge!("quorate_replica_ready", "1 if the replica takes part in its group, 0 otherwise");
+    describe_gauge!(
+        "quorate_replica_learns",
+        "1 if the replica has the state but does not vote, 0 otherwise"
+    );
+    describe_gauge!(
+        "quorate_replica_joined_timestamp_seconds",
+        "When the replica joined its group with its key"
+    );
     describe_gauge!("quorate_replica_leads", "1 if the replica is the primary of its group, 0 otherwise");
     describe_gauge!("quorate_replica_view", "Current PBFT view of the replica");
     describe_gauge!("quorate_replica_executed", "Number of the last batch that the replica executed");
@@ -33,7 +41,9 @@ impl PodMetrics<'_> {
         self.set("quorate_pod_alive", flag(is_alive));
     }
 
-    pub(super) fn replica(&self, status: &ReplicaStatusResponse) {
+    pub(super) fn replica(&self, status: &ReplicaStatusResponse, joined_ms: u64) {
+        self.set("quorate_replica_joined_timestamp_seconds", number(joined_ms / 1000));
+        self.set("quorate_replica_learns", flag(status.readiness.starts_with("learning")));
         self.set("quorate_replica_ready", flag(status.readiness == "ready"));
         self.set("quorate_replica_leads", flag(status.leads));
         self.set("quorate_replica_view", number(status.view));

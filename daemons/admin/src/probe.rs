@@ -78,12 +78,12 @@ impl Probes {
         self.leaders.pods().retain(|pod| sets.clone().any(|set| set.member(pod).is_some()));
         let members = sets.flat_map(|set| set.members().map(move |member| (set, member)));
         let mut wanted: HashMap<&str, (u64, &str)> = HashMap::new();
-        let mut replicas = HashSet::new();
+        let mut replicas = HashMap::new();
         for (set, member) in members.filter(|(_, member)| member.state == MemberState::Ready) {
             let Some(address) = member.address.as_deref() else { continue };
             wanted.insert(&member.pod, (member.incarnation, address));
             if set.index_of(&member.pod).is_some() {
-                replicas.insert(&*member.pod);
+                replicas.insert(&*member.pod, set.joined_ms(member));
             }
         }
         self.running.retain(|pod, (incarnation, address, task)| {
@@ -105,7 +105,7 @@ impl Probes {
                 self.every,
                 self.misses_max,
                 self.missed.clone(),
-                replicas.contains(pod).then(|| self.leaders.clone()),
+                replicas.get(pod).map(|joined_ms| (self.leaders.clone(), *joined_ms)),
             ));
             self.running.insert(pod.into(), (incarnation, address.into(), task));
         }
@@ -127,21 +127,22 @@ async fn probe(
     every: Duration,
     misses_max: u32,
     missed: mpsc::Sender<MissedProbes>,
-    leaders: Option<Primaries>,
+    of_replica: Option<(Primaries, u64)>,
 ) {
     let Some(channel) = channel else { return };
     let mut health = HealthClient::new(channel.clone());
-    let mut replica = leaders.map(|leaders| (ReplicaClient::new(channel), leaders));
+    let mut replica =
+        of_replica.map(|(leaders, joined_ms)| (ReplicaClient::new(channel), leaders, joined_ms));
     let (pod_metrics, mut misses) = (PodMetrics(&pod), 0);
     // The probes are spread over time by a phase that depends on the pod's name.
     let phase = pod.bytes().fold(0u64, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())) % 100;
     tokio::time::sleep(every * u32::try_from(phase).unwrap_or(0) / 100).await;
     loop {
         // Any answer shows that the pod is alive. It need not be ready: a replica that catches up is not.
-        let alive = if let Some((client, leaders)) = &mut replica {
+        let alive = if let Some((client, leaders, joined_ms)) = &mut replica {
             let asked = tokio::time::timeout(PROBE, client.status(ReplicaStatusRequest {})).await;
             if let Ok(Ok(status)) = &asked {
-                pod_metrics.replica(status.get_ref());
+                pod_metrics.replica(status.get_ref(), *joined_ms);
                 match status.get_ref().leads {
                     true => _ = leaders.pods().insert(pod.clone()),
                     false => _ = leaders.pods().remove(&pod),
@@ -215,7 +216,7 @@ mod tests {
         tokio::spawn(incoming.serve(Routes::new(ReplicaServer::new(Primary(asked))), None));
         let (leaders, every) = (Primaries::default(), Duration::from_millis(1));
         let channel = channel(&network, POD, &address);
-        tokio::spawn(probe(POD.into(), 1, channel, every, 1, missed, Some(leaders.clone())));
+        tokio::spawn(probe(POD.into(), 1, channel, every, 1, missed, Some((leaders.clone(), 0))));
         // The second request comes after the answer to the first one was read.
         for _ in 0..2 {
             tokio::select! {

@@ -137,6 +137,19 @@ pub trait Backend: Send + Sync + 'static {
         identities.retire(is_over)
     }
 
+    /// Deletes the keys of a set of which `is_former` is true for the name.
+    ///
+    /// # Errors
+    /// When they can't be read or deleted.
+    async fn forget_keys(
+        &self,
+        identities: &Identities,
+        set: &str,
+        is_former: &(dyn for<'a> Fn(&'a str) -> bool + Sync),
+    ) -> Result<(), IdentityError> {
+        identities.forget(set, is_former)
+    }
+
     /// Signs an order for a set's group, and provides the keys of its newcomers.
     ///
     /// # Errors

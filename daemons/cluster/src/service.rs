@@ -11,8 +11,8 @@ mod installation;
 mod journals;
 mod leftovers;
 mod members;
-mod size;
 mod succession;
+mod upkeep;
 
 use crate::{
     api::{self, Request},
@@ -252,10 +252,10 @@ struct Cluster {
     gateways_at: Instant,
     /// The queues whose gateway was away at the last look.
     away: BTreeSet<QueueName>,
-    /// For each set, the number of its successions when the journals of its former members were last deleted.
-    whole: HashMap<String, usize>,
-    /// For each set, the number of its successions when this service last adapted the backend to its size.
-    sized: HashMap<String, usize>,
+    /// For each set, the number of its configuration when the journals of its former members were last deleted.
+    whole: HashMap<String, u64>,
+    /// For each set, the number of its configuration when this service last adapted the backend to its size.
+    sized: HashMap<String, u64>,
     /// What this service has last reported about each state: why its replicas can't answer, or nothing.
     stops: BTreeMap<Function, Option<String>>,
 }
@@ -404,6 +404,7 @@ impl Cluster {
         while !*shutdown.borrow() {
             let step = async {
                 self.apply_desired().await?;
+                self.keep_up().await?;
                 self.report_stops().await?;
                 let wake_at = self.wake_at().max(ticked + TICK);
                 tokio::select! {
@@ -571,6 +572,7 @@ impl Cluster {
             .chain(self.due.iter().map(|(at, _)| *at))
             .chain(self.stock_after.map(|made| made + QUIET))
             .chain(self.clean_at)
+            .chain(self.next_renewal(now))
             .chain([self.gateways_at])
             .chain([self.compared.map_or(now, |compared| compared + COMPARE)])
             .min()
@@ -608,7 +610,6 @@ impl Cluster {
             }
         }
         self.end_successions().await?;
-        self.resize().await?;
         self.stock_identities();
         if self.clean_at.is_some_and(|at| at <= now) {
             self.clean().await?;

@@ -93,6 +93,7 @@ keys! {
     /// The keys of each `[functions.NAME]`.
     FUNCTION_KEYS in FunctionConfig {
         "replication" => Replication(replication), "`{ f = N }`: 3N + 1 replicas agree on every result, and N of them may be faulty. `\"none\"`: the worker computes alone";
+        "renew" => Time(renew, seconds(0, 365 * DAY)), "within this time, each replica of a function with state is [replaced by one with a new key](fault-tolerance.md#renew-the-replicas); `0s` renews none";
         "sets_min" => Count(sets_min, 0..=1000), "smallest number of worker sets; with 0, the first one starts when a request needs it";
         "sets_max" => Count(sets_max, 1..=1000), "largest number of worker sets";
         "slots" => Count(slots, 1..=65_536), "operations that one worker processes at the same time";

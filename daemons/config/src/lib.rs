@@ -267,6 +267,9 @@ impl Default for Functions {
 pub struct FunctionConfig {
     /// Whether, and with how many replicas, the function is replicated.
     pub replication: Replication,
+    /// Within this time, each replica of a function with state is renewed; zero: never.
+    #[serde(default)]
+    pub renew: Duration,
     /// Minimum number of worker sets.
     pub sets_min: u32,
     /// Maximum number of worker sets.
@@ -357,6 +360,7 @@ impl Default for FunctionConfig {
     fn default() -> Self {
         Self {
             replication: Replication::Byzantine { f: 1 },
+            renew: Duration::ZERO,
             sets_min: 0,
             sets_max: 4,
             slots: 256,

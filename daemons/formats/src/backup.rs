@@ -77,6 +77,7 @@ fn read_backup(mut file: impl Read, bytes_max: u64) -> Result<Backup, BackupFail
     let length = u32::from_be_bytes(length);
     let mut chain = Vec::new();
     file.by_ref().take(length.min(CHAIN_BYTES_MAX).into()).read_to_end(&mut chain)?;
-    let chain = Chain::from_bytes(&chain).map_err(|_| InvalidBackup::Malformed { field: "chain" })?;
+    let chain =
+        Chain::from_abridged_bytes(&chain).map_err(|_| InvalidBackup::Malformed { field: "chain" })?;
     Backup::read_within(&chain, file, bytes_max)
 }

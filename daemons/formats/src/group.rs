@@ -1,7 +1,10 @@
 //! The replicas of a worker set: their number, and the names of their pods and disks.
 
 use crate::{function::is_of_state, hex};
-use quorate_pbft::membership::Succession;
+use quorate_pbft::{
+    Configuration,
+    membership::{Chain, Succession},
+};
 use serde::{Deserialize, Serialize};
 
 /// Whether replicas agree on a function's results.
@@ -100,4 +103,47 @@ pub fn life(genesis: Option<&str>) -> String {
 /// Decodes a succession from a record, a pod's settings or a pod's message, without verifying it.
 pub fn succession(text: &str) -> Option<Succession> {
     Succession::from_bytes(hex::decode(text)?.into()).ok()
+}
+
+/// The beginning of a group's chain, which a record has in place of many successions ([`Chain::abridged`]).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Abridged {
+    /// The number of the configuration that it ends with. No current replica has joined an earlier one.
+    pub number: u64,
+    /// The chain, hexadecimal.
+    pub chain: String,
+}
+
+/// The number of the configuration that these successions lead to.
+#[must_use]
+pub fn number(abridged: Option<&Abridged>, successions: &[String]) -> u64 {
+    abridged.map_or(0, |abridged| abridged.number) + successions.len() as u64
+}
+
+/// Decodes and verifies the chain in a record or in a pod's settings.
+#[must_use]
+pub fn chain(genesis: Configuration, abridged: Option<&Abridged>, successions: &[String]) -> Option<Chain> {
+    let mut chain = match abridged {
+        Some(abridged) => Chain::from_abridged_bytes(&hex::decode(&abridged.chain)?).ok()?,
+        None => Chain::trusting(genesis),
+    };
+    successions.iter().try_for_each(|text| chain.extend(succession(text)?).ok().map(drop))?;
+    Some(chain)
+}
+
+/// Of two encoded chains, the one that reaches further; `None` if they belong to different groups, or it has
+/// left out the end of the other one.
+#[must_use]
+pub fn later_chain<'a>(one: &'a [u8], other: &'a [u8]) -> Option<&'a [u8]> {
+    let [shorter, longer] = if one.len() < other.len() { [one, other] } else { [other, one] };
+    if longer.starts_with(shorter) {
+        return Some(longer); // the usual case, which needs no signature to be checked
+    }
+    let (first, second) = (Chain::from_abridged_bytes(one).ok()?, Chain::from_abridged_bytes(other).ok()?);
+    let (earlier, later, bytes) = if first.latest().number < second.latest().number {
+        (first, second, other)
+    } else {
+        (second, first, one)
+    };
+    (later.get(earlier.latest().number) == Some(earlier.latest())).then_some(bytes)
 }

@@ -112,8 +112,9 @@ function newDetail(pod) {
 function updateDetail(element, pod) {
   const view = pod.view == null ? "" : `, view ${pod.view}`;
   const starts = pod.incarnation > 1 ? `, started ${pod.incarnation} times` : "";
+  const key = pod.key_age_s == null ? "" : `, key from ${new Date(Date.now() - 1000 * pod.key_age_s).toLocaleString([], { dateStyle: "short", timeStyle: "short" })}`;
   const place = pod.pid == null ? "" : `, process ${pod.pid}`;
-  setText(element.firstChild, `${pod.pod}: ${pod.primary ? "the primary, " : ""}${pod.state}${view}${starts}${place}`);
+  setText(element.firstChild, `${pod.pod}: ${pod.primary ? "the primary, " : ""}${pod.state}${view}${starts}${key}${place}`);
 }
 
 /** What follows a fault. */

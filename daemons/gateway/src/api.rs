@@ -231,6 +231,9 @@ pub struct ProcessStatus {
     /// The limit of these.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answer_bytes_max: Option<u64>,
+    /// For how many seconds a replica with state has been a member with its key. A renewal resets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_age_s: Option<u64>,
     /// For the worker of a state, why its replicas can't answer until an operator acts, and what to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,

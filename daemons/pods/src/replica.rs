@@ -19,7 +19,7 @@ use quorate_process::shutdown::Running;
 use quorate_request::Durability;
 use quorate_transport::{
     identity,
-    pod::{self, Attachment, FromPod, PodSpec, SpecError},
+    pod::{self, Attachment, FromPod, PodSpec, Predecessor, SpecError},
     proto::{
         BackupPart, BackupRequest, ReplicaStatusRequest, ReplicaStatusResponse,
         backups_server::{Backups, BackupsServer},
@@ -166,15 +166,22 @@ async fn serve_as(
     };
     let seed = identity::seed().map_err(SpecError::from)?;
     let peers = pod::address_book(peers);
-    let (genesis, identity) = (spec.genesis()?, spec.identity()?);
-    let mut setup = ReplicaSetup::new(genesis, ReplicaId(index), identity, transport, peers, seed);
-    setup.successions = spec.successions()?;
+    let (chain, identity) = (spec.chain()?, spec.identity()?);
+    let first = chain.get(spec.number() - chain.successions().len() as u64).unwrap_or(chain.genesis());
+    let mut setup = ReplicaSetup::new(first.clone(), ReplicaId(index), identity, transport, peers, seed);
+    setup.successions = chain.successions().to_vec();
     let network = spec.network()?;
     setup.transport.protection = network.protection(&spec.set);
     setup.journal = Some(JournalSetup { path, sync, create: false });
     let started = async {
-        if let Some(path) = spec.backup.as_ref().filter(|_| spec.successions.is_empty()) {
+        if let Some(path) = spec.backup.as_ref().filter(|_| spec.number() == 0) {
             setup.state = Some(initial_state(&spec, path)?);
+        }
+        if let Some(Predecessor { journal, joined }) = &spec.predecessor
+            && let Some(joined) = chain.get(*joined)
+        {
+            let cache = runtime::cached_state(journal, joined, ReplicaId(index));
+            setup.state = cache.inspect_err(|error| tracing::debug!(%error, "starting without a cache")).ok();
         }
         adjust(&mut setup);
         Ok::<_, ReplicaError>(runtime::start_parallel(setup, service).await?)
@@ -216,7 +223,7 @@ async fn serve_as(
             _ = ended.wait_for(|ended| *ended) => break Ok(()),
             Some(()) = caught_up(catching_up.as_mut()) => {
                 catching_up = None;
-                send(&FromPod::Resizable);
+                send(&FromPod::CaughtUp);
                 continue;
             }
             Some(answer) = asked.recv() => answer,

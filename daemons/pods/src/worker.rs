@@ -130,7 +130,7 @@ async fn serve_with(
         };
         keepers.open(&send).await;
         send(&FromPod::Ready);
-        send(&FromPod::Resizable);
+        send(&FromPod::CaughtUp);
         tokio::join!(reporting, keepers.keep_up(), keepers.ring_alarms());
     };
     tokio::select! {

@@ -217,7 +217,7 @@ impl FaultProof {
             let bytes = hex::decode(text).filter(|bytes| hex::encode(bytes) == text);
             bytes.ok_or(FaultProofError::Hexadecimal(field))
         };
-        let chain = Chain::from_bytes(&bytes("the set's chain", &self.chain)?)
+        let chain = Chain::from_abridged_bytes(&bytes("the set's chain", &self.chain)?)
             .map_err(|source| FaultProofError::Chain { set: self.set.clone(), source })?;
         if let Some(keys) = keys {
             keys.check(&self.set, chain.genesis())?;

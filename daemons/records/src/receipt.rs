@@ -537,7 +537,7 @@ impl ExpressionReceipt {
         let mut chains = BTreeMap::new();
         for (set, chain) in &self.sets {
             let chain = from_hex(chain).ok_or(ReceiptError::Hexadecimal("a set's chain"))?;
-            let chain = Chain::from_bytes(&chain)
+            let chain = Chain::from_abridged_bytes(&chain)
                 .map_err(|source| ReceiptError::Chain { set: set.clone(), source })?;
             if let Some(keys) = keys {
                 keys.check(set, chain.genesis())?;

@@ -13,7 +13,7 @@ use quorate_engines::{
         announce::{Announcement, announce},
     },
 };
-use quorate_formats::group::Replication;
+use quorate_formats::group::{self, Abridged, Replication};
 use quorate_formats::{function::Function, hex};
 use quorate_pbft::{Configuration, ReplicaId, membership::Chain};
 use quorate_transport::pod::Switch;
@@ -66,6 +66,9 @@ pub struct SetRecord {
     pub replicas: Vec<Member>,
     /// The PBFT genesis of a replicated set (`quorate_pbft::Configuration`), hexadecimal.
     pub genesis: Option<String>,
+    /// What stands between the genesis and `successions`, if the group has changed often.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abridged: Option<Abridged>,
     /// The proofs of all changes of members since then (`quorate_pbft::membership::Succession`), in
     /// order, hexadecimal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -104,7 +107,7 @@ pub struct Code {
 /// An order to change the members of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplacementOrder {
-    /// The pod of the replica to replace; empty for a change of size.
+    /// The pod of the replica to replace; empty for a renewal or a change of size.
     pub pod: String,
     /// The order (`quorate_pbft::membership::Reconfigure`), hexadecimal.
     pub order: String,
@@ -124,6 +127,7 @@ impl SetRecord {
             worker: member(None),
             replicas: (0..replication.replicas()).map(|index| member(Some(index))).collect(),
             genesis: None,
+            abridged: None,
             successions: Vec::new(),
             succession: None,
             ordered_ms: 0,
@@ -163,8 +167,43 @@ impl SetRecord {
     /// The former and current members of a replicated set's PBFT group.
     #[must_use]
     pub fn chain(&self) -> Option<Chain> {
-        let successions = self.successions.iter().map(|text| succession(text));
-        Chain::of(self.genesis()?, successions.collect::<Option<Vec<_>>>()?).ok()
+        group::chain(self.genesis()?, self.abridged.as_ref(), &self.successions)
+    }
+
+    /// The number of its group's current configuration.
+    #[must_use]
+    pub fn number(&self) -> u64 {
+        group::number(self.abridged.as_ref(), &self.successions)
+    }
+
+    /// The number of the configuration that the replica with this index has joined.
+    #[must_use]
+    pub fn joined(&self, index: u32) -> u64 {
+        group::number(self.abridged.as_ref(), &self.successions_of(Some(index)))
+    }
+
+    /// Whether the replica that had this pod in a configuration is still a member.
+    #[must_use]
+    pub fn still_has(&self, pod: &str, configuration: u64) -> bool {
+        self.index_of(pod).is_some_and(|index| self.joined(index) <= configuration)
+    }
+
+    /// Since when a replica has had its key in this group, in milliseconds since the Unix epoch.
+    #[must_use]
+    pub fn joined_ms(&self, replica: &Member) -> u64 {
+        replica.joined_ms.unwrap_or(self.ordered_ms)
+    }
+
+    /// Leaves out the successions before the one that the oldest replica has joined with, which nobody needs to start.
+    pub fn abridge(&mut self) {
+        let needed = (0..).zip(&self.replicas).map(|(index, _)| self.successions_of(Some(index)));
+        let Some(oldest) = needed.min_by_key(Vec::len) else { return };
+        let number = group::number(self.abridged.as_ref(), &oldest);
+        let chain = self.genesis().and_then(|genesis| group::chain(genesis, self.abridged.as_ref(), &oldest));
+        if let Some(chain) = chain.and_then(|chain| chain.abridged(number.checked_sub(1)?)) {
+            self.abridged = Some(Abridged { number, chain: hex::encode(&chain.to_bytes()) });
+            self.successions.drain(..oldest.len());
+        }
     }
 
     /// The successions with which the member with this index is started: for a replica always those up to its
@@ -246,9 +285,12 @@ pub struct Member {
     /// What is known about a replica's journal.
     #[serde(default)]
     pub journal: Journal,
-    /// Whether this incarnation has said that it can take part in a change of the set's size.
+    /// Whether this incarnation has said that it has caught up. Only members of a set with state do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_resizable: bool,
+    pub has_caught_up: bool,
+    /// When a replica joined, in milliseconds since the Unix epoch; `None` for one of the first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined_ms: Option<u64>,
 }
 
 impl Member {
@@ -263,7 +305,8 @@ impl Member {
             pid: None,
             incarnation: 1,
             journal: Journal::None,
-            is_resizable: false,
+            has_caught_up: false,
+            joined_ms: None,
         }
     }
 }
@@ -332,5 +375,33 @@ mod function_name {
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Function, D::Error> {
         let name = String::deserialize(from)?;
         Function::from_name(&name).ok_or_else(|| D::Error::custom(format!("unknown function `{name}`")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_pbft::{
+        Sequence,
+        crypto::{Digest, PublicKey, Signature},
+        membership::{Reconfigure, Succession},
+    };
+
+    #[test]
+    fn a_liar_is_still_a_member_after_an_order_about_another_replica() {
+        let mut set =
+            SetRecord::new("add-0", quorate_dag::BuiltIn::Add.into(), Replication::Byzantine { f: 1 });
+        let (replacements, signature) =
+            (vec![(ReplicaId(2), PublicKey::NOBODY)], Signature(bytes::Bytes::new()));
+        let reconfigure =
+            Reconfigure { number: 1, replaces: Digest::ZERO, replacements, clients: Vec::new(), signature };
+        let (protocol, service) = (Digest([1; 32]), Digest([2; 32]));
+        let proof = Succession { reconfigure, start: Sequence(128), protocol, service, votes: [].into() };
+        set.successions.push(hex::encode(&proof.to_bytes()));
+        let still_has = |index, configuration| set.still_has(&pod_name("add-0", Some(index)), configuration);
+        assert_eq!(
+            [still_has(1, 0), still_has(2, 0), still_has(2, 1), still_has(4, 0)],
+            [true, false, true, false]
+        );
     }
 }

@@ -25,16 +25,13 @@ pub(super) fn receipt(work: &Work, ending: Ending<'_>) -> Result<Option<Bytes>, 
                 "the worker set of node {node} returned a value without a receipt"
             )));
         };
-        // One chain is a prefix of the other, because replacements of members only extend it.
         let known = chains.entry(&proof.set).or_insert(&proof.chain);
-        let [shorter, longer] =
-            if known.len() < proof.chain.len() { [*known, &proof.chain] } else { [&proof.chain, *known] };
-        if !longer.starts_with(shorter) {
-            let detail =
-                format!("worker set {} was replaced meanwhile; submit the expression again", proof.set);
-            return Err(unavailable(detail));
-        }
-        *known = longer;
+        *known = quorate_formats::group::later_chain(known, &proof.chain).ok_or_else(|| {
+            unavailable(format!(
+                "worker set {} was replaced meanwhile; submit the expression again",
+                proof.set
+            ))
+        })?;
     }
     let of_node = |node: NodeId| {
         let proof = evidence.get(node.index())?.as_ref()?;

@@ -92,7 +92,7 @@ impl MemberChange {
             Self::Replace(index) => index..index + 1,
             Self::Resize(replicas) => u32::try_from(members.replicas.len()).unwrap_or(u32::MAX)..replicas,
         };
-        indices.map(|index| successor(index, members.number + 1)).collect()
+        indices.map(|index| replica(index, members.number + 1)).collect()
     }
 
     /// Signs the order. `fresh` has the keys that [`MemberChange::keys`] names.
@@ -350,6 +350,18 @@ impl Identities {
         Ok(())
     }
 
+    /// Deletes the key pairs of a set of which `is_former` is true for the name. This blocks.
+    ///
+    /// # Errors
+    /// When files can't be deleted.
+    pub fn forget(&self, set: &str, is_former: impl Fn(&str) -> bool) -> Result<(), IdentityError> {
+        let files =
+            fs::read_dir(self.folder.join(set)).into_iter().flatten().flatten().map(|entry| entry.path());
+        let mut former =
+            files.filter(|path| path.file_stem().and_then(|name| name.to_str()).is_some_and(&is_former));
+        former.try_for_each(|path| fs::remove_file(&path).map_err(file(&path)))
+    }
+
     /// Moves a spare key to `path`; returns false if there is none.
     fn take_spare(&self, path: &Path) -> bool {
         spares(&self.folder.join("spare")).into_iter().any(|spare| {
@@ -406,9 +418,17 @@ pub fn member(index: Option<u32>) -> String {
     index.map_or_else(|| "worker".into(), |index| format!("replica-{index}"))
 }
 
-/// The name of the key files of a replica that joined its group with a configuration.
-pub fn successor(index: u32, number: u64) -> String {
-    format!("{}.{number}", member(Some(index)))
+/// The name of the key files of the replica that joined its group with a configuration, or with the genesis.
+pub fn replica(index: u32, number: u64) -> String {
+    match number {
+        0 => member(Some(index)),
+        _ => format!("{}.{number}", member(Some(index))),
+    }
+}
+
+/// The number of the configuration in a name that [`replica`] has made; `None` for the genesis.
+pub fn joined(name: &str) -> Option<u64> {
+    name.strip_prefix("replica-")?.split_once('.')?.1.parse().ok()
 }
 
 /// Reads the public key, and derives it from the private key only if its file is missing. Checking a private

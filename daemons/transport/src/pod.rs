@@ -17,7 +17,7 @@ use crate::{
     tls::{CertificateFiles, TlsError},
 };
 use bytes::Bytes;
-use quorate_formats::group::{Replication, succession};
+use quorate_formats::group::{self, Abridged, Replication};
 use quorate_formats::{
     environment::{Environment, StateKey},
     function::Function,
@@ -26,7 +26,7 @@ use quorate_formats::{
 use quorate_pbft::{
     Configuration, ReplicaId,
     crypto::{Identity, InvalidIdentity},
-    membership::{Chain, Succession},
+    membership::Chain,
     runtime::AddressBook,
 };
 use quorate_request::{Durability, FunctionLimits};
@@ -59,7 +59,10 @@ pub struct PodSpec {
     pub replication: Replication,
     /// The PBFT genesis (`quorate_pbft::Configuration`), hexadecimal; replicated sets only.
     pub genesis: Option<String>,
-    /// The successions since the genesis (`quorate_pbft::membership::Succession`), hexadecimal: all known
+    /// What stands between the genesis and `successions`, if the group has changed often.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abridged: Option<Abridged>,
+    /// The successions since then (`quorate_pbft::membership::Succession`), hexadecimal: all known
     /// ones for a worker, and those up to its own membership for a replica.
     #[serde(default)]
     pub successions: Vec<String>,
@@ -81,6 +84,9 @@ pub struct PodSpec {
     /// The file with the state of an earlier group, with which a replica begins unless its journal has it ([`quorate_formats::backup`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<PathBuf>,
+    /// The replica that this one has replaced, whose pages it takes as a cache.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub predecessor: Option<Predecessor>,
     /// The failures that its journal survives.
     pub durability: Durability,
     /// The number of operations that a worker executes concurrently.
@@ -88,6 +94,15 @@ pub struct PodSpec {
     /// Its certificate, its key and the certificate authority; `None` if connections are not protected.
     #[serde(default)]
     pub tls: Option<CertificateFiles>,
+}
+
+/// The former replica with the same index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// The path of its journal.
+    pub journal: PathBuf,
+    /// The number of the configuration that it had joined.
+    pub joined: u64,
 }
 
 /// Where a pod finds the module that it executes.
@@ -161,6 +176,7 @@ impl PodSpec {
             incarnation: 1,
             replication: Replication::None,
             genesis: None,
+            abridged: None,
             successions: Vec::new(),
             identity: None,
             listen: "127.0.0.1:0".into(),
@@ -169,6 +185,7 @@ impl PodSpec {
             data: "unused".into(),
             resumes: false,
             backup: None,
+            predecessor: None,
             durability: Durability::Process,
             slots: 1,
             tls: None,
@@ -224,13 +241,10 @@ impl PodSpec {
         Configuration::from_bytes(&bytes).map_err(|_| malformed())
     }
 
-    /// The successions since the genesis.
-    ///
-    /// # Errors
-    /// When one is invalid. This does not check whether they follow from the genesis.
-    pub fn successions(&self) -> Result<Vec<Succession>, SpecError> {
-        let all = self.successions.iter().map(|text| succession(text)).collect::<Option<_>>();
-        all.ok_or_else(|| SpecError::Successions { pod: self.pod.clone() })
+    /// The number of the last configuration that it knows. For a replica, that is the one which it has joined.
+    #[must_use]
+    pub fn number(&self) -> u64 {
+        group::number(self.abridged.as_ref(), &self.successions)
     }
 
     /// The members of its set's group, from the genesis to the latest known succession.
@@ -238,8 +252,8 @@ impl PodSpec {
     /// # Errors
     /// When there is no genesis, or a succession does not follow from it.
     pub fn chain(&self) -> Result<Chain, SpecError> {
-        Chain::of(self.genesis()?, self.successions()?)
-            .map_err(|_| SpecError::Successions { pod: self.pod.clone() })
+        group::chain(self.genesis()?, self.abridged.as_ref(), &self.successions)
+            .ok_or_else(|| SpecError::Successions { pod: self.pod.clone() })
     }
 
     /// The number of replicas in the last configuration that it knows, including learners.
@@ -278,10 +292,7 @@ impl PodSpec {
     /// The name of its folder and its RSA identity. The successor of a lost replica has another one, so that
     /// it shares nothing with it.
     pub fn key(&self) -> String {
-        match (self.index, self.successions.len()) {
-            (Some(index), number @ 1..) => identity::successor(index, number as u64),
-            (index, _) => identity::member(index),
-        }
+        self.index.map_or_else(|| identity::member(None), |index| identity::replica(index, self.number()))
     }
 
     /// The function it computes.
@@ -402,9 +413,9 @@ pub enum FromPod {
     /// The pod is ready: an unreplicated worker at once, a replica when it participates in the protocol, a
     /// replicated set's worker when it has reached a quorum of its replicas.
     Ready,
-    /// A member of a set with state can take part in a change of its size: a worker when it is ready, a replica when it
-    /// has caught up. Earlier builds, which would refuse the orders, never say so.
-    Resizable,
+    /// A member of a set with state has caught up with its group; a worker has when it is ready. Earlier builds, which
+    /// would refuse orders about the size, never say so.
+    CaughtUp,
     /// A replicated set's worker has seen that its group changed its members.
     Succeeded {
         /// The proof (`quorate_pbft::membership::Succession`), hexadecimal.

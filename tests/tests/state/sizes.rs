@@ -1,22 +1,32 @@
-//! A state follows the configured replication while it answers calls.
+//! A state follows the configured replication, and renews its replicas, while it answers calls.
 
 use super::{
     counter,
     receipts::{is_valid, proven},
 };
-use quorate_tests::{BYZANTINE, Platform, eventually, process};
+use quorate_tests::{BYZANTINE, Platform, Status, eventually, process};
 use rustix::process::Signal;
 use std::cell::Cell;
 
 const SEVEN: &str = "[functions.counter]\nreplication = { f = 2 }";
 
+/// Adds one, and checks the result. The counter is a single byte that begins at the digit 0.
+async fn count_on(platform: &Platform, count: &Cell<i64>) {
+    count.set(count.get() + 1);
+    assert_eq!(platform.result("counter.add(0)").await, ((count.get() + 48) % 256 - 48).to_string());
+}
+
+async fn replicas_of_counter(platform: &Platform) -> Vec<Status> {
+    let mut all = platform.status().await;
+    all.retain(|process| process.set.as_deref() == Some("counter-s1-0") && process.index.is_some());
+    all
+}
+
 /// Counts on until the counter has this many replicas, all of which vote. No call may fail meanwhile.
-async fn count_until(platform: &Platform, count: &Cell<u64>, replicas: usize) {
+async fn count_until(platform: &Platform, count: &Cell<i64>, replicas: usize) {
     eventually(&format!("{replicas} replicas"), async || {
-        count.set(count.get() + 1);
-        assert_eq!(platform.result("counter.add(0)").await, count.get().to_string());
-        let mut all = platform.status().await;
-        all.retain(|process| process.set.as_deref() == Some("counter-s1-0") && process.index.is_some());
+        count_on(platform, count).await;
+        let all = replicas_of_counter(platform).await;
         (all.len() == replicas && all.iter().all(|replica| replica.state == "ready")).then_some(())
     })
     .await;
@@ -31,15 +41,19 @@ async fn a_state_grows_and_shrinks_without_a_failed_call() {
     let platform = Platform::up_on(platform.stop().await, SEVEN).await;
     count_until(&platform, &count, 7).await;
     for index in [0, 5] {
-        let is_it =
-            |it: &quorate_tests::Status| it.set.as_deref() == Some("counter-s1-0") && it.index == Some(index);
+        let is_it = |it: &Status| it.set.as_deref() == Some("counter-s1-0") && it.index == Some(index);
         process::signal(platform.find("a replica", is_it).await.process(), Signal::KILL);
     }
     let (second, _) = proven(&platform, "counter.add(0)").await;
     count.set(count.get() + 1);
     platform.data.answer(&["functions", "save", "counter", &platform.data.place("seven.state")]).await;
 
-    let platform = Platform::up_on(platform.stop().await, BYZANTINE).await;
+    // Four replicas can't do without two, so these have to be replaced before the group shrinks.
+    let data = platform.stop().await;
+    super::members::folders(&data)[1..3]
+        .iter()
+        .for_each(|folder| std::fs::remove_dir_all(folder).expect("can be removed"));
+    let platform = Platform::up_on(data, BYZANTINE).await;
     count_until(&platform, &count, 4).await;
     let (third, _) = proven(&platform, "counter.add(0)").await;
     for receipt in [first, second, third] {
@@ -49,5 +63,39 @@ async fn a_state_grows_and_shrinks_without_a_failed_call() {
         (super::members::folders(&platform.data).len() == 4).then_some(())
     })
     .await;
+    platform.stop().await;
+}
+
+/// Ten renewals are enough for both the record and the receipts to get an abridged chain.
+#[tokio::test]
+async fn replicas_are_renewed_in_turn_without_a_failed_call_or_a_growing_chain() {
+    let platform = counter::up(&format!("{BYZANTINE}renew = \"1s\"\n"), &["counter"]).await;
+    let (first, keys) = proven(&platform, "counter.add(0)").await;
+    let count = Cell::new(2);
+    for renewed in 1..=10 {
+        eventually("the next renewal", async || {
+            count_on(&platform, &count).await;
+            let starts: u64 =
+                replicas_of_counter(&platform).await.iter().filter_map(|it| it.incarnation).sum();
+            (starts >= 4 + renewed).then_some(())
+        })
+        .await;
+    }
+    assert_eq!(platform.get("/v1/faults").await.json(), serde_json::json!([]));
+
+    let platform = Platform::up_on(platform.stop().await, BYZANTINE).await;
+    let (last, _) = proven(&platform, "counter.add(0)").await;
+    count.set(count.get() + 1);
+    assert!(is_valid(&first, &keys) && is_valid(&last, &keys), "{last}");
+    let chain = &serde_json::from_str::<serde_json::Value>(&last).expect("is JSON")["sets"]["counter-s1-0"];
+    assert!(chain.as_str().is_some_and(|chain| chain.starts_with("03")), "it is abridged: {chain}");
+    count_until(&platform, &count, 4).await;
+    let saved = platform.data.place("counter.state");
+    platform.data.answer(&["functions", "save", "counter", &saved]).await;
+    platform.data.answer(&["functions", "restore", "counter", &saved]).await;
+    // The worker, the first four replicas, the current four, and perhaps the next one have two files each.
+    let key_files =
+        || std::fs::read_dir(platform.data.path().join("identities/counter-s1-0")).map(Iterator::count);
+    eventually("that former keys are deleted", async || (key_files().ok()? <= 2 * 10).then_some(())).await;
     platform.stop().await;
 }

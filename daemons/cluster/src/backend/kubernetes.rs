@@ -404,6 +404,15 @@ impl Backend for KubernetesBackend {
         self.secrets.retire(is_over).await
     }
 
+    async fn forget_keys(
+        &self,
+        _: &Identities,
+        set: &str,
+        is_former: &(dyn for<'a> Fn(&'a str) -> bool + Sync),
+    ) -> Result<(), IdentityError> {
+        self.secrets.forget(set, is_former).await
+    }
+
     async fn order(
         &self,
         identities: &Identities,

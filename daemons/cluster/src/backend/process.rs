@@ -225,6 +225,12 @@ impl Backend for ProcessBackend {
         Ok(())
     }
 
+    async fn follow_size(&self, _: &PodSpec, removed: &[PodSpec]) -> Result<(), BackendError> {
+        // A file that can't be removed does no harm.
+        removed.iter().for_each(|spec| drop(std::fs::remove_file(self.spec(&spec.pod))));
+        Ok(())
+    }
+
     async fn list(&self) -> Result<Vec<RunningPod>, BackendError> {
         let mut answered = self.answered.clone();
         loop {

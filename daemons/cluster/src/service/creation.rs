@@ -16,7 +16,7 @@ use quorate_records::{
 use quorate_request::FunctionLimits;
 use quorate_transport::{
     identity::{self, IdentityError, SetKeys},
-    pod::{ModuleFile, PodSpec, StateSettings},
+    pod::{ModuleFile, PodSpec, Predecessor, StateSettings},
 };
 use std::{
     path::PathBuf,
@@ -190,6 +190,7 @@ impl Cluster {
             incarnation: member.incarnation,
             replication: set.replication,
             genesis: set.genesis.clone(),
+            abridged: set.abridged.clone(),
             successions: set.successions_of(index),
             identity: None,
             listen: member.address.clone().unwrap_or_else(|| ANY_PORT.into()),
@@ -198,6 +199,7 @@ impl Cluster {
             data: self.folder(set),
             resumes: index.is_some() && member.journal != Journal::None,
             backup: self.backup_of(set.function),
+            predecessor: index.and_then(|index| self.predecessor(set, index)),
             durability: self.config.durability,
             slots: self.config.functions.of(set.function).slots,
             // The backend issues the certificate when it starts the pod.
@@ -207,6 +209,15 @@ impl Cluster {
         spec.data.push(format!("{}-{key}", set.name));
         spec.identity = set.genesis.as_ref().map(|_| self.identities.path(&set.name, &key));
         spec
+    }
+
+    /// Where the journal of the replica before this one was.
+    fn predecessor(&self, set: &SetRecord, index: u32) -> Option<Predecessor> {
+        let mut successions = set.successions_of(Some(index));
+        successions.pop()?;
+        let joined = SetRecord { successions, ..set.clone() }.joined(index);
+        let folder = self.folder(set).join(format!("{}-{}", set.name, identity::replica(index, joined)));
+        Some(Predecessor { journal: folder.join("journal"), joined })
     }
 
     /// The file with the state for a function's new set, if the platform was started from a backup.

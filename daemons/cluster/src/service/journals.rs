@@ -11,7 +11,11 @@ use quorate_records::{
     deployed::{self, FunctionRecord},
     set::{Journal, LOST, MemberState, SetRecord, SetState},
 };
+use quorate_transport::identity;
 use std::collections::BTreeMap;
+
+/// A record with at most this many successions keeps all of them.
+const SUCCESSIONS_UNABRIDGED: usize = 8;
 
 impl Cluster {
     /// Looks for the journal of a member that is not running, notes what it finds, and returns whether it is lost.
@@ -47,14 +51,25 @@ impl Cluster {
         Ok(())
     }
 
-    /// Deletes the journals of a set's former members once all of its current ones are ready.
+    /// Deletes the journals and keys of a set's former members once all of its current ones are ready. The keys of the first
+    /// ones stay, because a set with the same name begins with them. A state's record then forgets their successions.
     pub(super) async fn forget_former(&mut self, set: &SetRecord) -> Result<(), ClusterError> {
         let is_whole =
             set.succession.is_none() && set.members().all(|member| member.state == MemberState::Ready);
-        if is_whole && self.whole.get(&set.name).copied().unwrap_or(0) != set.successions.len() {
+        if is_whole && self.whole.get(&set.name).copied().unwrap_or(0) != set.number() {
             let replicas: Vec<_> = set.replicas.iter().map(|replica| self.spec(set, &replica.pod)).collect();
             self.backend.forget_former(&replicas).await?;
-            self.whole.insert(set.name.clone(), set.successions.len());
+            let is_former = |key: &str| {
+                identity::joined(key).is_some_and(|joined| joined <= set.number())
+                    && replicas.iter().all(|spec| spec.key() != key)
+            };
+            if let Err(error) = self.backend.forget_keys(&self.identities, &set.name, &is_former).await {
+                tracing::warn!(set = %set.name, %error, "can't delete the keys of former replicas");
+            }
+            if set.function.keeps_state() && set.successions.len() > SUCCESSIONS_UNABRIDGED {
+                self.update(&set.name, SetRecord::abridge).await?;
+            }
+            self.whole.insert(set.name.clone(), set.number());
         }
         Ok(())
     }

@@ -84,7 +84,7 @@ impl Cluster {
             }
             self.forget_former(after).await?;
         }
-        self.resize().await
+        Ok(())
     }
 
     /// Handles a fault from the event bus: restarts the member, unless this has already happened.
@@ -135,7 +135,7 @@ impl Cluster {
             return Ok(());
         }
         if set.function.keeps_state() {
-            if set.successions.len() as u64 != lie.configuration {
+            if !set.still_has(&fault.pod, lie.configuration) {
                 return Ok(()); // it was replaced already
             }
             return self.replace_replica(&fault.set, &fault.pod, "it lied").await;
@@ -181,7 +181,7 @@ impl Cluster {
             if let Some(member) = set.member_mut(pod).filter(|member| member.incarnation == incarnation) {
                 member.state = MemberState::Starting;
                 member.incarnation += 1;
-                (member.pid, member.is_resizable) = (None, false);
+                (member.pid, member.has_caught_up) = (None, false);
             }
         })
         .await?;
@@ -261,8 +261,8 @@ fn apply_message(set: &mut SetRecord, pod: &str, message: &FromPod, now_ms: u64)
                 member.journal = Journal::Begun;
             }
         }
-        FromPod::Resizable => member.is_resizable = true,
-        FromPod::Succeeded { succession } => apply_succession(set, succession),
+        FromPod::CaughtUp => member.has_caught_up = true,
+        FromPod::Succeeded { succession } => apply_succession(set, succession, now_ms),
         // The record of the function has the version that is current.
         FromPod::Installed { is_waiting, .. } => set.is_waiting = *is_waiting,
         FromPod::Damaged { .. } => (member.journal, member.state) = (Journal::Damaged, MemberState::Down),

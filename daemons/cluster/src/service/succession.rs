@@ -23,11 +23,9 @@ use quorate_transport::{
 };
 use std::{sync::Arc, time::Instant};
 
-/// After this number of replacements, the whole set is replaced, because its record, its pods' specifications
-/// and its receipts contain the proofs of all replacements.
+/// After this number of replacements, a set without state is replaced as a whole, because its record, its pods'
+/// specifications and its receipts contain the proofs of all of them.
 const SUCCESSIONS_MAX: usize = 8;
-/// The same for sets that keep state, which then go on with the replicas that are left. etcd limits records to 1.5 MiB.
-pub(super) const SUCCESSIONS_OF_STATE_MAX: usize = 100;
 
 /// An order that was signed in the background.
 pub(super) struct SignedOrder {
@@ -59,8 +57,8 @@ impl Cluster {
         }
         let (Some(chain), Some(index)) = (record.chain(), record.index_of(pod)) else { return Ok(()) };
         let members = chain.latest().clone();
-        let most = if record.function.keeps_state() { SUCCESSIONS_OF_STATE_MAX } else { SUCCESSIONS_MAX };
-        if members.operator.is_none() || chain.successions().len() >= most {
+        let is_worn = !record.function.keeps_state() && chain.successions().len() >= SUCCESSIONS_MAX;
+        if members.operator.is_none() || is_worn {
             return self.give_up(set, pod, "a replica has lost its journal and can't be replaced").await;
         }
         tracing::warn!(set, pod, why, "replacing a replica by a new one");
@@ -85,9 +83,9 @@ impl Cluster {
         let SignedOrder { set, pod, order } = made;
         let order = match order {
             Ok(order) => hex::encode(&order.to_bytes()),
-            // A change of size is tried again when its time limit is over, and not at once.
+            // A renewal or a change of size is tried again when its time limit is over, and not at once.
             Err(error) if pod.is_empty() => {
-                tracing::error!(set, %error, "can't change the size of a group; retrying");
+                tracing::error!(set, %error, "can't resize or renew a group; retrying");
                 return Ok(());
             }
             Err(error) => return self.give_up(&set, &pod, &error.to_string()).await,
@@ -108,7 +106,7 @@ impl Cluster {
     /// Starts new members and ends removed ones after their set's record has changed.
     pub(super) async fn start_newcomers(&mut self, before: &SetRecord) -> Result<(), ClusterError> {
         let Some(after) = self.sets.get(&before.name).cloned() else { return Ok(()) };
-        if after.successions.len() == before.successions.len() {
+        if after.number() == before.number() {
             return Ok(());
         }
         self.succeeding.remove(&after.name);
@@ -121,7 +119,7 @@ impl Cluster {
             if old.is_none_or(|old| old.incarnation != new.incarnation) {
                 match old {
                     Some(_) => {
-                        tracing::info!(set = %after.name, pod = %new.pod, "a new replica has replaced a lost one")
+                        tracing::info!(set = %after.name, pod = %new.pod, "a new replica has replaced the former one")
                     }
                     None => {
                         tracing::info!(set = %after.name, pod = %new.pod, "a replica joins its group as a learner")
@@ -161,7 +159,11 @@ impl Cluster {
         if record.function.keeps_state() {
             match pod {
                 "" => {
-                    tracing::warn!(set, why, "a function with state has not reached its configured size yet")
+                    tracing::warn!(
+                        set,
+                        why,
+                        "the group of a function with state is not resized or renewed yet"
+                    )
                 }
                 _ => tracing::error!(set, pod, why, "a replica of a function with state is still missing"),
             }
@@ -173,7 +175,7 @@ impl Cluster {
 
 /// Applies a group's succession to its set's record, if it is new. The entries of newcomers then describe
 /// members that do not listen yet.
-pub(super) fn apply_succession(set: &mut SetRecord, text: &str) {
+pub(super) fn apply_succession(set: &mut SetRecord, text: &str, now_ms: u64) {
     if set.successions.iter().any(|known| known == text) {
         return; // it is already known, because messages are processed again with each comparison
     }
@@ -192,7 +194,7 @@ pub(super) fn apply_succession(set: &mut SetRecord, text: &str) {
     set.replication = Replication::Byzantine { f: members.f };
     set.replicas.truncate(members.replicas.len());
     for (index, _) in succession.reconfigure.newcomers() {
-        let newcomer = Member::new(&set.name, Some(index.0));
+        let newcomer = Member { joined_ms: Some(now_ms), ..Member::new(&set.name, Some(index.0)) };
         match set.replicas.get_mut(index.index()) {
             Some(member) => *member = Member { incarnation: member.incarnation + 1, ..newcomer },
             None => set.replicas.push(newcomer),

@@ -56,7 +56,9 @@ pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
     let replicas = sets.iter().flat_map(|set| {
         set.replicas.iter().zip(0..).map(move |(replica, index)| async move {
             let view = gateway.replicas.status(&gateway.network, replica).await;
-            of_replica(set, replica, index, view.as_ref())
+            let age_ms = gateway.engine.records().now_ms().saturating_sub(set.joined_ms(replica));
+            let key_age_s = set.function.keeps_state().then_some(age_ms / 1000);
+            ProcessStatus { key_age_s, ..of_replica(set, replica, index, view.as_ref()) }
         })
     });
     let mut replicas = join_all(replicas).await.into_iter();

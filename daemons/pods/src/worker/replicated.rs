@@ -6,7 +6,7 @@ use futures::{FutureExt, future::BoxFuture};
 use quorate_formats::{function::Answer, hex};
 use quorate_pbft::{
     ClientId, Group, Incarnation, Options, Sequence, SubmitRefused,
-    membership::{Chain, Reconfigure},
+    membership::{Chain, Reconfigure, ReconfigureRefused},
     runtime::{Client, ClientFailed, ClientSetup, ClientStatus},
 };
 use quorate_transport::{
@@ -28,6 +28,10 @@ const ME: ClientId = ClientId(0);
 /// How long the replicas may be silent about a call until it is submitted again, to be ordered. They often share their
 /// processors with many other pods.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A chain for receipts is abridged to this many successions when it has more than twice as many. They have to cover the
+/// configurations in which the operations of one request may be signed.
+const SUCCESSIONS_KEPT: u64 = 4;
 
 /// Where the client runs: on a thread of its own, or on the worker's.
 pub(super) type Connect = fn(ClientSetup) -> Result<Client, ClientFailed>;
@@ -51,6 +55,9 @@ struct Members {
 
 impl Members {
     fn new(chain: Chain) -> Self {
+        let is_long = chain.successions().len() as u64 > 2 * SUCCESSIONS_KEPT;
+        let abridged = is_long.then(|| chain.abridged(chain.latest().number - SUCCESSIONS_KEPT)).flatten();
+        let chain = abridged.unwrap_or(chain);
         Self { bytes: chain.to_bytes(), chain }
     }
 
@@ -74,7 +81,7 @@ impl Members {
             self.chain.extend(succession.clone()).expect("a client goes over to what follows only");
         }
         if self.number() > known {
-            self.bytes = self.chain.to_bytes();
+            *self = Self::new(self.chain.clone());
         }
     }
 }
@@ -149,7 +156,7 @@ impl Replicas {
     /// Executes orders to change the members and reports the results. Never returns.
     pub(super) async fn succeed(&self, mut orders: watch::Receiver<Option<String>>, send: impl Fn(&FromPod)) {
         let mut status = self.status.clone();
-        let mut said = locked(&self.members).chain.successions().len();
+        let mut said = locked(&self.members).number();
         let mut asked: Option<BoxFuture<'_, Result<Sequence, ClientFailed>>> = None;
         loop {
             let is_asked = asked.is_some();
@@ -164,8 +171,9 @@ impl Replicas {
                     for (replica, suspicion) in &status.suspects {
                         self.wrong.note(*replica, suspicion.sequence, members.number());
                     }
-                    for succession in members.chain.successions().iter().skip(said) {
-                        said += 1;
+                    let known = said;
+                    for succession in status.successions.iter().filter(|one| one.reconfigure.number > known) {
+                        said = succession.reconfigure.number;
                         tracing::info!(number = said, "the members of the replica group have changed");
                         send(&FromPod::Succeeded { succession: hex::encode(&succession.to_bytes()) });
                     }
@@ -174,7 +182,7 @@ impl Replicas {
                 Ok(()) = orders.changed(), if !is_asked => {
                     let order = orders.borrow_and_update().as_deref().and_then(hex::decode);
                     match order.map(|bytes| Reconfigure::from_bytes(&bytes)) {
-                        Some(Ok(order)) if order.number <= said as u64 => {}
+                        Some(Ok(order)) if order.number <= said => {}
                         Some(Ok(order)) => asked = Some(self.client.reconfigure(order).boxed()),
                         _ => tracing::warn!("ignored a malformed order to change the members"),
                     }
@@ -183,6 +191,8 @@ impl Replicas {
                     asked = None;
                     match outcome {
                         Ok(boundary) => tracing::info!(%boundary, "the group has agreed to change its members"),
+                        // The order was repeated.
+                        Err(ClientFailed::Reconfigure(ReconfigureRefused::Pending | ReconfigureRefused::OtherBase)) => {}
                         Err(error) => tracing::warn!(%error, "can't change the members of the group"),
                     }
                 }

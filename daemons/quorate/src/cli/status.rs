@@ -69,13 +69,22 @@ fn of_processes(processes: &[ProcessStatus]) -> String {
                     .zip(process.answer_bytes_max)
                     .map(|(kept, most)| format!("{} of {}", size_of(kept), size_of(most)))
                     .unwrap_or_default(),
+                process.key_age_s.map(age).unwrap_or_default(),
             ]
         })
         .collect();
-    let header = ["SET", "PROCESS", "STATE", "PID", "ADDRESS", "INCARNATION", "VIEW", "KEEPS", "ANSWERS"];
+    let header =
+        ["SET", "PROCESS", "STATE", "PID", "ADDRESS", "INCARNATION", "VIEW", "KEEPS", "ANSWERS", "KEY AGE"];
     // Most platforms have no function that keeps state.
-    let shown = if keep_state { header.len() } else { header.len() - 2 };
+    let shown = if keep_state { header.len() } else { header.len() - 3 };
     columns(&header[..shown], rows.iter().map(|row| &row[..shown]))
+}
+
+/// A time in the largest unit of which it has at least two.
+fn age(seconds: u64) -> String {
+    let unit = [(86_400, "d"), (3600, "h"), (60, "min")].into_iter().find(|(size, _)| seconds >= 2 * size);
+    let (size, unit) = unit.unwrap_or((1, "s"));
+    format!("{} {unit}", seconds / size)
 }
 
 /// A line for each set whose agreed time is ahead of the clocks.

@@ -63,13 +63,13 @@ impl ExpressionReceipt {
                 continue;
             }
             sets.push(set.clone());
-            let chain = if mine.latest().number < theirs.latest().number { theirs } else { mine };
             let receipts = [self, other].map(|receipt| receipt.receipts(set)).concat();
             let audit = |(one, two): (&Receipt, &Receipt)| {
                 // In another configuration, an index may belong to another replica. If members had signed two
                 // configurations with the same number, one of the receipts would be invalid.
                 let of_one = one.configuration == two.configuration;
-                of_one.then(|| one.audit(two, signers(&chain, one)).ok().flatten()).flatten()
+                let chain = if mine.get(one.configuration).is_some() { &mine } else { &theirs };
+                of_one.then(|| one.audit(two, signers(chain, one)).ok().flatten()).flatten()
             };
             let mut found = candidates(&receipts).into_iter().filter_map(audit);
             if let Some(first) = found.next() {
@@ -86,7 +86,7 @@ impl ExpressionReceipt {
 
     /// The configurations of a set.
     fn chain(&self, set: &str) -> Chain {
-        let chain = from_hex(&self.sets[set]).and_then(|bytes| Chain::from_bytes(&bytes).ok());
+        let chain = from_hex(&self.sets[set]).and_then(|bytes| Chain::from_abridged_bytes(&bytes).ok());
         chain.expect("the receipt was verified with it")
     }
 

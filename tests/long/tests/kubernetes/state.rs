@@ -6,6 +6,7 @@ use quorate_tests::{
     kubernetes::{Deployed, GATEWAY, PATIENCE},
     ledger,
 };
+use std::cell::Cell;
 
 const CONFIG: &str =
     "[functions.default]\nreplication = \"none\"\n[kubernetes]\nstorage_class = \"quorate-test\"\n";
@@ -67,4 +68,59 @@ async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
 
     data.answer(&["functions", "remove", "account", "--delete-state", "--url", GATEWAY]).await;
     eventually_within(PATIENCE, "no disks", || async { claims().is_empty().then_some(()) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ledger_in_kubernetes_grows_shrinks_and_is_renewed_without_a_failed_call() {
+    // No volume is used twice: seven for the larger group, and one for each renewal.
+    let _volumes = Volumes::create("quorate-test", 20);
+    let platform = Deployed::start(CONFIG, None).await;
+    let data = Data::empty();
+    data.answer(&["deploy", ledger::MODULE, "--url", GATEWAY]).await;
+    let opened = Cell::new(0);
+    let open = async || {
+        let url = format!("{GATEWAY}/v1/functions/account.open?wait=18");
+        platform.http.post(&url).body(format!("a{} 70", opened.replace(opened.get() + 1))).send().await
+    };
+    eventually_within(PATIENCE, "the first call", async || open().await.ok().filter(|it| it.status == 200))
+        .await;
+    // Calls on until the set has this many replicas, which have been started this often in all.
+    let reach = async |(variable, value): (&str, &str), size: usize, starts: u64| {
+        kubectl(&["-n", "quorate", "set", "env", "deployment/cluster", &format!("{variable}={value}")]);
+        eventually_within(2 * PATIENCE, value, async || {
+            let answer = open().await.expect("the gateway answers");
+            assert_eq!(answer.status, 200, "{}", answer.text());
+            let mut replicas = platform.status().await?;
+            replicas.retain(|it| it.set.as_deref() == Some("account-s1-0") && it.index.is_some());
+            let started: u64 = replicas.iter().filter_map(|it| it.incarnation).sum();
+            let is_whole = replicas.len() == size && replicas.iter().all(|it| it.state == "ready");
+            (is_whole && started >= starts && claims().len() == size).then_some(())
+        })
+        .await;
+        let receipt = data.place("receipt.json");
+        data.answer(&[
+            "call",
+            "account.open",
+            &format!("r{size}x{starts} 1"),
+            "--receipt",
+            &receipt,
+            "--url",
+            GATEWAY,
+        ])
+        .await;
+        data.answer(&["verify", &receipt]).await;
+        kubectl(&[
+            "-n",
+            "quorate",
+            "get",
+            "poddisruptionbudgets",
+            "-l",
+            SET,
+            "-o=jsonpath={.items[0].spec.minAvailable}",
+        ])
+    };
+    let replication = "QUORATE_FUNCTIONS_ACCOUNT_REPLICATION";
+    assert_eq!(reach((replication, "{ f = 2 }"), 7, 7).await, "5");
+    assert_eq!(reach((replication, "{ f = 1 }"), 4, 4).await, "3");
+    assert_eq!(reach(("QUORATE_FUNCTIONS_ACCOUNT_RENEW", "60s"), 4, 12).await, "3");
 }

@@ -310,6 +310,8 @@ fn spec_inside(spec: &PodSpec) -> PodSpec {
         transport: spec.transport.as_ref().map(|_| at("pbft")),
         probe: spec.index.map(|_| at("probe")),
         data: DATA_FOLDER.into(),
+        // A newcomer has a volume of its own, which may be in another zone.
+        predecessor: None,
         // Other folders are deleted with the pod, which ends with its process, so syncing would be useless.
         durability: if has_disk(spec) { spec.durability } else { Durability::Process },
         tls: spec.tls.as_ref().map(|_| files()),

@@ -193,6 +193,31 @@ impl Secrets {
         change.order(set, members, fresh, &operator)
     }
 
+    /// As [`Identities::forget`].
+    pub(super) async fn forget(
+        &self,
+        set: &str,
+        is_former: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<(), IdentityError> {
+        let keeping =
+            |source: CallError| IdentityError::Keeping { set: set.into(), source: Box::new(source) };
+        for _ in 0..TRIES {
+            let Some(mut kept) = self.read(set).await.map_err(keeping)? else { return Ok(()) };
+            let before = kept.data.len();
+            kept.data.retain(|item, key| {
+                let goes = item.rsplit_once('.').is_some_and(|(name, _)| is_former(name));
+                if goes {
+                    key.0.zeroize();
+                }
+                !goes
+            });
+            if kept.data.len() == before || self.write(&kept, true).await.map_err(keeping)?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(keeping(contended()))
+    }
+
     /// The cluster service's private key.
     pub(super) async fn private_key(
         &self,

@@ -33,6 +33,7 @@ fn process(set: &str, daemon: &str, index: Option<u32>, state: &str) -> ProcessS
         time_ahead_s: None,
         answer_bytes: None,
         answer_bytes_max: None,
+        key_age_s: None,
         stopped: None,
     }
 }
