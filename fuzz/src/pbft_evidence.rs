@@ -29,7 +29,7 @@ pub fn check(data: &[u8]) {
     if let Ok(order) = Reconfigure::from_bytes(data) {
         assert_eq!(order.to_bytes(), data, "an order has one encoding");
     }
-    if let Ok(chain) = Chain::from_bytes(data) {
-        assert_eq!(Chain::from_bytes(&chain.to_bytes()), Ok(chain));
+    if let Ok(chain) = Chain::from_abridged_bytes(data) {
+        assert_eq!(Chain::from_abridged_bytes(&chain.to_bytes()), Ok(chain));
     }
 }

@@ -107,6 +107,7 @@ fn told_of(event: &PodEvent) -> (String, What) {
         PodEvent::Message { pod, incarnation, message: FromPod::Damaged { .. } } => {
             (pod, incarnation, "damaged")
         }
+        PodEvent::Message { pod, incarnation, message: FromPod::CaughtUp } => (pod, incarnation, "caught up"),
         PodEvent::Ended { pod, incarnation, .. } => (pod, incarnation, "ended"),
     };
     (pod.clone(), What::Became { incarnation: *incarnation, word: word.into() })
