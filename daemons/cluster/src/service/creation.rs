@@ -301,6 +301,7 @@ impl Cluster {
             return Ok(());
         }
         self.backend.forget(name, &life(set.genesis.as_deref())).await?;
+        self.forget_keys(&set, &[]).await;
         let folder = self.folder(&set);
         if let Err(error) = tokio::fs::remove_dir_all(&folder).await
             && error.kind() != std::io::ErrorKind::NotFound

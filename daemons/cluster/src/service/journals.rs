@@ -11,7 +11,7 @@ use quorate_records::{
     deployed::{self, FunctionRecord},
     set::{Journal, LOST, MemberState, SetRecord, SetState},
 };
-use quorate_transport::identity;
+use quorate_transport::{identity, pod::PodSpec};
 use std::collections::BTreeMap;
 
 /// A record with at most this many successions keeps all of them.
@@ -51,27 +51,35 @@ impl Cluster {
         Ok(())
     }
 
-    /// Deletes the journals and keys of a set's former members once all of its current ones are ready. The keys of the first
-    /// ones stay, because a set with the same name begins with them. A state's record then forgets their successions.
+    /// Deletes the journals and keys of a set's former members once all of its current ones are ready. A state's
+    /// record then forgets their successions.
     pub(super) async fn forget_former(&mut self, set: &SetRecord) -> Result<(), ClusterError> {
         let is_whole =
             set.succession.is_none() && set.members().all(|member| member.state == MemberState::Ready);
         if is_whole && self.whole.get(&set.name).copied().unwrap_or(0) != set.number() {
             let replicas: Vec<_> = set.replicas.iter().map(|replica| self.spec(set, &replica.pod)).collect();
             self.backend.forget_former(&replicas).await?;
-            let is_former = |key: &str| {
-                identity::joined(key).is_some_and(|joined| joined <= set.number())
-                    && replicas.iter().all(|spec| spec.key() != key)
-            };
-            if let Err(error) = self.backend.forget_keys(&self.identities, &set.name, &is_former).await {
-                tracing::warn!(set = %set.name, %error, "can't delete the keys of former replicas");
-            }
+            self.forget_keys(set, &replicas).await;
             if set.function.keeps_state() && set.successions.len() > SUCCESSIONS_UNABRIDGED {
                 self.update(&set.name, SetRecord::abridge).await?;
             }
             self.whole.insert(set.name.clone(), set.number());
         }
         Ok(())
+    }
+
+    /// Deletes the keys of the replicas that have joined a set, except for these. Those of the first replicas stay, because
+    /// a set with the same name begins with them.
+    pub(super) async fn forget_keys(&self, set: &SetRecord, staying: &[PodSpec]) {
+        let is_former = |key: &str| {
+            identity::joined(key).is_some_and(|joined| joined <= set.number())
+                && staying.iter().all(|spec| spec.key() != key)
+        };
+        if set.number() > 0
+            && let Err(error) = self.backend.forget_keys(&self.identities, &set.name, &is_former).await
+        {
+            tracing::warn!(set = %set.name, %error, "can't delete the keys of former replicas");
+        }
     }
 
     /// The set that keeps a state, or is about to take it over.
