@@ -30,7 +30,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 /// Measures the renewal of a replica with a large state, beside its replacement by an empty one
 #[derive(Parser)]
 struct Arguments {
-    /// Size of the state in MiB; the program needs five times as much disk space, and three times as much memory
+    /// Size of the state in MiB; the program needs five times as much disk space, and four times as much memory
     #[arg(default_value_t = 1024, value_parser = value_parser!(u64).range(1..=1 << 20))]
     mebibytes: u64,
     /// How often each of the two is measured
