@@ -404,7 +404,7 @@ impl Cluster {
         while !*shutdown.borrow() {
             let step = async {
                 self.apply_desired().await?;
-                self.keep_up().await?;
+                self.keep_up();
                 self.report_stops().await?;
                 let wake_at = self.wake_at().max(ticked + TICK);
                 tokio::select! {
@@ -573,6 +573,7 @@ impl Cluster {
             .chain(self.stock_after.map(|made| made + QUIET))
             .chain(self.clean_at)
             .chain(self.next_renewal(now))
+            .chain(self.resized().map(|_| now))
             .chain([self.gateways_at])
             .chain([self.compared.map_or(now, |compared| compared + COMPARE)])
             .min()
@@ -623,7 +624,7 @@ impl Cluster {
             self.compared = Some(now);
             self.compare(false).await?;
         }
-        Ok(())
+        self.follow_sizes().await
     }
 
     /// Changes a set's record by compare-and-swap and retries after concurrent changes. Removed sets are not

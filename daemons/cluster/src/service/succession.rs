@@ -82,6 +82,8 @@ impl Cluster {
     pub(super) async fn on_order(&mut self, made: SignedOrder) -> Result<(), ClusterError> {
         let SignedOrder { set, pod, order } = made;
         let order = match order {
+            // An earlier order has taken effect meanwhile. This one would stay in the record for ever.
+            Ok(order) if self.sets.get(&set).is_some_and(|set| order.number <= set.number()) => return Ok(()),
             Ok(order) => hex::encode(&order.to_bytes()),
             // A renewal or a change of size is tried again when its time limit is over, and not at once.
             Err(error) if pod.is_empty() => {

@@ -16,14 +16,10 @@ const SUCCESSIONS_SPARE: usize = 32;
 impl Cluster {
     /// Gives the next order for each set with state that needs one. The records have to be compared with the running pods
     /// first: after a start, they still say that all members are ready.
-    pub(super) async fn keep_up(&mut self) -> Result<(), ClusterError> {
+    pub(super) fn keep_up(&mut self) {
         let names: Vec<_> = self.states().map(|set| set.name.clone()).collect();
         for name in names {
             let set = &self.sets[&name];
-            if self.sized.get(&name).copied().unwrap_or(0) != set.number() {
-                self.follow_size(set).await?;
-                self.sized.insert(name.clone(), set.number());
-            }
             if set.succession.is_some() || self.succeeding.contains_key(&name) {
                 continue;
             }
@@ -43,7 +39,6 @@ impl Cluster {
                 self.begin_order(&name, "", chain.latest().clone(), change);
             }
         }
-        Ok(())
     }
 
     /// When the next renewal becomes due. One that is overdue waits for an event of a pod.
@@ -58,6 +53,20 @@ impl Cluster {
     fn states(&self) -> impl Iterator<Item = &SetRecord> {
         let stays = |set: &&SetRecord| set.state != SetState::Draining && !self.replaced.contains(&set.name);
         self.sets.values().filter(|set| set.function.keeps_state()).filter(stays)
+    }
+
+    /// A set whose members have changed since the backend was told its size.
+    pub(super) fn resized(&self) -> Option<&SetRecord> {
+        self.states().find(|set| self.sized.get(&set.name).copied().unwrap_or(0) != set.number())
+    }
+
+    /// Tells the backend the sizes of all these.
+    pub(super) async fn follow_sizes(&mut self) -> Result<(), ClusterError> {
+        while let Some(set) = self.resized() {
+            self.follow_size(set).await?;
+            self.sized.insert(set.name.clone(), set.number());
+        }
+        Ok(())
     }
 
     /// Tells the backend the size of a set, and which replicas it once had beyond that.
