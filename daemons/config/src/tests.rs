@@ -53,6 +53,7 @@ fn every_key_can_be_set_in_the_file() {
         changes_per_minute = 20
         threshold = 8
         keep_alive = "1m"
+        renew = "24h"
         fallback = 3
         scaling = "paused"
         [functions.mul]
