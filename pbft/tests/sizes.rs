@@ -123,11 +123,14 @@ fn learners_send_no_votes_and_no_answers() {
 #[test]
 fn a_learner_that_reaches_a_checkpoint_before_it_is_stable_does_not_sign_it() {
     let (mut cluster, _) = with_learners();
-    for (from, to) in (0..4).flat_map(|from| (0..4).map(move |to| (from, to))) {
-        cluster.slow(replica(from), replica(to), SECOND / 5);
-    }
-    cluster.take_sent();
+    // The third vote reaches the learner late, and the fourth voter needs a certificate when it returns.
+    cluster.slow(replica(2), replica(4), 2 * SECOND);
+    cluster.crash(ReplicaId(3));
     assert_eq!(answered(&mut cluster, 10..16), 6);
+    cluster.take_sent();
+    cluster.restart(ReplicaId(3));
+    cluster.run_for(5 * SECOND);
+    assert_eq!(cluster.violation(), None);
     assert!(
         cluster
             .take_sent()
