@@ -123,7 +123,10 @@ fn learners_send_no_votes_and_no_answers() {
 #[test]
 fn a_learner_that_reaches_a_checkpoint_before_it_is_stable_does_not_sign_it() {
     let (mut cluster, _) = with_learners();
-    // The third vote reaches the learner late, and the fourth voter needs a certificate when it returns.
+    // The learner has two votes long before any voter has three. The fourth voter will need a certificate.
+    for (from, to) in (0..3).flat_map(|from| (0..3).map(move |to| (from, to))) {
+        cluster.slow(replica(from), replica(to), SECOND / 2);
+    }
     cluster.slow(replica(2), replica(4), 2 * SECOND);
     cluster.crash(ReplicaId(3));
     assert_eq!(answered(&mut cluster, 10..16), 6);
