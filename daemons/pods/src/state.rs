@@ -3,9 +3,10 @@
 //! `calls` executes each call once, `alarms` rings each alarm once, `releases` changes the version, and `restore` replaces the
 //! state by a saved one. `modules` loads the code, and `books` and `schedule` say where everything is in the pages. The module is a
 //! part of the state, so a replica that restarts executes each operation with the module that was current then, and with the
-//! version of this service that was: `first` has version 0.
+//! version of this service that was: `first` has version 0. `bare` lends all this to services with rules of their own.
 
 mod alarms;
+mod bare;
 mod books;
 mod calls;
 mod first;
@@ -16,6 +17,7 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
+pub use bare::{Bare, Failure, Invocation};
 pub use restore::Saved;
 
 use crate::room::Room;
@@ -41,7 +43,7 @@ pub(crate) struct StateModule {
     /// The key of the variables in the state.
     key: Option<EnvironmentKey>,
     /// The module that was used last, with its variables. Compiling it takes long.
-    compiled: Mutex<(Variables, Arc<Module>)>,
+    compiled: Mutex<Option<(Variables, Arc<Module>)>>,
     size: Arc<StateSize>,
     room: Room,
 }
@@ -67,8 +69,14 @@ impl StateSize {
 
 impl StateModule {
     pub(crate) fn new(set: String, module: Module, key: Option<&StateKey>) -> Self {
-        let (key, compiled) = (key.map(StateKey::cipher), Mutex::new((None, Arc::new(module))));
-        Self { room: Room::new(&set), set, key, compiled, size: Arc::default() }
+        let new = Self { key: key.map(StateKey::cipher), ..Self::unloaded(set) };
+        new.keep_compiled(None, module);
+        new
+    }
+
+    /// One that loads its module from the state.
+    fn unloaded(set: String) -> Self {
+        Self { room: Room::new(&set), set, key: None, compiled: Mutex::default(), size: Arc::default() }
     }
 
     pub(crate) fn size(&self) -> Arc<StateSize> {

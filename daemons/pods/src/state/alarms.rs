@@ -91,7 +91,7 @@ impl StateModule {
     }
 
     /// The current version, if alarms can call it.
-    fn ringer(&self, books: &Books, state: &State) -> Option<(Release, Arc<Module>)> {
+    pub(super) fn ringer(&self, books: &Books, state: &State) -> Option<(Release, Arc<Module>)> {
         let release = books.release.filter(|_| !books.is_waiting)?;
         let module = self.module(release.code.module, release.rule, release.code.environment, state)?;
         module.has_alarm().then_some((release, module))

@@ -235,6 +235,11 @@ impl Side {
         }
     }
 
+    pub(super) fn all_entries(self, state: &State) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let entries = self.maps().entries.range(state, ..);
+        entries.map(|entry| (Bytes::copy_from_slice(entry.key()), entry.value().into_owned().into()))
+    }
+
     /// The numbers after some changes; `None` if they have no room.
     pub(super) fn after(&self, changes: &Effects, state: &State) -> Option<Self> {
         let mut after = *self;

@@ -93,7 +93,7 @@ impl StateModule {
     }
 
     /// Executes a call without changing the state.
-    fn run(
+    pub(super) fn run(
         &self,
         context: &Context,
         call: &Call,
@@ -141,7 +141,7 @@ fn repeated(call: &Call, kept: Kept, state: &State) -> Reply {
 }
 
 /// Makes the changes of a call that has a result. Returns its fate and its answer.
-fn apply(executed: Executed, export: &str, books: &mut Books, state: &mut State) -> (Fate, Bytes) {
+pub(super) fn apply(executed: Executed, export: &str, books: &mut Books, state: &mut State) -> (Fate, Bytes) {
     let Executed { answer, changes, saw_time, .. } = executed;
     if (saw_time || !changes.is_empty()) && WRITERS.get(state, export.as_bytes()).is_none() {
         WRITERS.insert(state, export.as_bytes(), &[]);

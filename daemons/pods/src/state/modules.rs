@@ -51,15 +51,16 @@ impl StateModule {
         state: &State,
     ) -> Option<Arc<Module>> {
         let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
-        if (compiled.0, compiled.1.digest(), compiled.1.rule().number()) != (variables, digest, rule) {
-            let (whole, sealed) =
-                (CODE.get(state, MODULE).unwrap_or_default(), CODE.get(state, VARIABLES).unwrap_or_default());
-            *compiled = (
-                variables,
-                Arc::new(self.compile(&bytes_of(&digest, &whole, state), rule, variables, &sealed)?),
-            );
+        if let Some((known, module)) = &*compiled
+            && (*known, module.digest(), module.rule().number()) == (variables, digest, rule)
+        {
+            return Some(Arc::clone(module));
         }
-        Some(Arc::clone(&compiled.1))
+        let (whole, sealed) =
+            (CODE.get(state, MODULE).unwrap_or_default(), CODE.get(state, VARIABLES).unwrap_or_default());
+        let module = Arc::new(self.compile(&bytes_of(&digest, &whole, state), rule, variables, &sealed)?);
+        *compiled = Some((variables, Arc::clone(&module)));
+        Some(module)
     }
 
     pub(super) fn compile(
@@ -76,6 +77,6 @@ impl StateModule {
     }
 
     pub(super) fn keep_compiled(&self, variables: Variables, module: Module) {
-        *self.compiled.lock().unwrap_or_else(PoisonError::into_inner) = (variables, Arc::new(module));
+        *self.compiled.lock().unwrap_or_else(PoisonError::into_inner) = Some((variables, Arc::new(module)));
     }
 }

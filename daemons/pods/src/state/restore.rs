@@ -66,11 +66,7 @@ impl Saved {
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
-        let list = |from: &[u8]| {
-            Some(self.books.live.list(&self.state, from).entries).filter(|some| !some.is_empty())
-        };
-        // The smallest key behind the last one has another zero at its end.
-        std::iter::successors(list(&[]), move |some| list(&[&some.last()?.0[..], &[0]].concat())).flatten()
+        self.books.live.all_entries(&self.state)
     }
 
     pub(crate) fn alarms(&self) -> impl Iterator<Item = Alarm> {
