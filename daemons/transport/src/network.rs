@@ -12,6 +12,7 @@ mod session;
 mod stream;
 
 pub use incoming::Incoming;
+pub use session::TlsSessions;
 pub use stream::Stream;
 
 use crate::tls::{CertificateFiles, ControlTls, Credentials, HandshakeError, Name, Role, TlsError};
@@ -123,7 +124,7 @@ impl Network {
         let sessions = self.credentials.clone().map(|credentials| Sessions {
             credentials,
             set: set.to_owned(),
-            refusals: Arc::clone(&self.refusals),
+            tls: TlsSessions(Arc::clone(&self.refusals)),
         });
         Protection(sessions.map(|sessions| Arc::new(sessions) as _))
     }

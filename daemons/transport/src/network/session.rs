@@ -11,8 +11,9 @@ use quorate_pbft::{
     runtime::{Broken, Secure, Session},
 };
 use rustls::{
-    CommonState, Error,
+    ClientConfig, CommonState, Error, ServerConfig,
     client::UnbufferedClientConnection,
+    pki_types::ServerName,
     server::UnbufferedServerConnection,
     unbuffered::{
         ConnectionState, EncodeError, EncryptError, InsufficientSizeError, UnbufferedStatus, WriteTraffic,
@@ -22,6 +23,9 @@ use std::{ops::Deref, sync::Arc};
 
 /// The roles that may connect to a replica's transport.
 const ROLES: &[Role] = &[Role::Replica, Role::Worker];
+
+/// What the log calls a peer that has not identified itself.
+const INCOMING: &str = "incoming connection";
 
 /// The first size of the buffer for a step of a handshake. rustls asks for more if necessary.
 const ROOM: usize = 4 << 10;
@@ -35,30 +39,51 @@ const RECORD_OVERHEAD: usize = 5 + 1 + 16;
 pub(super) struct Sessions {
     pub(super) credentials: Credentials,
     pub(super) set: String,
-    pub(super) refusals: Arc<Refusals>,
+    pub(super) tls: TlsSessions,
 }
 
 impl Secure for Sessions {
     fn dial(&self, peer: ReplicaId) -> Box<dyn Session> {
         let peer = pod_name(&self.set, Some(peer.0));
         let (config, name) = self.credentials.client(&Name::of_pod(&peer));
-        self.session(UnbufferedClientConnection::new(config, name), peer, None)
+        self.tls.dial(config, name, peer)
     }
 
     fn accept(&self) -> Box<dyn Session> {
         let connection = UnbufferedServerConnection::new(self.credentials.server());
-        self.session(connection, "incoming connection".into(), Some(ROLES))
+        self.tls.session(connection, INCOMING.into(), Some(ROLES))
     }
 }
 
-impl Sessions {
+/// Makes sessions for the PBFT transport from any configuration of TLS, and logs some of the refused ones.
+#[derive(Debug, Default)]
+pub struct TlsSessions(pub(super) Arc<Refusals>);
+
+impl TlsSessions {
+    /// The session of an outgoing connection. `peer` is its name in the log.
+    #[must_use]
+    pub fn dial(
+        &self,
+        config: Arc<ClientConfig>,
+        name: ServerName<'static>,
+        peer: String,
+    ) -> Box<dyn Session> {
+        self.session(UnbufferedClientConnection::new(config, name), peer, None)
+    }
+
+    /// The session of an incoming connection from anybody whom the configuration admits.
+    #[must_use]
+    pub fn accept(&self, config: Arc<ServerConfig>) -> Box<dyn Session> {
+        self.session(UnbufferedServerConnection::new(config), INCOMING.into(), None)
+    }
+
     fn session<C: Connection + 'static>(
         &self,
         connection: Result<C, Error>,
         peer: String,
         roles: Option<&'static [Role]>,
     ) -> Box<dyn Session> {
-        let refusals = Arc::clone(&self.refusals);
+        let refusals = Arc::clone(&self.0);
         Box::new(TlsSession { connection, peer, roles, is_ready: false, incoming: BytesMut::new(), refusals })
     }
 }
@@ -69,7 +94,7 @@ struct TlsSession<C> {
     connection: Result<C, Error>,
     /// The name of the peer for the log.
     peer: String,
-    /// The accepted roles; `None` for an outgoing connection, which checks the peer's name.
+    /// The accepted roles; `None` if the handshake checks all that matters.
     roles: Option<&'static [Role]>,
     is_ready: bool,
     /// Received bytes of an incomplete message. rustls stores positions in it, so every step needs the whole
