@@ -1,0 +1,391 @@
+//! The client of a group. It believes no member, and turns to the next one on silence or nonsense.
+
+mod http;
+mod pages;
+
+pub use pages::Entries;
+
+use crate::{
+    Answer, Call, Card, Change, Directory, Error, GroupFile, Key, NotExecuted, Outcome, Proposal, Receipt,
+    Report, Request, Status, Tally,
+    call::{APPROVE, STATUS, WINDOW_S},
+    directory::Listing,
+    text::{FILE_BYTES_MAX, now_ms, pretty, read_json, write_file},
+};
+use bytes::Bytes;
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use http::{Ask, Connections, Miss};
+use quorate_formats::encoding::Encoded;
+use quorate_pbft::{crypto::SeedRng, receipt::Receipt as Proof};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+/// How long a member has before the next one is asked, too. Large calls get a second more for each MiB.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The pause after all members have been asked. It doubles up to [`PATIENCE`].
+const PAUSE: Duration = Duration::from_millis(50);
+/// How long a member has for its directory or its report.
+const BRIEFLY: Duration = Duration::from_secs(3);
+/// The longest answer: a verdict with the longest output or status, and the signatures.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
+
+/// Calls a group, and checks every answer. Threads and tasks can share one, and its connections.
+#[derive(Debug)]
+pub struct Client {
+    file: GroupFile,
+    directory: watch::Sender<Arc<Directory>>,
+    /// The file that keeps the directory.
+    memory: Option<PathBuf>,
+    via: Option<String>,
+    timeout: Duration,
+    connections: Connections,
+    /// The place in the directory of the member that is asked first.
+    preferred: AtomicUsize,
+    /// By how much the group's time is known to be ahead of this machine's.
+    offset_ms: AtomicI64,
+}
+
+impl Client {
+    /// A client that knows only the founders, and forgets what it learns when it is dropped.
+    #[must_use]
+    pub fn new(file: GroupFile) -> Self {
+        Self {
+            directory: watch::Sender::new(Arc::new(Directory::new(&file))),
+            file,
+            memory: None,
+            via: None,
+            timeout: Duration::from_secs(60),
+            connections: Connections::default(),
+            preferred: usize::from(SeedRng::from_os().next_seed()[0]).into(),
+            offset_ms: 0.into(),
+        }
+    }
+
+    /// A client of the group in this file. It remembers the members beside it, in a file that ends with `.seen`.
+    ///
+    /// # Errors
+    /// When the group file is invalid.
+    pub fn open(path: &Path) -> Result<Self, Error> {
+        Ok(Self::new(GroupFile::read(path)?).remembering(path.with_added_extension("seen")))
+    }
+
+    /// Keeps the latest members in a file, so that former ones can't answer in the group's name. What the file says is checked.
+    #[must_use]
+    pub fn remembering(self, path: PathBuf) -> Self {
+        if let Ok(listing) = read_json(&path, "a directory") {
+            self.learn(|directory| directory.merge(listing));
+        }
+        Self { memory: Some(path), ..self }
+    }
+
+    /// Also asks this `host:port` who the members are, in case none of the known ones is left.
+    #[must_use]
+    pub fn via(self, address: Option<String>) -> Self {
+        Self { via: address, ..self }
+    }
+
+    /// Sets how long a call may take. Default: 60 s.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Asks the member at this place of [`Directory::members`] first, for instance the nearest one.
+    pub fn prefer(&self, place: usize) {
+        self.preferred.store(place, Relaxed);
+    }
+
+    /// The group file.
+    #[must_use]
+    pub fn file(&self) -> &GroupFile {
+        &self.file
+    }
+
+    /// What the client knows about the members.
+    #[must_use]
+    pub fn directory(&self) -> Arc<Directory> {
+        Arc::clone(&self.directory.borrow())
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<Directory>> {
+        self.directory.subscribe()
+    }
+
+    pub(crate) fn learn(&self, change: impl FnOnce(&mut Directory)) {
+        self.directory.send_if_modified(|known| {
+            let mut next = Directory::clone(known);
+            change(&mut next);
+            let is_news = next != **known;
+            if let Some(path) = self.memory.as_ref().filter(|_| is_news) {
+                // Another process may have learnt more meanwhile.
+                next.merge(read_json(path, "a directory").unwrap_or_default());
+                if let Err(error) = write_file(path, pretty(&next.listing()).as_bytes(), true) {
+                    tracing::warn!(%error, "can't remember the group's members");
+                }
+            }
+            if is_news {
+                *known = Arc::new(next);
+            }
+            is_news
+        });
+    }
+
+    /// Asks all known members who the members are.
+    pub async fn refresh(&self) {
+        self.exchange(None).await;
+    }
+
+    /// The same for a member, which tells the others its card.
+    pub(crate) async fn exchange(&self, own: Option<&Card>) {
+        let directory = self.directory();
+        let addresses = directory.members().map(|(_, card)| &card.address).chain(&self.via);
+        join_all(addresses.map(|address| self.consult(address, own))).await;
+    }
+
+    /// A directory is public and proves itself, so it needs no TLS, and the address may have another member by now.
+    async fn consult(&self, address: &str, own: Option<&Card>) {
+        let body = own.map(|card| card.to_json().into());
+        let ask =
+            Ask { address, key: None, path: "/v1/group", ticket: None, body, bytes_max: FILE_BYTES_MAX };
+        if let Ok(Ok(body)) = timeout(BRIEFLY, self.connections.ask(ask)).await
+            && let Ok(listing) = serde_json::from_slice::<Listing>(&body)
+        {
+            self.learn(|directory| directory.merge(listing));
+        }
+    }
+
+    /// What a member says about itself, or why it does not answer.
+    ///
+    /// # Errors
+    /// When it is not reachable.
+    pub async fn report(&self, member: &Card) -> Result<Report, String> {
+        let body =
+            timeout(BRIEFLY, self.connections.ask(Ask::of(member, "/v1/member", ANSWER_BYTES_MAX))).await;
+        let body = body.map_err(|_| "no answer".to_owned())?.map_err(|miss| miss.to_string())?;
+        serde_json::from_slice(&body).map_err(|_| "a malformed answer".to_owned())
+    }
+
+    /// Makes an attempt at one member after the other, without giving up on slow ones, until one succeeds.
+    async fn race<T, F: Future<Output = Result<T, Miss>>>(
+        &self,
+        patience: Duration,
+        attempt: impl Fn(Card) -> F,
+    ) -> Result<T, Error> {
+        let (began, first, mut pause) = (Instant::now(), self.preferred.load(Relaxed), PAUSE);
+        // The last attempt at each member, by its name; `None` while it runs.
+        let mut misses = BTreeMap::<String, Option<Miss>>::new();
+        let why = |misses: &BTreeMap<String, Option<Miss>>| {
+            let each = misses.iter().map(|(name, miss)| match miss {
+                Some(miss) => format!("{name}: {miss}"),
+                None => format!("{name}: no answer"),
+            });
+            each.collect::<Vec<_>>().join("; ")
+        };
+        let mut may_have_sent = false;
+        let rounds = async {
+            let (mut running, mut refreshing) = (FuturesUnordered::new(), FuturesUnordered::new());
+            loop {
+                let members: Vec<_> = self.directory().members().map(|(_, card)| card.clone()).collect();
+                let places = (0..members.len()).map(|step| Some((first + step) % members.len()));
+                for place in places.chain([None]) {
+                    let name = place.map(|place| &members[place].name);
+                    match place.zip(name) {
+                        Some((_, name)) if matches!(misses.get(name), Some(None)) => continue,
+                        Some((place, name)) => {
+                            misses.insert(name.clone(), None);
+                            let (attempt, name) = (attempt(members[place].clone()), name.clone());
+                            running.push(async move { (place, name, attempt.await) });
+                        }
+                        None if refreshing.is_empty() => refreshing.push(self.refresh()),
+                        None => {}
+                    }
+                    let mut wait = std::pin::pin!(sleep(if place.is_some() { patience } else { pause }));
+                    loop {
+                        tokio::select! {
+                            () = &mut wait => break,
+                            Some(()) = refreshing.next() => {}
+                            Some((place, ended, outcome)) = running.next() => match outcome {
+                                Ok(answer) => {
+                                    self.prefer(place);
+                                    return Some(answer);
+                                }
+                                Err(miss) => {
+                                    may_have_sent |= !matches!(miss, Miss::Unreachable(_));
+                                    let is_latest = name == Some(&ended);
+                                    misses.insert(ended, Some(miss));
+                                    if is_latest {
+                                        break;
+                                    }
+                                }
+                            },
+                        }
+                    }
+                }
+                let is_refused = |miss: &Option<Miss>| matches!(miss, Some(Miss::Refused(_)));
+                let is_hopeless =
+                    misses.values().all(is_refused) || (!may_have_sent && began.elapsed() > BRIEFLY);
+                if is_hopeless && running.is_empty() && !misses.is_empty() {
+                    return None;
+                }
+                pause = PATIENCE.min(pause * 2);
+            }
+        };
+        match timeout(self.timeout, rounds).await {
+            Ok(Some(answer)) => Ok(answer),
+            _ if !may_have_sent && misses.values().all(Option::is_some) => {
+                Err(Error::Unreachable(why(&misses)))
+            }
+            Ok(None) => Err(Error::Invalid(format!("all members refuse ({})", why(&misses)))),
+            Err(_) => Err(Error::TimedOut { waited: self.timeout, why: why(&misses) }),
+        }
+    }
+
+    /// Signs a call that expires in five minutes, so that this machine's clock may be that far off.
+    ///
+    /// # Errors
+    /// When the input is too long.
+    pub fn sign(&self, key: &Key, request: Request) -> Result<Call, Error> {
+        let expires = now_ms().saturating_add_signed(self.offset_ms.load(Relaxed)) / 1000 + WINDOW_S / 2;
+        request.sign(key, self.file.fingerprint(), expires).map_err(|error| Error::Invalid(error.to_string()))
+    }
+
+    /// Sends a signed call until a member has a proven verdict. After an error, send the same call again: a new one would be
+    /// executed, too.
+    ///
+    /// # Errors
+    /// When no member answers in time, or the call's time does not fit the group's.
+    pub async fn send(&self, call: &Call) -> Result<Receipt, Error> {
+        let patience = PATIENCE * (1 + u32::try_from(call.signed.len() >> 20).unwrap_or(0));
+        let receipt = self.race(patience, |member| self.relay(member, call)).await?;
+        let (expires_ms, group_ms) = (call.expires.saturating_mul(1000), receipt.verdict().time_ms);
+        let Outcome::NotExecuted(why) = receipt.verdict().outcome else { return Ok(receipt) };
+        self.offset_ms.store(group_ms.wrapping_sub(now_ms()).cast_signed(), Relaxed);
+        Err(match why {
+            NotExecuted::Expired => Error::Expired { expires_ms, group_ms },
+            NotExecuted::TooEarly | NotExecuted::Forgotten => Error::Untimely { expires_ms, group_ms },
+            NotExecuted::NoVoter => no_voter(call.key.thumbprint()),
+            NotExecuted::Invalid | NotExecuted::Busy => {
+                Error::Invalid("the group takes the call for invalid".into())
+            }
+        })
+    }
+
+    async fn relay(&self, member: Card, call: &Call) -> Result<Receipt, Miss> {
+        let ask = Ask { body: Some(call.signed.clone()), ..Ask::of(&member, "/v1/calls", ANSWER_BYTES_MAX) };
+        let nonsense = |why: &dyn std::fmt::Display| Miss::Failed(format!("an invalid answer ({why})"));
+        let answer: Answer =
+            serde_json::from_slice(&self.connections.ask(ask).await?).map_err(|_| nonsense(&"malformed"))?;
+        let proof = Proof::from_bytes(&answer.proof).map_err(|error| nonsense(&error))?;
+        if proof.configuration > self.directory().chain().latest().number {
+            self.consult(&member.address, None).await;
+        }
+        let directory = self.directory();
+        // The keys of former members may have been found since.
+        if proof.configuration < directory.chain().latest().number {
+            return Err(nonsense(&"former members have signed it"));
+        }
+        let receipt =
+            Receipt::check(*self.file.fingerprint(), call.clone(), (answer.verdict, proof), directory);
+        match receipt.map_err(|why| nonsense(&why))? {
+            receipt if receipt.verdict().outcome == Outcome::NotExecuted(NotExecuted::Busy) => {
+                Err(Miss::Failed("its quota is used up, or the archives are behind".into()))
+            }
+            receipt => Ok(receipt),
+        }
+    }
+
+    /// Signs and sends a call. It signs once more, by the group's clock, only if the first call can have no effect.
+    ///
+    /// # Errors
+    /// As [`Client::send`].
+    pub async fn request(&self, key: &Key, request: Request) -> Result<Receipt, Error> {
+        match self.send(&self.sign(key, request.clone())?).await {
+            Err(Error::Expired { .. }) => {}
+            Err(Error::Untimely { .. }) if request.is_read => {}
+            outcome => return outcome,
+        }
+        self.send(&self.sign(key, request)?).await
+    }
+
+    /// Calls a function.
+    ///
+    /// # Errors
+    /// As [`Client::send`].
+    pub async fn call(&self, key: &Key, function: &str, input: &[u8]) -> Result<Receipt, Error> {
+        self.request(key, Request::new(function, Bytes::copy_from_slice(input))).await
+    }
+
+    /// The members and their open votes. The receipt proves them, and the end of the log.
+    ///
+    /// # Errors
+    /// As [`Client::send`].
+    pub async fn status(&self) -> Result<(Status, Receipt), Error> {
+        let receipt = self.request(&Key::generate(), Request::new(STATUS, Bytes::new()).read()).await?;
+        let status = receipt.output().ok().and_then(|status| Status::from_bytes(status.clone()));
+        Ok((
+            status.ok_or_else(|| Error::Invalid("the group needs a later version of Quorate".into()))?,
+            receipt,
+        ))
+    }
+
+    /// Votes for a change of the group that has this status. `module` is empty unless that is to change. Returns `None` if
+    /// the group already is as the change would make it.
+    ///
+    /// # Errors
+    /// As [`Client::send`], and when the vote can't count.
+    pub async fn approve(
+        &self,
+        key: &Key,
+        status: &Status,
+        change: Change,
+        module: Bytes,
+    ) -> Result<Option<Tally>, Error> {
+        if status.has(&change) {
+            return Ok(None);
+        }
+        status.seats.of_voter(&key.public()).ok_or_else(|| no_voter(key.public().thumbprint()))?;
+        let proposal = Proposal { changes: status.seats.changes, change, module };
+        status.seats.check(&proposal).map_err(|failure| Error::Invalid(failure.message))?;
+        let receipt = self.request(key, Request::new(APPROVE, proposal.to_bytes())).await;
+        let why = match receipt.as_ref().map(Receipt::output) {
+            Ok(Ok(tally)) => {
+                return serde_json::from_slice(tally).map_err(|error| Error::Invalid(error.to_string()));
+            }
+            // The others have been faster, and this party may be among those who have left.
+            Ok(Err(_)) | Err(Error::Invalid(_)) if self.status().await?.0.has(&proposal.change) => {
+                return Ok(None);
+            }
+            Ok(Err(failure)) => match &*failure.kind {
+                "outdated-vote" => {
+                    "another change has taken effect meanwhile; look at the status, and vote again".into()
+                }
+                "goes-back" => {
+                    "the module would see entries that a later migration has written; --force allows that"
+                        .into()
+                }
+                "migration-failed" => format!("the module's `migrate` has failed: {}", failure.message),
+                kind if failure.message.is_empty() => kind.to_owned(),
+                _ => failure.message.clone(),
+            },
+            Err(_) => return receipt.map(|_| None),
+        };
+        Err(Error::Invalid(format!("the vote does not count: {why}")))
+    }
+}
+
+fn no_voter(thumbprint: String) -> Error {
+    Error::Invalid(format!(
+        "the key {thumbprint} votes for no member that counts; `quorate group status` lists them"
+    ))
+}

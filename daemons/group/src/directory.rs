@@ -1,0 +1,174 @@
+//! Who the members are now, where they are, and who has lied. All of it carries its own proof, so it may come from anybody.
+
+use crate::{Card, GroupFile, text::as_base64};
+use bytes::Bytes;
+use quorate_pbft::{
+    Configuration, MisbehaviourProof,
+    membership::{Chain, Succession},
+};
+use serde::{Deserialize, Serialize};
+
+/// A succession with the configuration that it proves, for clients that don't work that out themselves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Step {
+    #[serde(with = "as_base64")]
+    configuration: Bytes,
+    #[serde(with = "as_base64")]
+    succession: Bytes,
+}
+
+/// A directory before it is checked. Later versions may add fields.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Listing {
+    pub(crate) chain: Vec<Step>,
+    pub(crate) cards: Vec<Card>,
+    pub(crate) lies: Vec<Lie>,
+}
+
+/// The proof that a member has signed what no correct one signs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Lie {
+    /// Its name.
+    pub member: String,
+    /// The kind of lie, such as `conflicting-states`.
+    pub kind: String,
+    /// A [`MisbehaviourProof`].
+    #[serde(with = "as_base64")]
+    pub proof: Bytes,
+}
+
+/// What a member says about itself and the others. Nothing proves it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The version of its program.
+    pub version: String,
+    /// `ready`, or why its replica is not.
+    pub condition: String,
+    /// The number of the configuration that it is in.
+    pub configuration: u64,
+    /// The view: how many primaries that configuration has had before.
+    pub view: u64,
+    /// Whether it is the primary.
+    pub is_primary: bool,
+    /// What it has seen others do wrong, without a proof.
+    pub suspects: Vec<Suspect>,
+}
+
+/// An accusation. Believe it when f + 1 members make it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Suspect {
+    /// The name of the accused.
+    pub member: String,
+    /// What it did, such as `wrong-answer`.
+    pub kind: String,
+}
+
+/// The configurations of a group since its founding, and what is known about the members of the latest one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Directory {
+    chain: Chain,
+    /// The latest card of each member that has one.
+    cards: Vec<Card>,
+    /// At most one for each member, with its key.
+    lies: Vec<(Bytes, Lie)>,
+}
+
+impl Directory {
+    /// The directory of a new group.
+    #[must_use]
+    pub fn new(file: &GroupFile) -> Self {
+        Self { chain: Chain::new(file.genesis()), cards: file.cards().to_vec(), lies: Vec::new() }
+    }
+
+    /// The replicas' configurations.
+    #[must_use]
+    pub fn chain(&self) -> &Chain {
+        &self.chain
+    }
+
+    /// The members whose cards are known, with the indices of their replicas.
+    pub fn members(&self) -> impl Iterator<Item = (u32, &Card)> {
+        (0..)
+            .zip(&self.chain.latest().replicas)
+            .filter_map(|(index, key)| Some((index, self.card(&key.to_der())?)))
+    }
+
+    /// The members that are known to have lied.
+    pub fn lies(&self) -> impl Iterator<Item = &Lie> {
+        self.lies.iter().map(|(_, lie)| lie)
+    }
+
+    fn card(&self, replica: &Bytes) -> Option<&Card> {
+        self.cards.iter().find(|card| card.replica == replica)
+    }
+
+    /// The member that had an index in a configuration, if it still is one.
+    pub(crate) fn member(&self, configuration: u64, index: usize) -> Option<&Card> {
+        self.card(&self.chain.get(configuration)?.replicas.get(index)?.to_der())
+    }
+
+    /// The steps up to a configuration.
+    pub(crate) fn steps(&self, until: u64) -> Vec<Step> {
+        let step = |(number, succession): (u64, &Succession)| {
+            let configuration = self.chain.get(number).map(Configuration::to_bytes)?;
+            Some(Step { configuration, succession: succession.to_bytes() })
+        };
+        (1..=until).zip(self.chain.successions()).filter_map(step).collect()
+    }
+
+    pub(crate) fn listing(&self) -> Listing {
+        Listing {
+            chain: self.steps(u64::MAX),
+            cards: self.cards.clone(),
+            lies: self.lies().cloned().collect(),
+        }
+    }
+
+    /// Takes from a listing what is new and proven. Looks at no more than a correct one has.
+    pub(crate) fn merge(&mut self, Listing { chain, cards, lies }: Listing) {
+        let steps = chain.into_iter().skip(self.chain.successions().len());
+        let _ = steps
+            .map_while(|step| Succession::from_bytes(step.succession).ok())
+            .all(|next| self.extend(next));
+        let members = self.chain.latest().replicas.len();
+        cards.iter().take(members).for_each(|card| self.add_card(card));
+        let proofs =
+            lies.iter().take(members).filter_map(|lie| MisbehaviourProof::from_bytes(&lie.proof).ok());
+        proofs.for_each(|proof| self.add_lie(&proof));
+    }
+
+    /// Adds the next configuration; returns whether the succession proves it.
+    pub(crate) fn extend(&mut self, succession: Succession) -> bool {
+        let Ok(latest) = self.chain.extend(succession) else { return false };
+        let is_member = |replica: &Bytes| latest.replicas.iter().any(|key| key.to_der() == replica);
+        self.cards.retain(|card| is_member(&card.replica));
+        self.lies.retain(|(replica, _)| is_member(replica));
+        true
+    }
+
+    /// Adds a member's card, unless a later one is known. A member can't take another name this way.
+    pub(crate) fn add_card(&mut self, card: &Card) {
+        let is_member = self.chain.latest().replicas.iter().any(|key| key.to_der() == card.replica);
+        let is_later = self
+            .card(&card.replica)
+            .is_none_or(|known| known.issued_ms < card.issued_ms && known.name == card.name);
+        if is_member && is_later && card.check().is_ok() {
+            self.cards.retain(|known| known.replica != card.replica);
+            self.cards.push(card.clone());
+        }
+    }
+
+    pub(crate) fn add_lie(&mut self, proof: &MisbehaviourProof) {
+        let Some(card) = self.member(proof.configuration, proof.culprit.index()) else { return };
+        let is_news = self.lies.iter().all(|(replica, _)| *replica != card.replica);
+        if is_news && self.chain.get(proof.configuration).is_some_and(|then| proof.verify(then).is_ok()) {
+            let lie =
+                Lie { member: card.name.clone(), kind: proof.lie.kind().to_owned(), proof: proof.to_bytes() };
+            self.lies.push((card.replica.clone(), lie));
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! What can go wrong for the users and the members of a group.
+
+use crate::text::date;
+use quorate_pbft::runtime::{ClientFailed, ServeFailed};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// Why something was not done. A function's refusal is no error, but an answer with a receipt.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A file can't be read or written.
+    #[error("can't use {}: {source}", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// A file or an argument is not what it has to be.
+    #[error("{0}")]
+    Invalid(String),
+    /// A receipt, an answer or a history does not prove what it claims.
+    #[error("{0}")]
+    Unproven(String),
+    /// No member has accepted a connection, so nothing was sent.
+    #[error("no member is reachable ({0})")]
+    Unreachable(String),
+    /// No member has given a valid answer in time. A call may have been executed, or may still be until it expires.
+    #[error("no member has given a valid answer within {} ({why})", humantime::format_duration(*waited))]
+    TimedOut {
+        /// The time limit.
+        waited: Duration,
+        /// What became of the last attempt at each member.
+        why: String,
+    },
+    /// The call was not executed, and never will be.
+    #[error(
+        "the call expired at {} and was not executed; the group's time is {}",
+        date(*expires_ms), date(*group_ms)
+    )]
+    Expired {
+        /// The call's `exp`, in milliseconds since the Unix epoch.
+        expires_ms: u64,
+        /// The agreed time.
+        group_ms: u64,
+    },
+    /// The call is too far from the group's time. If it is ahead, a member may still relay it later. If it is behind, only the
+    /// log knows whether it was executed.
+    #[error(
+        "the call expires at {}, but the group's time is {}, so it can't tell what becomes of the call; check this machine's \
+         clock, and look for the call in the log before you sign it again",
+        date(*expires_ms), date(*group_ms)
+    )]
+    Untimely {
+        /// The call's `exp`, in milliseconds since the Unix epoch.
+        expires_ms: u64,
+        /// The agreed time.
+        group_ms: u64,
+    },
+    /// A member's replica can't start, or has stopped.
+    #[error("the replica has failed: {0}")]
+    Replica(#[from] ServeFailed),
+    /// A member's relay can't start.
+    #[error("the relay has failed: {0}")]
+    Relay(#[from] ClientFailed),
+}
+
+impl Error {
+    /// Names the file that an operation has failed on.
+    pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::File { path: path.to_owned(), source }
+    }
+}

@@ -1,0 +1,66 @@
+//! One WebAssembly function with several owners, of whom nobody has to be trusted alone.
+//!
+//! A *group* is one module with state, run by 3f + 1 *members*. Users sign their calls, every replica checks them, and clients
+//! check every answer against the [`GroupFile`]. Code and members change when 2f + 1 members vote for it. Up to f members, with
+//! all their keys and machines, cannot act as a user, change the code or the members, fake an answer, rewrite the history, or
+//! stop the service. They can read everything, and influence the order.
+//!
+//! ```no_run
+//! use quorate_group::{Client, Key};
+//!
+//! # async fn claim() -> Result<(), quorate_group::Error> {
+//! let client = Client::open("registry.group".as_ref())?;
+//! let key = Key::read("ada.key".as_ref())?;
+//! let receipt = client.call(&key, "claim", b"example.org").await?;
+//! match receipt.output() {
+//!     Ok(output) => println!("{}", String::from_utf8_lossy(output)),
+//!     Err(failure) => println!("the function has refused: {}", failure.message),
+//! }
+//! std::fs::write("r.json", receipt.to_json()).expect("the folder is writable");
+//! # Ok(()) }
+//! ```
+//!
+//! The commands `quorate group` and `quorate member` are thin layers over this crate.
+
+// From the ground up: a module uses only those of earlier groups.
+
+mod error;
+mod text;
+
+mod key;
+
+mod call;
+mod card;
+
+mod file;
+mod verdict;
+mod vote;
+
+mod directory;
+mod log;
+
+mod archive;
+mod receipt;
+mod rules;
+mod tls;
+
+mod audit;
+mod client;
+
+pub mod member;
+
+pub use archive::Archive;
+pub use audit::{Audit, Audited};
+pub use call::{Call, INPUT_BYTES_MAX, InvalidCall, Request};
+pub use card::Card;
+pub use client::{Client, Entries};
+pub use directory::{Directory, Lie, Report, Suspect};
+pub use error::Error;
+pub use file::{GroupFile, Limits};
+pub use key::{Key, PublicKey};
+pub use log::{Entry, Event, LogLine};
+pub use quorate_pods::state::Failure;
+pub use receipt::{Answer, Receipt, ReceiptFile};
+pub use rules::Rules;
+pub use verdict::{Head, NotExecuted, Outcome, Verdict};
+pub use vote::{Change, Code, MEMBERS_MAX, MODULE_BYTES_MAX, Members, Proposal, Seat, Seats, Status, Tally};

@@ -1,0 +1,185 @@
+//! What every member does without being asked. Any of it may happen twice, and no member waits for another one to do it.
+
+use super::{Member, address_book};
+use crate::{
+    Error,
+    archive::PAGE_BYTES,
+    rules::{self, Books, Duty},
+    text::now_ms,
+};
+use bytes::Bytes;
+use quorate_formats::encoding::Encoded;
+use quorate_pbft::{Evidence, Readiness, State};
+use std::{convert::Infallible, sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+/// The shortest time between two reports, and so how far the archives are behind.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The longest time between two reports. A replica that has copied its state shows it to its member only after the next one.
+const HEARTBEAT: Duration = Duration::from_secs(10);
+/// The time between two attempts at what has failed.
+const AGAIN: Duration = Duration::from_secs(1);
+/// How often members exchange their directories.
+const GOSSIP: Duration = Duration::from_secs(5);
+
+/// Ends only when the archive can't be written.
+pub(super) async fn fulfil(member: &Arc<Member>) -> Error {
+    tokio::select! {
+        Err(error) = archive(member) => error,
+        never = report(member) => match never {},
+        never = ring(member) => match never {},
+        never = reconfigure(member) => match never {},
+        never = follow(member) => match never {},
+        never = gossip(member) => match never {},
+    }
+}
+
+/// The next state that the replica shows.
+async fn next(states: &mut watch::Receiver<Option<State>>) -> State {
+    states.changed().await.expect("the member keeps the sender");
+    states.borrow_and_update().clone().expect("only the first value is none")
+}
+
+async fn submit(member: &Member, duty: Duty) -> bool {
+    let outcome = member.relay.invoke(duty.to_bytes()).await;
+    outcome.inspect_err(|error| tracing::debug!(%error, ?duty, "the group has not answered")).is_ok()
+}
+
+/// Tells the group how long the archive is. A newcomer's first report says that it has the state.
+async fn report(member: &Member) -> Infallible {
+    loop {
+        let is_ready = member.replica.borrow().readiness == Readiness::Ready;
+        let archived = member.archived.borrow().length;
+        if is_ready && submit(member, Duty::Report(archived)).await {
+            let _ = timeout(HEARTBEAT, member.observed.news().notified()).await;
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Appends the state's entries to the archive, after those that have already left the state.
+async fn archive(member: &Arc<Member>) -> Result<Infallible, Error> {
+    let mut states = member.observed.state();
+    loop {
+        let state = next(&mut states).await;
+        let (trimmed, length) = (Books::of(&state).trimmed, member.archived.borrow().length);
+        if length < trimmed.length {
+            tracing::info!(entries = trimmed.length - length, "copying the log from other members");
+            let mut entries =
+                match member.client.fetch(&member.reader, (length, trimmed), &member.home, drop).await {
+                    Ok(entries) => entries,
+                    Err(error) => {
+                        tracing::warn!(%error, "can't copy the log yet");
+                        sleep(AGAIN).await;
+                        continue;
+                    }
+                };
+            while let Some(page) = entries.page() {
+                append(member, page?).await?;
+            }
+        }
+        while let page @ [_, ..] = &page(&state, member)[..] {
+            append(member, page.to_vec()).await?;
+        }
+    }
+}
+
+/// The state's next entries for the archive.
+fn page(state: &State, member: &Member) -> Vec<Bytes> {
+    let mut bytes = 0;
+    let has_room = |entry: &Bytes| (bytes < PAGE_BYTES, bytes += entry.len()).0;
+    rules::entries(state, member.archived.borrow().length).take_while(has_room).collect()
+}
+
+async fn append(member: &Arc<Member>, entries: Vec<Bytes>) -> Result<(), Error> {
+    let (writer, head) = (Arc::clone(member), *member.archived.borrow());
+    let head = tokio::task::spawn_blocking(move || writer.archive.append(head, &entries)).await;
+    member.archived.send_replace(head.expect("appending does not panic")?);
+    member.observed.news().notify_one();
+    Ok(())
+}
+
+/// Asks the group to ring the alarms that seem due. The replicas decide by the agreed time.
+async fn ring(member: &Member) -> Infallible {
+    let mut states = member.observed.state();
+    let earliest = |state: State| member.observed.rules().engine.next_alarm_ms(&state);
+    let mut due_ms = None;
+    loop {
+        // The clock may be set meanwhile, so it is read again every second.
+        let wait = due_ms
+            .map_or(AGAIN, |due_ms: u64| Duration::from_millis(due_ms.saturating_sub(now_ms())).min(AGAIN));
+        if let Ok(state) = timeout(wait, next(&mut states)).await {
+            due_ms = earliest(state);
+        }
+        if due_ms.is_some_and(|due_ms| due_ms <= now_ms()) {
+            submit(member, Duty::Ring).await;
+            let Ok(state) = timeout(AGAIN, next(&mut states)).await else { continue };
+            // If nothing has rung, this machine's clock is ahead of the group's. Many alarms for one moment look the same.
+            if std::mem::replace(&mut due_ms, earliest(state)) == due_ms {
+                sleep(PAUSE / 10).await;
+            }
+        }
+    }
+}
+
+/// Submits the orders that lead to the members that were voted for. The replicas permit no others.
+async fn reconfigure(member: &Member) -> Infallible {
+    let mut states = member.observed.state();
+    loop {
+        let state = next(&mut states).await;
+        let directory = member.client.directory();
+        let latest = directory.chain().latest();
+        if let Ok(Some(order)) = rules::seats(&state).roster(latest).proposal(latest) {
+            let outcome = member.relay.reconfigure(order).await;
+            tracing::debug!(?outcome, "ordered the next configuration");
+            states.mark_changed();
+        }
+        sleep(AGAIN).await;
+    }
+}
+
+/// Keeps the directory and the replica's address book up to date with what the relay and the replica learn.
+async fn follow(member: &Member) -> Infallible {
+    let mut known = member.client.directory().chain().latest().number;
+    let states = member.observed.state();
+    loop {
+        let successions = member.relay.status().borrow().successions.clone();
+        let evidence = Arc::clone(&member.replica.borrow().evidence);
+        let seats = states.borrow().as_ref().map(rules::seats);
+        member.client.learn(|directory| {
+            successions.into_iter().for_each(|succession| _ = directory.extend(succession));
+            seats.iter().flat_map(|seats| &seats.all).for_each(|seat| directory.add_card(&seat.card));
+            for evidence in evidence.iter() {
+                if let Evidence::Provable(proof) = evidence {
+                    directory.add_lie(proof);
+                }
+            }
+        });
+        let directory = member.client.directory();
+        let book = address_book(&directory);
+        member.addresses.send_if_modified(|known| std::mem::replace(known, book.clone()) != book);
+        let configuration = directory.chain().latest().number;
+        if std::mem::replace(&mut known, configuration) != configuration {
+            let members: Vec<_> = directory.members().map(|(_, card)| &card.name).collect();
+            tracing::info!(configuration, ?members, "the members have changed");
+        }
+        let (mut relay, mut directory) = (member.relay.status(), member.client.watch());
+        let heard = relay.borrow_and_update().successions.len();
+        tokio::select! {
+            Ok(_) = async { relay.wait_for(|status| status.successions.len() > heard).await.map(drop) } => {}
+            _ = directory.changed() => {}
+            () = sleep(AGAIN) => {}
+        }
+    }
+}
+
+/// Tells the others where this member is, and hears what it has missed.
+async fn gossip(member: &Member) -> Infallible {
+    loop {
+        member.client.exchange(Some(&member.card)).await;
+        sleep(GOSSIP).await;
+    }
+}

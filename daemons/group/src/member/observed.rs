@@ -1,0 +1,103 @@
+//! The rules as a member's replica runs them: with a window through which the member sees what they did.
+
+use crate::{
+    Call, InvalidCall, Rules,
+    rules::{Books, Duty},
+};
+use bytes::Bytes;
+use quorate_formats::encoding::Encoded;
+use quorate_pbft::{Configuration, Context, Service, State};
+use std::{
+    collections::HashMap,
+    ops::RangeInclusive,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+use tokio::sync::{Notify, watch};
+
+/// The service of a member's replica. Clones share everything.
+#[derive(Clone)]
+pub struct Observed(Arc<Shared>);
+
+struct Shared {
+    rules: Rules,
+    /// The state after the latest duty. After a copy, each page is copied before it changes, so calls make none.
+    state: watch::Sender<Option<State>>,
+    /// Wakes the member when the log has grown.
+    news: Notify,
+    /// The calls that the front has checked and is relaying, so that the replica need not check them again.
+    checked: Mutex<HashMap<Bytes, Call>>,
+}
+
+/// A call that the front has checked. The replica knows about it until this is dropped.
+pub(super) struct Checked<'a>(&'a Observed, pub(super) Call);
+
+impl Drop for Checked<'_> {
+    fn drop(&mut self) {
+        self.0.checked().remove(&self.1.signed);
+    }
+}
+
+impl Observed {
+    pub(super) fn new(rules: Rules) -> Self {
+        Self(Arc::new(Shared {
+            rules,
+            state: watch::Sender::new(None),
+            news: Notify::new(),
+            checked: Mutex::default(),
+        }))
+    }
+
+    pub(super) fn rules(&self) -> &Rules {
+        &self.0.rules
+    }
+
+    pub(super) fn state(&self) -> watch::Receiver<Option<State>> {
+        self.0.state.subscribe()
+    }
+
+    pub(super) fn news(&self) -> &Notify {
+        &self.0.news
+    }
+
+    fn checked(&self) -> MutexGuard<'_, HashMap<Bytes, Call>> {
+        self.0.checked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn check(&self, signed: Bytes) -> Result<Checked<'_>, InvalidCall> {
+        let call = Call::verify(signed, self.rules().file.fingerprint())?;
+        self.checked().insert(call.signed.clone(), call.clone());
+        Ok(Checked(self, call))
+    }
+}
+
+impl Service for Observed {
+    fn versions(&self) -> RangeInclusive<u32> {
+        self.rules().versions()
+    }
+
+    fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
+        let verify = |signed: Bytes| {
+            let checked = self.checked().get(&signed).cloned();
+            checked.or_else(|| Call::verify(signed, self.rules().file.fingerprint()).ok())
+        };
+        let before = Books::of(state).head;
+        let result = self.rules().operate(context, operation, verify, state);
+        if Books::of(state).head != before {
+            self.0.news.notify_one();
+        }
+        if Duty::from_slice(operation).is_some() {
+            self.0.state.send_replace(Some(state.clone()));
+        }
+        result
+    }
+
+    fn permits(
+        &self,
+        context: &Context,
+        current: &Configuration,
+        next: &Configuration,
+        state: &State,
+    ) -> bool {
+        self.rules().permits(context, current, next, state)
+    }
+}

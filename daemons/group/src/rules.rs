@@ -1,0 +1,283 @@
+//! The service that a group's replicas execute. The members that relay operations to it are not trusted.
+//!
+//! The rules, as events:
+//!
+//! * *upon a call that is invalid, too early or too old*: say so, and change nothing.
+//! * *upon a call that is remembered*: repeat its verdict. That holds for refusals, too. Otherwise, a member could keep a
+//!   refused transfer, and relay it again when the account has money.
+//! * *upon a read*: answer it, and change nothing.
+//! * *upon any other call*: execute it, log it, and remember its verdict until ten minutes after it expires.
+//! * *upon the (2f + 1)th equal vote*: make the change, and void all votes.
+//! * *upon a member's report*: note how much of the log it has archived. What 2f + 1 have archived leaves the state.
+//! * *upon a ring*: ring and log the alarms that are due by the agreed time.
+//!
+//! Anything that changes a verdict, an entry or a page needs a new version in [`ENGINES`], and the old code has to stay for
+//! audits.
+
+mod books;
+mod outcomes;
+mod votes;
+
+pub(crate) use books::{Books, entries, seats, status};
+
+use crate::{
+    Call, Entry, Error, Event, Failure, GroupFile, NotExecuted, Outcome, Verdict,
+    call::{APPROVE, STATUS, WINDOW_S},
+    file::import,
+    text::sha256,
+};
+use bytes::Bytes;
+use outcomes::Account;
+use quorate_formats::{encoded, encoding::Encoded, hex, state::read_lines};
+use quorate_pbft::{Configuration, Context, Service, State};
+use quorate_pods::state::{Bare, Invocation};
+use quorate_wasm::Rule;
+use std::{io, ops::RangeInclusive, path::Path};
+
+/// For each version of the rules, how the modules that are voted in under it count their fuel. A module keeps its rule.
+const ENGINES: [Rule; 1] = [Rule::Second];
+
+/// With so many bytes of the log in the state, only votes are executed, until the members have archived them.
+const LOG_BYTES_MAX: u64 = 256 << 20;
+/// The most alarms in one operation.
+const ALARMS_MAX: usize = 64;
+
+encoded! {
+    /// The operations besides calls. A call is its JWS, which begins with a letter.
+    pub(crate) enum Duty {
+        /// The member has the state, and has archived so many entries.
+        Report(archived: u64) = 0,
+        /// An alarm seems due.
+        Ring = 1,
+    }
+}
+
+/// The replicated service of a group.
+pub struct Rules {
+    pub(crate) file: GroupFile,
+    pub(crate) engine: Bare,
+}
+
+/// The agreed time and version of an operation.
+#[derive(Clone, Copy)]
+pub(crate) struct Moment {
+    pub(crate) time: u64,
+    pub(crate) version: u32,
+}
+
+impl Moment {
+    const FOUNDING: Self = Self { time: 0, version: 0 };
+
+    fn ms(self) -> u64 {
+        self.time / 1_000_000
+    }
+}
+
+impl Rules {
+    /// The rules of this group.
+    #[must_use]
+    pub fn new(file: GroupFile) -> Self {
+        Self { engine: Bare::new(hex::encode(file.fingerprint())), file }
+    }
+
+    /// The state that the group begins with, from the files that the group file names.
+    ///
+    /// # Errors
+    /// When a file can't be read, or is another one.
+    pub fn first_state(&self, module: &Path, exported: Option<&Path>) -> Result<State, Error> {
+        let other = |path: &Path, sha256: &[u8; 32]| {
+            Error::Invalid(format!(
+                "{} is not what the group began with, whose SHA-256 is {}",
+                path.display(),
+                hex::encode(sha256)
+            ))
+        };
+        let (mut state, content) = (State::default(), &self.file.content);
+        if !self.begin(std::fs::read(module).map_err(Error::at(module))?.into(), &mut state) {
+            return Err(other(module, &content.module.sha256));
+        }
+        if let Some((path, expected)) = exported.zip(content.state.as_ref()) {
+            let mut fits = true;
+            if import(path, |lines| fits &= Self::import(lines, &mut state))? != expected.sha256 {
+                return Err(other(path, &expected.sha256));
+            }
+            if !fits {
+                return Err(Error::Invalid(format!("{} is larger than a state can be", path.display())));
+            }
+        }
+        Ok(state)
+    }
+
+    /// Begins an empty state; returns whether this is the module in the group file.
+    pub(crate) fn begin(&self, module: Bytes, state: &mut State) -> bool {
+        let GroupFile { content, seats, rule, .. } = &self.file;
+        let how = (*rule, content.limits.of_function());
+        if sha256(&module) != content.module.sha256
+            || self.engine.install(0, module.clone(), how, false, state).is_err()
+        {
+            return false;
+        }
+        books::seat(seats, state);
+        let mut books = Books::new(*self.file.fingerprint(), content.module.sha256);
+        books.log(Moment::FOUNDING, Event::Begin(module), Outcome::Output(Bytes::new()), state);
+        true
+    }
+
+    /// Adds lines of an exported state; returns whether they are valid and have room.
+    pub(crate) fn import(lines: Bytes, state: &mut State) -> bool {
+        let full = || io::ErrorKind::StorageFull.into();
+        let added = read_lines(&lines[..], |line| Bare::import(line, state).then_some(()).ok_or_else(full));
+        Books::of(state).log(Moment::FOUNDING, Event::Import(lines), Outcome::Output(Bytes::new()), state);
+        added.is_ok()
+    }
+
+    /// The encoded verdict on a call. An audit has no relay, and so no quota.
+    pub(crate) fn call(
+        &self,
+        now: Moment,
+        relay: Option<u32>,
+        call: Option<Call>,
+        state: &mut State,
+    ) -> Bytes {
+        let mut books = Books::of(state);
+        let verdict = |books: &Books, outcome| {
+            Verdict { time_ms: now.ms(), module: books.module, head: books.head, outcome }.to_bytes()
+        };
+        let not = |why| verdict(&books, Outcome::NotExecuted(why));
+        let Some(call) = call else { return not(NotExecuted::Invalid) };
+        let (now_s, is_vote) = (now.ms() / 1000, call.request.function == APPROVE && !call.request.is_read);
+        if call.expires > now_s + WINDOW_S {
+            return not(NotExecuted::TooEarly);
+        }
+        if call.expires + WINDOW_S < now_s {
+            return not(NotExecuted::Forgotten);
+        }
+        if let Some(verdict) = outcomes::recall(&call, state) {
+            return verdict;
+        }
+        if call.expires < now_s {
+            return not(NotExecuted::Expired);
+        }
+        if call.request.is_read {
+            return verdict(&books, self.invoke(now, &call, &books, state).into());
+        }
+        let voter =
+            is_vote.then(|| books::seats(state)).and_then(|seats| Some((seats.of_voter(&call.key)?, seats)));
+        let account = match &voter {
+            Some((index, seats)) => Account::Voter(seats.all[*index].relay),
+            None if is_vote => return not(NotExecuted::NoVoter),
+            None => Account::Relay(relay.unwrap_or_default()),
+        };
+        outcomes::forget(now_s, 2, state);
+        if relay.is_some() && (account.is_full(state) || (!is_vote && books.log_bytes > LOG_BYTES_MAX)) {
+            return not(NotExecuted::Busy);
+        }
+        let outcome = Outcome::from(match voter {
+            Some((index, seats)) => self.vote(now, &call, (index, seats), &mut books, state),
+            None => self.invoke(now, &call, &books, state),
+        });
+        books.log(now, Event::Call(call.signed.clone()), outcome.clone(), state);
+        let verdict = verdict(&books, outcome);
+        outcomes::keep(&call, account, &verdict, state);
+        verdict
+    }
+
+    fn invoke(&self, now: Moment, call: &Call, books: &Books, state: &mut State) -> Result<Bytes, Failure> {
+        let request = &call.request;
+        if request.module.is_some_and(|module| module != books.module) {
+            return Err(Failure::new("other-module", ""));
+        }
+        if request.function == STATUS && request.is_read {
+            return Ok(books::status(state).to_bytes());
+        }
+        let invocation = Invocation {
+            id: *call.id.first_chunk().expect("a digest is longer"),
+            caller: call.key.thumbprint(),
+            function: &request.function,
+            input: &request.input,
+            is_read: request.is_read,
+        };
+        let (outcome, log) = self.engine.call(now.time, invocation, state);
+        if !log.is_empty() {
+            tracing::debug!(function = ?request.function, log = ?String::from_utf8_lossy(&log), "a call has written to its log");
+        }
+        outcome
+    }
+
+    /// Rings at most so many alarms.
+    pub(crate) fn ring(&self, now: Moment, most: usize, state: &mut State) {
+        let mut books = Books::of(state);
+        let round = books.head.length;
+        for _ in 0..most {
+            let Some((name, failure)) = self.engine.ring(now.time, round, state) else { break };
+            books.log(
+                now,
+                Event::Alarm(name),
+                failure.map_or(Outcome::Output(Bytes::new()), Outcome::Failure),
+                state,
+            );
+        }
+    }
+
+    fn report(now: Moment, relay: u32, archived: u64, state: &mut State) {
+        let mut seats = books::seats(state);
+        let Some(seat) = seats.all.iter_mut().find(|seat| seat.relay == relay) else { return };
+        (seat.has_arrived, seat.archived, seat.heard_ms) = (true, archived, now.ms());
+        books::write_seats(&seats, state);
+        // At least f + 1 correct members have the entries up to there.
+        let mut archived: Vec<_> = seats.counted().iter().map(|seat| seat.archived).collect();
+        archived.sort_unstable_by(|one, other| other.cmp(one));
+        Books::of(state).trim(archived[seats.quorum() - 1], state);
+        outcomes::forget(now.ms() / 1000, books::REMOVALS_MAX, state);
+        if seats.all[seats.counted().len()..].iter().all(|seat| seat.has_arrived) {
+            Self::grow(now, state);
+        }
+    }
+
+    /// Lets the members on new seats count, if there are some.
+    pub(crate) fn grow(now: Moment, state: &mut State) {
+        let mut seats = books::seats(state);
+        if seats.counted().len() < seats.all.len() {
+            seats.count_all();
+            books::write_seats(&seats, state);
+            Books::of(state).log(now, Event::Growth, Outcome::Output(Bytes::new()), state);
+        }
+    }
+
+    /// Executes an operation. `verify` reads a call and checks its signature.
+    pub(crate) fn operate(
+        &self,
+        context: &Context,
+        operation: &[u8],
+        verify: impl FnOnce(Bytes) -> Option<Call>,
+        state: &mut State,
+    ) -> Bytes {
+        let (now, operation) =
+            (Moment { time: context.time, version: context.version }, Bytes::copy_from_slice(operation));
+        match Duty::from_bytes(operation.clone()) {
+            Some(Duty::Report(archived)) => Self::report(now, context.client.0, archived, state),
+            Some(Duty::Ring) => self.ring(now, ALARMS_MAX, state),
+            None => return self.call(now, Some(context.client.0), verify(operation), state),
+        }
+        Bytes::new()
+    }
+
+    /// The entries that are still in a state, from an index on.
+    pub fn entries(state: &State, from: u64) -> impl Iterator<Item = Entry> {
+        books::entries(state, from).filter_map(Entry::from_bytes)
+    }
+}
+
+impl Service for Rules {
+    fn versions(&self) -> RangeInclusive<u32> {
+        0..=u32::try_from(ENGINES.len() - 1).expect("there are few versions")
+    }
+
+    fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
+        self.operate(context, operation, |signed| Call::verify(signed, self.file.fingerprint()).ok(), state)
+    }
+
+    fn permits(&self, _: &Context, current: &Configuration, next: &Configuration, state: &State) -> bool {
+        books::seats(state).permit(current, next)
+    }
+}

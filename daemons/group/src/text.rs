@@ -1,0 +1,118 @@
+//! Bytes, digests and times as text, and small files with JSON.
+
+use crate::Error;
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use quorate_formats::{hex, text::utf8};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
+use sha2::{Digest as _, Sha256};
+use std::{
+    fs::File,
+    io::{Read, Write},
+    path::Path,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+/// The largest key, card, group file or directory that is read.
+pub(crate) const FILE_BYTES_MAX: usize = 32 << 20;
+
+pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
+    Sha256::digest(bytes).into()
+}
+
+pub(crate) fn base64(bytes: &[u8]) -> String {
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+/// Decodes base64url without padding. Any bytes have only one such text.
+pub(crate) fn from_base64(text: impl AsRef<[u8]>) -> Option<Bytes> {
+    URL_SAFE_NO_PAD.decode(text).ok().map(Bytes::from)
+}
+
+/// The system's time in milliseconds since the Unix epoch. The group's time follows its members' clocks.
+pub(crate) fn now_ms() -> u64 {
+    u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
+        .unwrap_or(u64::MAX)
+}
+
+/// A time as in RFC 3339, whose years end with 9999.
+pub(crate) fn date(ms: u64) -> String {
+    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms.min(253_402_300_799_999)))
+        .to_string()
+}
+
+/// The bytes as a text if they are UTF-8, and otherwise in hexadecimal.
+pub(crate) fn text_or_hex(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(hex::encode(bytes))),
+    }
+}
+
+/// Bytes in JSON.
+pub(crate) mod as_base64 {
+    use super::{Bytes, Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(bytes: &Bytes, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&super::base64(bytes))
+    }
+
+    pub(crate) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Bytes, D::Error> {
+        super::from_base64(String::deserialize(from)?)
+            .ok_or_else(|| serde::de::Error::custom("expected base64url"))
+    }
+}
+
+/// A digest in JSON.
+pub(crate) mod as_hex {
+    use super::{Deserialize, Deserializer, Serializer, hex};
+
+    pub(crate) fn serialize<S: Serializer>(digest: &[u8; 32], to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&hex::encode(digest))
+    }
+
+    pub(crate) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<[u8; 32], D::Error> {
+        super::digest(&String::deserialize(from)?)
+            .ok_or_else(|| serde::de::Error::custom("expected a SHA-256"))
+    }
+}
+
+/// Reads a digest in lower-case hexadecimal.
+pub(crate) fn digest(text: &str) -> Option<[u8; 32]> {
+    hex::decode(text).filter(|bytes| hex::encode(bytes) == text)?.try_into().ok()
+}
+
+/// A file's text in UTF-8, however an editor has saved it.
+pub(crate) fn read_text(path: &Path) -> Result<Vec<u8>, Error> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes))
+        .map_err(Error::at(path))?;
+    Ok(utf8(&bytes).into_owned())
+}
+
+/// Reads a file with JSON. `what` says what it has to be, and where that comes from.
+pub(crate) fn read_json<T: DeserializeOwned>(path: &Path, what: &str) -> Result<T, Error> {
+    let text = read_text(path)?;
+    serde_json::from_slice(&text).map_err(|error| {
+        let why = if text.trim_ascii().is_empty() { "it is empty".to_owned() } else { error.to_string() };
+        Error::Invalid(format!("{} is not {what}: {why}", path.display()))
+    })
+}
+
+pub(crate) fn pretty(value: &impl Serialize) -> String {
+    serde_json::to_string_pretty(value).expect("plain data serialises") + "\n"
+}
+
+/// Writes a whole file durably, readable only by its owner. It replaces another one only if `replaces`.
+pub(crate) fn write_file(path: &Path, bytes: &[u8], replaces: bool) -> Result<(), Error> {
+    let folder = path.with_file_name(".");
+    let write = || {
+        let mut draft = tempfile::NamedTempFile::new_in(&folder)?;
+        draft.write_all(bytes)?;
+        draft.as_file().sync_all()?;
+        if replaces { draft.persist(path) } else { draft.persist_noclobber(path) }?;
+        File::open(&folder)?.sync_all()
+    };
+    write().map_err(Error::at(path))
+}
