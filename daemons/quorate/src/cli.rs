@@ -19,11 +19,13 @@ mod failure;
 mod faults;
 mod functions;
 mod generate;
+mod group;
 mod help;
 mod inject;
 mod input;
 mod keys;
 mod logs;
+mod member;
 mod new;
 mod options;
 mod output;
@@ -65,7 +67,7 @@ Exit codes:
   0  success
   1  a call, build or test has failed, or a receipt or proof is invalid; standard error says why
   2  invalid arguments or configuration
-  3  no platform is reachable
+  3  no platform or member is reachable
   4  timed out or interrupted
 
 Results go to standard output, everything else to standard error. With --json, both are JSON.";
@@ -117,6 +119,12 @@ enum Command {
     Verify(verify::Verify),
     /// Compares two receipts, and names replicas that signed contradictory histories.
     Audit(audit::AuditCommand),
+    /// Creates, calls, changes and audits a function that has several owners.
+    #[command(subcommand, after_help = group::AFTER_HELP)]
+    Group(group::Group),
+    /// Sets up and runs one owner's member of a group.
+    #[command(subcommand, after_help = group::AFTER_HELP)]
+    Member(member::Member),
     /// Creates and shows the replicas' signing keys.
     #[command(subcommand)]
     Keys(keys::Keys),
@@ -240,6 +248,9 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Man(man) => man.run(Cli::command()),
         Command::Verify(verify) => verify.run(&global),
         Command::Audit(audit) => audit.run(&global),
+        Command::Group(group @ group::Group::Try(_)) => serve(group.run(&global)),
+        Command::Group(group) => wait_for(group.run(&global)),
+        Command::Member(member) => wait_for(member.run(&global)),
         Command::Keys(keys) => wait_for(keys.run(&global)),
         Command::Tokens(tokens) => tokens.run(&global),
         Command::Tls(tls) => tls.run(&global),

@@ -40,6 +40,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("engines", &["aws", "clock", "queue", "records", "sqlite", "store"]),
     ("formats", &["backup", "environment", "function", "hex", "text"]),
     ("gateway", &["api", "client", "monitor"]),
+    ("group", &[]),
     ("pods", &["replica", "worker"]),
     ("process", &["retry", "shutdown", "telemetry"]),
     ("records", &["deployed", "fault", "function_log", "progress", "receipt", "scaling", "set"]),

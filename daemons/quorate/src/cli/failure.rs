@@ -13,6 +13,7 @@ use quorate_config::{
 use quorate_dag::ExpressionError;
 use quorate_formats::environment::EnvironmentError;
 use quorate_gateway::{api::Problem, client::ClientError};
+use quorate_group::Error as GroupError;
 use quorate_records::{
     deployed::NotSwitched,
     fault::FaultProofError,
@@ -148,6 +149,13 @@ pub(crate) enum Failure {
     NothingToSet,
     #[error("{0}")]
     Request(String),
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    #[error(
+        "{error}. The call may have been executed, or may still be for five minutes; to find out without a second one, repeat \
+         the command with --signed {}", path.display()
+    )]
+    Undecided { error: GroupError, path: PathBuf },
     #[error("interrupted")]
     Interrupted,
     #[error("can't start: {0}")]
@@ -232,7 +240,11 @@ impl Failure {
             | Self::NotBuilt { .. }
             | Self::NothingToSet
             | Self::Request(_) => Exit::Usage,
-            Self::Stopped { .. } | Self::Incomplete { .. } => Exit::Unavailable,
+            Self::Group(GroupError::Unproven(_) | GroupError::Expired { .. }) => Exit::Expression,
+            Self::Group(GroupError::File { .. } | GroupError::Invalid(_)) => Exit::Usage,
+            Self::Group(GroupError::TimedOut { .. } | GroupError::Untimely { .. })
+            | Self::Undecided { .. } => Exit::TimedOut,
+            Self::Group(_) | Self::Stopped { .. } | Self::Incomplete { .. } => Exit::Unavailable,
             Self::NotSwitched(_)
             | Self::LargeFile { .. }
             | Self::NotStopped { .. }
@@ -304,6 +316,9 @@ impl Failure {
                 "unproven-receipt"
             }
             Self::Fault(_) => "unproven-fault",
+            Self::Group(GroupError::Unproven(_)) => "unproven",
+            Self::Group(GroupError::Expired { .. }) => "expired",
+            Self::Group(GroupError::Untimely { .. }) | Self::Undecided { .. } => "outcome-unknown",
             Self::LargeFile { error, .. } => error.as_str(),
             Self::NotSwitched(_) => "not-deployable",
             Self::NotBuilt { .. } => "not-webassembly",
@@ -326,6 +341,9 @@ impl Failure {
             }
             if let Self::Expression { log: Some(log), .. } = self {
                 error["log"] = serde_json::json!(log);
+            }
+            if let Self::Undecided { path, .. } = self {
+                error["signed"] = serde_json::json!(path.to_string_lossy());
             }
             eprintln!("{error}");
             return;

@@ -14,6 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Deploy it", &["deploy", "set", "functions", "logs", "state"]),
     ("Compute expressions", &["eval", "plan"]),
     ("Prove results", &["verify", "audit", "keys"]),
+    ("Share it with other owners", &["group", "member"]),
     ("Run a platform", &["up", "status", "top", "faults", "inject", "scale", "simulate", "backup", "dlq"]),
     ("Set it up", &["config", "tokens", "tls", "completions", "man"]),
     (

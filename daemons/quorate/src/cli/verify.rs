@@ -19,6 +19,7 @@ Examples:
   quorate keys show --json > keys.json         once, from a machine that you trust
   quorate verify r.json --keys keys.json
   quorate verify r.json --module price.wasm    that this code ran
+  quorate verify r.json --group registry.group           written by `quorate group call --receipt`
   quorate verify --fault proof.json --keys keys.json     written by `quorate faults --proof ID`
 
 Without --keys the command uses the keys inside the file. This shows that the file is consistent,
@@ -39,6 +40,9 @@ pub(crate) struct Verify {
     /// The replicas' public keys, as `quorate keys show --json` prints them.
     #[arg(long, value_name = "FILE")]
     keys: Option<PathBuf>,
+    /// Verifies a receipt of `quorate group call` against this group file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["fault", "keys"])]
+    group: Option<PathBuf>,
     /// Checks also that this WebAssembly module is one of the functions that were called.
     #[arg(long, value_name = "FILE", conflicts_with = "fault")]
     module: Option<PathBuf>,
@@ -54,7 +58,20 @@ impl Verify {
             return fault(&FaultProof::from_json(&read(path)?)?, keys.as_ref(), global);
         }
         let Some(path) = &self.receipt else { unreachable!("one of the two is required") };
-        let verified = ExpressionReceipt::from_json(&read(path)?)?.verify(keys.as_ref())?;
+        if let Some(group) = &self.group {
+            return super::group::verify((path, group), self.module.as_deref(), self.refusal, global);
+        }
+        let json = read(path)?;
+        let receipt = ExpressionReceipt::from_json(&json).map_err(|error| {
+            match serde_json::from_slice::<quorate_group::ReceiptFile>(&json) {
+                Ok(_) => {
+                    Failure::Request("this is a group's receipt; name the group file with --group".into())
+                }
+                Err(_) => error.into(),
+            }
+        });
+        drop(json);
+        let verified = receipt?.verify(keys.as_ref())?;
         if verified.refusal.is_some() != self.refusal {
             return Err(Failure::OtherEnding { refusal: verified.refusal });
         }

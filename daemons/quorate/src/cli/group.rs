@@ -1,0 +1,186 @@
+//! `quorate group`: one function with several owners, as its users and its parties see it.
+
+mod approve;
+mod call;
+mod history;
+mod status;
+mod trial;
+
+pub(super) use call::verify;
+
+use super::{
+    failure::Failure,
+    input::{read_module, size, time},
+    options::GlobalOptions,
+    output::{print, print_json},
+};
+use clap::{Args, Subcommand};
+use quorate_formats::hex;
+use quorate_group::{Card, Client, Error, GroupFile, Key, Limits};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+pub(super) const AFTER_HELP: &str = "\
+A group is one module with state, run by 4, 7 or more parties that need not trust one another.
+
+  quorate group try registry.wasm              four members on this machine, to begin with
+
+Each party, on its own machine:
+  quorate group key acme                       acme.key, for votes, and acme.pub
+  quorate member init acme --address acme.example:7500 --voter acme.pub > acme.card
+Anybody, with all cards:
+  quorate group create registry.wasm *.card > registry.group
+Each party:
+  quorate member run registry.group
+A user:
+  quorate group key ada
+  quorate group call registry.group claim example.org --key ada.key";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Group {
+    /// Runs a module in a group of four members on this machine, until Ctrl-C.
+    Try(trial::Try),
+    /// Makes a key for a user, or for a party's votes, and prints its thumbprint.
+    Key(NewKey),
+    /// Prints the file of a new group, from a module and the parties' cards.
+    Create(Create),
+    /// Signs a call, checks the members' answer, and prints the output.
+    Call(call::Call),
+    /// Shows the members, the open proposals, and the evidence against members.
+    Status(status::Status),
+    /// Votes for another module or other members. 2f + 1 equal votes make the change.
+    Approve(approve::Approve),
+    /// Prints the history as checked lines of JSON.
+    Log(history::Log),
+    /// Checks the whole history, and executes it again.
+    Audit(history::Audit),
+}
+
+impl Group {
+    pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        match self {
+            Self::Try(trial) => trial.run(global).await,
+            Self::Key(key) => key.run(global),
+            Self::Create(create) => create.run(),
+            Self::Call(call) => call.run(global).await,
+            Self::Status(status) => status.run(global).await,
+            Self::Approve(approve) => approve.run(global).await,
+            Self::Log(log) => log.run().await,
+            Self::Audit(audit) => audit.run(global).await,
+        }
+    }
+}
+
+/// The group that a command is about.
+#[derive(Args, Debug)]
+struct Target {
+    /// The group file. What the command learns about the members is kept beside it, in a file that ends with .seen.
+    group: PathBuf,
+    /// Gives up after this time, such as 250ms, 10s or 5m.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time, help_heading = "Group")]
+    timeout: Duration,
+    /// Also asks this address who the members are, in case none of the known ones is left.
+    #[arg(long, value_name = "HOST:PORT", help_heading = "Group")]
+    via: Option<String>,
+}
+
+impl Target {
+    fn client(&self) -> Result<Client, Failure> {
+        Ok(Client::open(&self.group)?.timeout(self.timeout).via(self.via.clone()))
+    }
+}
+
+/// The limits of each call.
+#[derive(Args, Debug)]
+struct LimitOptions {
+    /// Fuel for each call; most instructions take one unit. A new group has 100000000.
+    #[arg(long, value_name = "UNITS")]
+    fuel: Option<u32>,
+    /// Memory for each call, such as 128Mi. A new group has 64Mi.
+    #[arg(long, value_name = "BYTES", value_parser = size)]
+    memory: Option<u32>,
+}
+
+impl LimitOptions {
+    fn over(&self, base: Limits) -> Limits {
+        Limits { fuel: self.fuel.unwrap_or(base.fuel), memory: self.memory.unwrap_or(base.memory) }
+    }
+}
+
+fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<(), Failure> {
+    std::fs::write(path, text).map_err(|source| Failure::Write { path: path.to_owned(), source })
+}
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = "A function sees the thumbprint as its caller. Keys from `openssl genpkey`, for Ed25519 or P-256, work, too."
+)]
+pub(crate) struct NewKey {
+    /// The files are NAME.key, which is secret, and NAME.pub. A key that exists is kept.
+    name: PathBuf,
+}
+
+impl NewKey {
+    fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        let is_file = self.name.extension().is_some_and(|extension| extension == "key");
+        let name = if is_file { self.name.with_extension("") } else { self.name };
+        let (private, public) = (name.with_added_extension("key"), name.with_added_extension("pub"));
+        if private.exists() {
+            eprintln!("{} exists, and is kept", private.display());
+        } else if public.exists() {
+            let (private, public) = (private.display(), public.display());
+            return Err(
+                Error::Invalid(format!("{public} exists without {private}; choose another name")).into()
+            );
+        } else {
+            Key::generate().write(&private)?;
+            eprintln!("wrote {}, which is secret, and {}", private.display(), public.display());
+        }
+        let key = Key::read(&private)?.public();
+        write(&public, key.to_json() + "\n")?;
+        if global.json {
+            return print_json(&serde_json::json!({ "thumbprint": key.thumbprint(), "jwk": key }));
+        }
+        print(&key.thumbprint())
+    }
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate group create registry.wasm *.card > registry.group
+  quorate state registry --json > names.jsonl        from a platform
+  quorate group create registry.wasm *.card --state names.jsonl > registry.group
+
+Give each party the group file, with the module and the state beside it. The same module, state,
+limits and cards give the same fingerprint, so each party can also run this command itself.")]
+pub(crate) struct Create {
+    /// The WebAssembly module.
+    module: PathBuf,
+    /// The cards of 4, 7, 10 or more parties, which `quorate member init` has printed.
+    #[arg(required = true)]
+    cards: Vec<PathBuf>,
+    /// Begins with the state in this file, which `quorate state --json` or `quorate group audit --export` has written.
+    #[arg(long, value_name = "FILE")]
+    state: Option<PathBuf>,
+    #[command(flatten)]
+    limits: LimitOptions,
+}
+
+impl Create {
+    fn run(self) -> Result<(), Failure> {
+        let cards = self.cards.iter().map(|path| Card::read(path)).collect::<Result<_, _>>()?;
+        let (module, limits) = (read_module(&self.module)?, self.limits.over(Limits::default()));
+        let file = GroupFile::create((&self.module, &module), self.state.as_deref(), limits, cards)?;
+        eprintln!("{}", described(&file));
+        print(&file.to_json())
+    }
+}
+
+/// What people compare before they trust a group file.
+pub(super) fn described(file: &GroupFile) -> String {
+    let names: Vec<_> = file.cards().iter().map(|card| &*card.name).collect();
+    format!("fingerprint  {}\nfounders     {}", hex::encode(file.fingerprint()), names.join(", "))
+}

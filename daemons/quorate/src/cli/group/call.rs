@@ -1,0 +1,200 @@
+//! `quorate group call`, and `quorate verify --group` for its receipt.
+
+use super::{Target, write};
+use crate::cli::{
+    eval::check_writable,
+    failure::Failure,
+    input::{read_at_most, read_module},
+    options::GlobalOptions,
+    output::{print, print_bytes, print_json},
+    platform::progress,
+};
+use bytes::Bytes;
+use clap::Args;
+use quorate_formats::{hex, text::utf8};
+use quorate_group::{Client, Error, GroupFile, INPUT_BYTES_MAX, Key, Receipt, Request};
+use quorate_records::deployed::sha256;
+use std::{
+    io::{IsTerminal, Read, stdin},
+    path::{Path, PathBuf},
+};
+
+const AFTER_HELP: &str = "\
+Examples:
+  quorate group call registry.group claim example.org --key ada.key
+  quorate group call registry.group owner example.org --read
+  quorate group call registry.group claim example.com --key ada.key --receipt r.json
+  quorate verify r.json --group registry.group
+
+The command prints only what 2f + 1 members have signed, and sends the same call to the next member
+if one is silent or lies. To repeat a call safely after a time-out or a crash, use --signed.";
+
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Call {
+    #[command(flatten)]
+    target: Target,
+    /// The function, such as claim.
+    function: String,
+    /// Its input, or its operands. Without any, the input is standard input, unless that is a terminal.
+    #[arg(allow_negative_numbers = true)]
+    input: Vec<String>,
+    /// Signs with this key, which `quorate group key` has made.
+    #[arg(long, value_name = "FILE", required_unless_present = "read")]
+    key: Option<PathBuf>,
+    /// Only reads: the call fails if it would change the state, is not logged, and needs no key.
+    #[arg(long)]
+    read: bool,
+    /// Writes a receipt of the members' signatures, also for a refusal.
+    #[arg(long, value_name = "FILE")]
+    receipt: Option<PathBuf>,
+    /// Lets only this WebAssembly module execute the call.
+    #[arg(long, value_name = "FILE")]
+    module: Option<PathBuf>,
+    /// Keeps the signed call in this file. If the file exists, that call is sent again, and is still executed only once.
+    #[arg(long, value_name = "FILE", conflicts_with = "read")]
+    signed: Option<PathBuf>,
+}
+
+impl Call {
+    pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        self.receipt.iter().try_for_each(|path| check_writable(path))?;
+        let client = self.target.client()?;
+        let key = self.key.as_deref().map_or_else(|| Ok(Key::generate()), Key::read)?;
+        let mut request = Request::new(&self.function, self.input()?);
+        request.is_read = self.read;
+        if let Some(path) = &self.module {
+            request.module =
+                hex::decode(&sha256(&read_module(path)?)).and_then(|digest| digest.try_into().ok());
+        }
+        let receipt = {
+            let _progress = progress("calling");
+            match &self.signed {
+                _ if self.read => client.request(&key, request).await?,
+                Some(path) => client.send(&kept(path, &client, &key, request)?).await?,
+                None => send_once(&client, &key, request).await?,
+            }
+        };
+        self.receipt.iter().try_for_each(|path| write(path, receipt.to_json()))?;
+        let output = receipt.output().map_err(refusal)?;
+        if global.json { print_json(&receipt.file()) } else { print_bytes(output) }
+    }
+
+    fn input(&self) -> Result<Bytes, Failure> {
+        let mut input = self.input.join(" ").into_bytes();
+        if self.input.is_empty() && !stdin().is_terminal() {
+            // One byte more than the limit is enough to refuse it.
+            stdin()
+                .lock()
+                .take(u64::from(INPUT_BYTES_MAX) + 1)
+                .read_to_end(&mut input)
+                .map_err(Failure::Input)?;
+        }
+        Ok(input.into())
+    }
+}
+
+/// The call in a file, which is signed now if the file is missing or empty.
+fn kept(path: &Path, client: &Client, key: &Key, request: Request) -> Result<quorate_group::Call, Failure> {
+    if path.metadata().is_ok_and(|about| about.len() > 0) {
+        let text = read_at_most(path, 2 * u64::from(INPUT_BYTES_MAX))?;
+        let call = quorate_group::Call::verify(
+            utf8(&text).trim_ascii().to_vec().into(),
+            client.file().fingerprint(),
+        );
+        let other =
+            || Error::Invalid(format!("{} has another call; name a new file for this one", path.display()));
+        return Ok(call
+            .ok()
+            .filter(|call| call.request == request && call.key == key.public())
+            .ok_or_else(other)?);
+    }
+    let call = client.sign(key, request)?;
+    write(path, &call.signed)?;
+    let synced = std::fs::File::open(path).and_then(|file| file.sync_all());
+    synced.map(|()| call).map_err(|source| Failure::Write { path: path.to_owned(), source })
+}
+
+/// Sends a new call. If its outcome stays open, says how to send the same one again.
+async fn send_once(client: &Client, key: &Key, request: Request) -> Result<Receipt, Failure> {
+    let mut call = client.sign(key, request.clone())?;
+    let mut outcome = client.send(&call).await;
+    // This machine's clock is behind, and the client knows the group's now.
+    if matches!(outcome, Err(Error::Expired { .. })) {
+        call = client.sign(key, request)?;
+        outcome = client.send(&call).await;
+    }
+    match outcome {
+        Err(error @ Error::TimedOut { .. }) => {
+            let file =
+                tempfile::Builder::new().prefix("quorate-").suffix(".call").disable_cleanup(true).tempfile();
+            let path = file.map_err(Failure::Runtime)?.path().to_owned();
+            write(&path, &call.signed)?;
+            Err(Failure::Undecided { error, path })
+        }
+        outcome => Ok(outcome?),
+    }
+}
+
+fn refusal(failure: &quorate_group::Failure) -> Failure {
+    let detail = match &*failure.kind {
+        _ if !failure.message.is_empty() => &failure.message,
+        "unknown-function" => "the module has no such function",
+        "wrong-operands" => "the function takes other operands",
+        "out-of-fuel" => "the function has used up its fuel",
+        "out-of-memory" => "the function needs more memory than the group gives it",
+        "output-too-large" => "the output is over a group's limit",
+        "not-a-read" => "the call would change the state, so it needs --key in place of --read",
+        "other-module" => "the group runs another module than --module names",
+        _ => "the call has failed, and changed nothing",
+    };
+    let (kind, detail) = (failure.kind.clone(), quorate_config::excerpt::tame(detail).into_owned());
+    Failure::Expression { kind, detail, span: None, text: String::new(), log: None }
+}
+
+/// Verifies a receipt of a group: of a refusal if `is_refusal`, and otherwise of a result.
+pub(in crate::cli) fn verify(
+    (path, group): (&Path, &Path),
+    module: Option<&Path>,
+    is_refusal: bool,
+    global: &GlobalOptions,
+) -> Result<(), Failure> {
+    let file = GroupFile::read(group)?;
+    let receipt = Receipt::read(path, &file)?;
+    if receipt.output().is_err() != is_refusal {
+        return Err(Failure::OtherEnding {
+            refusal: receipt.output().err().map(|failure| refusal(failure).to_string()),
+        });
+    }
+    let (verdict, call) = (receipt.verdict(), receipt.call());
+    if let Some(sha256) = module.map(read_module).transpose()?.map(|module| sha256(&module))
+        && sha256 != hex::encode(&verdict.module)
+    {
+        return Err(Failure::OtherModule { sha256 });
+    }
+    if global.json {
+        return print_json(&receipt.file());
+    }
+    // Users' text stays on its line, so that it can't pose as another one.
+    let shown = |bytes: &[u8]| match str::from_utf8(bytes) {
+        Ok(text) if text.len() <= 200 => text.replace('\n', "\\n"),
+        _ => format!("{} bytes, which --json shows", bytes.len()),
+    };
+    let outcome = match receipt.output() {
+        Ok(output) => format!("output    {}", shown(output)),
+        Err(failure) => format!("refusal   {}", shown(refusal(failure).to_string().as_bytes())),
+    };
+    let place = if call.request.is_read { "a read after entry" } else { "entry" };
+    print(&format!(
+        "valid: {} members have signed it\ngroup     {}\ncaller    {}\nfunction  {}\ninput     {}\n{outcome}\nmodule    {}\n\
+         time      {}\nlog       {place} {}",
+        receipt.proof().signatures.len(),
+        hex::encode(file.fingerprint()),
+        call.key.thumbprint(),
+        shown(call.request.function.as_bytes()),
+        shown(&call.request.input),
+        hex::encode(&verdict.module),
+        verdict.date(),
+        verdict.head.length.saturating_sub(1),
+    ))
+}

@@ -1,0 +1,197 @@
+//! `quorate group status`: what the group has signed about itself, and what each member says.
+
+use super::Target;
+use crate::cli::{
+    failure::Failure,
+    options::GlobalOptions,
+    output::{print, print_json},
+    platform::progress,
+    table::table,
+};
+use clap::Args;
+use futures::future::join_all;
+use quorate_formats::hex;
+use quorate_group::{Card, Change, Client, Lie, Limits, Report, Seat};
+use serde::Serialize;
+use std::{fmt::Write, time::Duration};
+
+const AFTER_HELP: &str = "\
+The module, the members, the proposals and the lies are proven. A member's state and its suspicions
+are what it says itself. Without a quorum, the command shows only those, and fails.";
+
+/// A group that is slower than this has a problem, which people have come to look at.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Status {
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Serialize)]
+struct Shown {
+    fingerprint: String,
+    #[serde(flatten)]
+    agreed: Option<Agreed>,
+    members: Vec<Member>,
+    lies: Vec<Lie>,
+}
+
+#[derive(Serialize)]
+struct Agreed {
+    time: String,
+    module: String,
+    limits: Limits,
+    state_entries: u64,
+    state_bytes: u64,
+    log_length: u64,
+    changes: u64,
+    votes_needed: usize,
+    proposals: Vec<Proposal>,
+}
+
+#[derive(Serialize)]
+struct Proposal {
+    id: String,
+    change: Change,
+    voters: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Member {
+    name: String,
+    address: String,
+    voter: String,
+    /// Whether it is a founder, or has reported that it has the state.
+    arrived: Option<bool>,
+    archived: Option<u64>,
+    report: Option<Report>,
+    unreachable: Option<String>,
+}
+
+impl Status {
+    pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        let client = self.target.client()?.timeout(self.target.timeout.min(PATIENCE));
+        let asking = progress("asking the members");
+        let (status, ()) = tokio::join!(client.status(), client.refresh());
+        let directory = client.directory();
+        let known = || directory.members().map(|(_, card)| card);
+        let latest = |seat: &Seat| {
+            known().find(|card| card.replica == seat.card.replica).unwrap_or(&seat.card).clone()
+        };
+        let members: Vec<_> = match &status {
+            Ok((status, _)) => status.seats.all.iter().map(|seat| (latest(seat), Some(seat))).collect(),
+            Err(_) => known().map(|card| (card.clone(), None)).collect(),
+        };
+        let members = join_all(members.iter().map(|(card, seat)| member(&client, card, *seat))).await;
+        drop(asking);
+        let agreed = status.as_ref().ok().map(|(status, receipt)| Agreed {
+            time: receipt.verdict().date(),
+            module: hex::encode(&status.module),
+            limits: status.limits,
+            state_entries: status.entries,
+            state_bytes: status.bytes,
+            log_length: receipt.verdict().head.length,
+            changes: status.seats.changes,
+            votes_needed: status.seats.quorum(),
+            proposals: proposals(&status.seats.all),
+        });
+        let (fingerprint, lies) =
+            (hex::encode(client.file().fingerprint()), directory.lies().cloned().collect());
+        let shown = Shown { fingerprint, agreed, members, lies };
+        if global.json { print_json(&shown) } else { print(&shown.text()) }?;
+        Ok(status.map(drop)?)
+    }
+}
+
+async fn member(client: &Client, card: &Card, seat: Option<&Seat>) -> Member {
+    let report = client.report(card).await;
+    // The seat has the name and the voter that the parties have voted for.
+    let seated = seat.map_or(card, |seat| &seat.card);
+    Member {
+        name: seated.name.clone(),
+        address: card.address.clone(),
+        voter: seated.voter.thumbprint(),
+        arrived: seat.map(|seat| seat.has_arrived),
+        archived: seat.map(|seat| seat.archived),
+        unreachable: report.as_ref().err().cloned(),
+        report: report.ok(),
+    }
+}
+
+fn proposals(seats: &[Seat]) -> Vec<Proposal> {
+    let mut proposals = Vec::<Proposal>::new();
+    for (name, change) in seats.iter().filter_map(|seat| Some((seat.card.name.clone(), seat.vote.as_ref()?)))
+    {
+        match proposals.iter_mut().find(|proposal| proposal.change == *change) {
+            Some(proposal) => proposal.voters.push(name),
+            None => proposals.push(Proposal { id: change.id(), change: change.clone(), voters: vec![name] }),
+        }
+    }
+    proposals
+}
+
+/// A member's own words, of which it could otherwise make lines that look like the command's.
+fn claimed(text: &str) -> String {
+    text.chars().filter(|letter| matches!(letter, ' '..='~')).take(60).collect()
+}
+
+impl Shown {
+    fn text(&self) -> String {
+        let mut text = format!("group    {}\n", self.fingerprint);
+        if let Some(Agreed { module, state_entries, state_bytes, log_length, changes, .. }) = &self.agreed {
+            let _ = write!(
+                text,
+                "module   {module}\nstate    entries: {state_entries}, bytes: {state_bytes}\n\
+                 log      entries: {log_length}, changes by vote: {changes}\n"
+            );
+        }
+        let rows: Vec<_> = self.members.iter().map(Member::row).collect();
+        let _ = write!(
+            text,
+            "\n{}",
+            table(["MEMBER", "ADDRESS", "STATE", "ARCHIVED", "VERSION", "VOTER"], &rows)
+        );
+        if let Some(Agreed { proposals, votes_needed, .. }) = &self.agreed {
+            for Proposal { id, change, voters } in proposals {
+                let (votes, voters) = (voters.len(), voters.join(", "));
+                let _ =
+                    writeln!(text, "\nproposal {id}: {change}\n  {votes} of {votes_needed} votes: {voters}");
+            }
+        }
+        let proven = self
+            .lies
+            .iter()
+            .map(|lie| format!("proven: {} has lied ({}); --json has the proof", lie.member, lie.kind));
+        let suspected = self.members.iter().flat_map(|member| {
+            let suspects = member.report.iter().flat_map(|report| report.suspects.iter().take(16));
+            suspects.map(|suspect| {
+                format!(
+                    "unproven: {} suspects {} ({})",
+                    member.name,
+                    claimed(&suspect.member),
+                    claimed(&suspect.kind)
+                )
+            })
+        });
+        let evidence: Vec<_> = proven.chain(suspected).collect();
+        if !evidence.is_empty() {
+            let _ = writeln!(text, "\n{}", evidence.join("\n"));
+        }
+        text
+    }
+}
+
+impl Member {
+    fn row(&self) -> [String; 6] {
+        let state = match &self.report {
+            _ if self.arrived == Some(false) => "joining".into(),
+            None => "unreachable".into(),
+            Some(report) => claimed(&report.condition) + if report.is_primary { ", primary" } else { "" },
+        };
+        let archived = self.archived.map_or("-".into(), |entries| entries.to_string());
+        let version = self.report.as_ref().map_or("-".into(), |report| claimed(&report.version));
+        [self.name.clone(), self.address.clone(), state, archived, version, self.voter.clone()]
+    }
+}
