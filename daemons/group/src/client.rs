@@ -354,9 +354,15 @@ impl Client {
         if status.has(&change) {
             return Ok(None);
         }
-        status.seats.of_voter(&key.public()).ok_or_else(|| no_voter(key.public().thumbprint()))?;
-        let proposal = Proposal { changes: status.seats.changes, change, module };
-        status.seats.check(&proposal).map_err(|failure| Error::Invalid(failure.message))?;
+        let voter =
+            status.seats.of_voter(&key.public()).ok_or_else(|| no_voter(key.public().thumbprint()))?;
+        let proposal = Proposal {
+            changes: status.seats.changes,
+            ballot: status.seats.all[voter].ballots,
+            change,
+            module,
+        };
+        status.seats.check(voter, &proposal).map_err(|failure| Error::Invalid(failure.message))?;
         let receipt = self.request(key, Request::new(APPROVE, proposal.to_bytes())).await;
         let why = match receipt.as_ref().map(Receipt::output) {
             Ok(Ok(tally)) => {
@@ -368,7 +374,8 @@ impl Client {
             }
             Ok(Err(failure)) => match &*failure.kind {
                 "outdated-vote" => {
-                    "another change has taken effect meanwhile; look at the status, and vote again".into()
+                    "a change, or another vote of this party, came first; look at the status, and vote again"
+                        .into()
                 }
                 "goes-back" => {
                     "the module would see entries that a later migration has written; --force allows that"

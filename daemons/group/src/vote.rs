@@ -60,6 +60,8 @@ encoded! {
     pub struct Proposal {
         /// The number of changes so far, so that the vote is void after the next one.
         pub changes: u64,
+        /// The number of its party's votes that have counted so far, so that a member can't withhold it until after a later one.
+        pub ballot: u64,
         /// What is to change.
         pub change: Change,
         /// The module, if that is to change.
@@ -87,6 +89,8 @@ encoded! {
         pub relay: u32,
         /// Its party's open vote.
         pub vote: Option<Change>,
+        /// The number of its party's votes that have counted.
+        pub ballots: u64,
         /// Whether it is a founder, or has reported that it has the state.
         pub has_arrived: bool,
         /// How many entries of the log it has archived, by its own report.
@@ -267,6 +271,7 @@ impl Seats {
             card,
             relay,
             vote: None,
+            ballots: 0,
             has_arrived: false,
             archived: 0,
             heard_ms: 0,
@@ -301,11 +306,17 @@ impl Seats {
         })
     }
 
-    /// Refuses a vote that can't count.
-    pub(crate) fn check(&self, Proposal { changes, change, module }: &Proposal) -> Result<(), Failure> {
+    /// Refuses a vote for the seat with this index that can't count.
+    pub(crate) fn check(
+        &self,
+        voter: usize,
+        Proposal { changes, ballot, change, module }: &Proposal,
+    ) -> Result<(), Failure> {
         let invalid = |why: String| Failure::new("invalid-vote", why);
         match change {
-            _ if *changes != self.changes => Err(Failure::new("outdated-vote", "")),
+            _ if (*changes, *ballot) != (self.changes, self.all[voter].ballots) => {
+                Err(Failure::new("outdated-vote", ""))
+            }
             Change::Module(code) if sha256(module) == code.sha256 => code.limits.check().map_err(invalid),
             Change::Members(members) if module.is_empty() => self.after(members).map(drop).map_err(invalid),
             Change::Withdrawal if module.is_empty() => Ok(()),

@@ -82,3 +82,23 @@ impl Rate {
             requests;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(address: &str) -> IpAddr {
+        stranger(address.parse().expect("an address"))
+    }
+
+    #[test]
+    fn a_stranger_that_hoards_leaves_half_for_the_others() {
+        let stock = Stock::new(100);
+        let hoard = |address| std::iter::from_fn(|| stock.take(of(address), 1)).collect::<Vec<_>>();
+        let first = hoard("2001:db8::1");
+        assert_eq!([first.len(), hoard("2001:db8::2").len(), hoard("2001:db8:0:1::1").len()], [50, 0, 25]);
+        drop(first);
+        assert_eq!(hoard("192.0.2.1").len(), 50);
+        assert_ne!(of("::ffff:192.0.2.1"), of("::ffff:192.0.2.2"));
+    }
+}

@@ -75,6 +75,10 @@ impl Service for Observed {
         self.rules().versions()
     }
 
+    fn migrate(&self, from: u32, to: u32, state: &mut State) {
+        self.rules().migrate(from, to, state);
+    }
+
     fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
         let verify = |signed: Bytes| {
             let checked = self.checked().get(&signed).cloned();

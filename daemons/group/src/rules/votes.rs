@@ -19,7 +19,7 @@ impl Rules {
         let invalid = |why: String| Failure::new("invalid-vote", why);
         let proposal = Proposal::from_bytes(call.request.input.clone());
         let proposal = proposal.ok_or_else(|| invalid("the vote is malformed".into()))?;
-        seats.check(&proposal)?;
+        seats.check(voter, &proposal)?;
         let Proposal { change, module, .. } = proposal;
         if let Change::Members(members) = &change
             && let Some(card) = members.add.iter().find(|card| books::was_seated(card, state))
@@ -29,6 +29,7 @@ impl Rules {
                 "a member has had the keys of {name} before; it needs a card from a new folder"
             )));
         }
+        seats.all[voter].ballots += 1;
         seats.all[voter].vote = Some(change.clone()).filter(|change| *change != Change::Withdrawal);
         let votes = seats.counted().iter().filter(|seat| seat.vote.as_ref() == Some(&change)).count();
         let needed = seats.quorum();

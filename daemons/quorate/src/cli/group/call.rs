@@ -140,7 +140,7 @@ fn refusal(failure: &quorate_group::Failure) -> Failure {
     let detail = match &*failure.kind {
         _ if !failure.message.is_empty() => &failure.message,
         "unknown-function" => "the module has no such function",
-        "wrong-operands" => "the function takes other operands",
+        "wrong-operands" | "inexact-operand" => "the function takes other operands",
         "out-of-fuel" => "the function has used up its fuel",
         "out-of-memory" => "the function needs more memory than the group gives it",
         "output-too-large" => "the output is over a group's limit",
