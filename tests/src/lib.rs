@@ -2,7 +2,7 @@
 //!
 //! [`Platform`] is a `quorate up` with its own data folder. [`Data`] is such a folder, with which other
 //! commands can be run. [`Load`] sends requests in a closed loop and checks every answer. When a [`Platform`]
-//! is stopped, the harness checks that none of its processes is left.
+//! is stopped, the harness checks that none of its processes is left. [`Parties`] is a group with several owners.
 //!
 //! Every wait has a deadline. The harness waits for events of the operating system or the platform where
 //! possible, and does not sleep.
@@ -19,6 +19,7 @@ mod http;
 pub mod kubernetes;
 pub mod ledger;
 mod load;
+mod parties;
 mod platform;
 pub mod process;
 mod random;
@@ -34,6 +35,7 @@ pub use http::{Answer, Http, NoAnswer};
 pub use hyper::Method;
 pub use ledger::Ledger;
 pub use load::{Load, Mix, Report};
+pub use parties::Parties;
 pub use platform::{Platform, Response, Status};
 pub use random::Random;
 

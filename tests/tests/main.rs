@@ -6,6 +6,7 @@ mod commands;
 mod environment;
 mod expressions;
 mod functions;
+mod group;
 mod house;
 mod http;
 mod lives;
