@@ -7,6 +7,7 @@
 pub mod dag_parse;
 pub mod dag_print;
 pub mod dag_run;
+pub mod group_call;
 pub mod pbft_decode;
 pub mod pbft_evidence;
 pub mod pbft_journal;
@@ -76,6 +77,7 @@ mod tests {
         dag_parse,
         dag_print,
         dag_run,
+        group_call,
         pbft_decode,
         pbft_evidence,
         pbft_journal,

@@ -1,12 +1,19 @@
-//! Requests over HTTP, with the clients on the same machine: expressions, and deposits on accounts that a function keeps.
+//! Requests over HTTP, with the clients on the same machine: expressions, and deposits and transfers on accounts that a function
+//! keeps.
 //!
 //!     cargo run --release -p quorate-benches --bin requests [-- --only NAME --turns N --seconds N]
 //!
-//! `benches/restate/run` starts Restate, which then takes turns with Quorate. The clients are those of `wrk`.
+//! `benches/restate/run` starts Restate, which then takes turns with Quorate. The clients are those of `wrk`, except
+//! for a group, whose clients sign each call and check each answer.
 
 use clap::Parser;
-use quorate_tests::{Platform, ledger::MODULE};
-use std::{fs, path::Path};
+use quorate_group::{Client, Key};
+use quorate_tests::{Parties, Platform, ledger::MODULE};
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, Instant},
+};
 use tokio::process::Command;
 
 /// The numbers of requests in flight.
@@ -19,6 +26,9 @@ const ACCOUNTS: usize = 64;
 const EXPRESSIONS: &str = "/v1/expressions?wait=45";
 const SUM: &str = r#"{"expression": "3+5"}"#;
 const THREE: &str = r#"{"expression": "((3+5)*(4/2))"}"#;
+
+/// The input of a transfer from one of the accounts.
+const TRANSFER: &str = "# shop 1";
 
 /// The configurations of Quorate. All of them sync what they acknowledge to disk.
 const REPLICATED: &str = "durability = \"disk\"\n";
@@ -44,13 +54,15 @@ struct Arguments {
 /// Who answers a request.
 enum Server {
     Quorate(&'static str),
+    /// Four members with different keys. The path is the name of the function.
+    Group,
     Restate,
 }
 
 /// A row of the table: a name, a server, and the path and body of its requests. `#` stands for an account.
 type Case = (&'static str, Server, &'static str, &'static str);
 
-const CASES: [Case; 8] = [
+const CASES: [Case; 10] = [
     ("3+5, four replicas", Server::Quorate(REPLICATED), EXPRESSIONS, SUM),
     ("3+5, without replicas", Server::Quorate(PLAIN), EXPRESSIONS, SUM),
     ("3+5, Restate", Server::Restate, "/Calculator/add", "[3, 5]"),
@@ -58,6 +70,13 @@ const CASES: [Case; 8] = [
     ("((3+5)*(4/2)), without replicas", Server::Quorate(PLAIN), EXPRESSIONS, THREE),
     ("((3+5)*(4/2)), Restate", Server::Restate, "/Calculator/example", "null"),
     ("deposit, four replicas", Server::Quorate(REPLICATED), "/v1/functions/account.deposit?wait=45", "# 1"),
+    (
+        "transfer, four replicas",
+        Server::Quorate(REPLICATED),
+        "/v1/functions/account.transfer?wait=45",
+        TRANSFER,
+    ),
+    ("transfer, signed and checked in a group", Server::Group, "transfer", TRANSFER),
     ("deposit, Restate", Server::Restate, "/Account/#/deposit", "1"),
 ];
 
@@ -68,7 +87,7 @@ struct Measured {
     p99_ms: f64,
 }
 
-#[tokio::main]
+#[tokio::main(flavor = "current_thread")]
 async fn main() {
     let arguments = Arguments::parse();
     println!("| request | in flight | per second | p50 ms | p99 ms | rate as a multiple of Restate's |");
@@ -91,6 +110,7 @@ async fn main() {
             turns.extend(match (server, &arguments.restate) {
                 (Server::Restate, Some(url)) => Some(measure(url).await),
                 (Server::Restate, None) => None,
+                (Server::Group, _) => Some(group(path, body, arguments.seconds).await),
                 (Server::Quorate(config), _) => {
                     let platform = Platform::up(config).await;
                     if body.contains('#') {
@@ -126,12 +146,49 @@ fn median(values: impl Iterator<Item = f64>, places: usize) -> String {
     values.get(values.len() / 2).map_or("–".into(), |median| format!("{median:.places$}"))
 }
 
+/// The inputs that open the accounts.
+fn accounts() -> impl Iterator<Item = String> {
+    (0..ACCOUNTS).map(|account| format!("{account} 1000000000")).chain(["shop 0".into()])
+}
+
 async fn open_accounts(platform: &Platform) {
     platform.data.answer(&["deploy", MODULE]).await;
-    for account in 0..ACCOUNTS {
-        let opened = platform.post("/v1/functions/account.open?wait=45", &format!("{account} 0")).await;
+    for account in accounts() {
+        let opened = platform.post("/v1/functions/account.open?wait=45", &account).await;
         assert_eq!(opened.status, 200, "{opened:?}");
     }
+}
+
+/// Measures a group, with one thread for its clients, as `wrk` has.
+async fn group(function: &str, input: &str, seconds: u32) -> [Measured; 2] {
+    let parties = Parties::up(MODULE, &["--rate", "1000000"]).await;
+    let client = Client::open(&parties.path(Parties::GROUP)).expect("the group file is valid");
+    let call = async |key: &Key, function: &str, input: &str| {
+        let receipt = client.call(key, function, input.as_bytes()).await.expect("the group answers");
+        receipt.output().expect("the call succeeds");
+    };
+    for account in accounts() {
+        call(&Key::generate(), "open", &account).await;
+    }
+    let measure = async |in_flight: u32, seconds: u32| {
+        let began = Instant::now();
+        let user = async |account: u32| {
+            let (key, input, mut times) =
+                (Key::generate(), input.replace('#', &account.to_string()), Vec::new());
+            while began.elapsed() < Duration::from_secs(seconds.into()) {
+                let sent = Instant::now();
+                call(&key, function, &input).await;
+                times.push(sent.elapsed());
+            }
+            times
+        };
+        let mut times = futures::future::join_all((0..in_flight).map(user)).await.concat();
+        times.sort_unstable();
+        let ms = |percent: usize| times[times.len() * percent / 100].as_secs_f64() * 1e3;
+        Measured { rate: times.len() as f64 / began.elapsed().as_secs_f64(), p50_ms: ms(50), p99_ms: ms(99) }
+    };
+    measure(IN_FLIGHT[1], 2).await;
+    [measure(IN_FLIGHT[0], seconds).await, measure(IN_FLIGHT[1], seconds).await]
 }
 
 /// The requests as a script for `wrk`, which prints what was measured, in microseconds.
