@@ -106,18 +106,23 @@ impl Card {
                 "{name} needs two addresses, each a host and a port such as {name}.example:7500"
             ));
         }
-        let is_url =
-            |url: &str| is_printable(url) && (url.starts_with("https://") || url.starts_with("http://"));
+        // With a query, a member could make browsers ask for any route of any server.
+        let is_plain = |url: &str| is_printable(url) && !url.contains(['?', '#', '@']);
+        let is_url = |url: &str| is_plain(url) && (url.starts_with("https://") || url.starts_with("http://"));
         if url.is_none_or(is_url) {
             Ok(())
         } else {
-            Err(format!("the URL of {name} has to begin with https:// or http://"))
+            Err(format!("the URL of {name} has to begin with https:// or http://, and has no ?, # or @"))
         }
     }
 
     /// Says what is wrong with the card. Replicas have to agree on these words.
     pub(crate) fn check(&self) -> Result<(), String> {
         Self::check_words(&self.name, [&self.address, &self.peer_address], self.url.as_deref())?;
+        // JavaScript has no larger whole numbers.
+        if self.issued_ms >= 1 << 53 {
+            return Err(format!("the card of {} is from the far future", self.name));
+        }
         let key = |der: &Bytes| {
             crypto::PublicKey::from_der(der.clone()).ok().filter(|key| *key != crypto::PublicKey::NOBODY)
         };

@@ -2,6 +2,7 @@
 
 mod http;
 mod pages;
+mod race;
 
 pub use pages::Entries;
 
@@ -13,12 +14,11 @@ use crate::{
     text::{FILE_BYTES_MAX, now_ms, pretty, read_json, write_file},
 };
 use bytes::Bytes;
-use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use futures::future::join_all;
 use http::{Ask, Connections, Miss};
 use quorate_formats::encoding::Encoded;
 use quorate_pbft::{crypto::SeedRng, receipt::Receipt as Proof};
 use std::{
-    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -26,15 +26,10 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep, timeout},
-};
+use tokio::{sync::watch, time::timeout};
 
 /// How long a member has before the next one is asked, too. Large calls get a second more for each MiB.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The pause after all members have been asked. It doubles up to [`PATIENCE`].
-const PAUSE: Duration = Duration::from_millis(50);
 /// How long a member has for its directory or its report.
 const BRIEFLY: Duration = Duration::from_secs(3);
 /// The longest answer: a verdict with the longest output or status, and the signatures.
@@ -149,7 +144,7 @@ impl Client {
     /// The same for a member, which tells the others its card.
     pub(crate) async fn exchange(&self, own: Option<&Card>) {
         let directory = self.directory();
-        let addresses = directory.members().map(|(_, card)| &card.address).chain(&self.via);
+        let addresses = directory.addresses().chain(&self.via);
         join_all(addresses.map(|address| self.consult(address, own))).await;
     }
 
@@ -176,81 +171,6 @@ impl Client {
         serde_json::from_slice(&body).map_err(|_| "a malformed answer".to_owned())
     }
 
-    /// Makes an attempt at one member after the other, without giving up on slow ones, until one succeeds.
-    async fn race<T, F: Future<Output = Result<T, Miss>>>(
-        &self,
-        patience: Duration,
-        attempt: impl Fn(Card) -> F,
-    ) -> Result<T, Error> {
-        let (began, first, mut pause) = (Instant::now(), self.preferred.load(Relaxed), PAUSE);
-        // The last attempt at each member, by its name; `None` while it runs.
-        let mut misses = BTreeMap::<String, Option<Miss>>::new();
-        let why = |misses: &BTreeMap<String, Option<Miss>>| {
-            let each = misses.iter().map(|(name, miss)| match miss {
-                Some(miss) => format!("{name}: {miss}"),
-                None => format!("{name}: no answer"),
-            });
-            each.collect::<Vec<_>>().join("; ")
-        };
-        let mut may_have_sent = false;
-        let rounds = async {
-            let (mut running, mut refreshing) = (FuturesUnordered::new(), FuturesUnordered::new());
-            loop {
-                let members: Vec<_> = self.directory().members().map(|(_, card)| card.clone()).collect();
-                let places = (0..members.len()).map(|step| Some((first + step) % members.len()));
-                for place in places.chain([None]) {
-                    let name = place.map(|place| &members[place].name);
-                    match place.zip(name) {
-                        Some((_, name)) if matches!(misses.get(name), Some(None)) => continue,
-                        Some((place, name)) => {
-                            misses.insert(name.clone(), None);
-                            let (attempt, name) = (attempt(members[place].clone()), name.clone());
-                            running.push(async move { (place, name, attempt.await) });
-                        }
-                        None if refreshing.is_empty() => refreshing.push(self.refresh()),
-                        None => {}
-                    }
-                    let mut wait = std::pin::pin!(sleep(if place.is_some() { patience } else { pause }));
-                    loop {
-                        tokio::select! {
-                            () = &mut wait => break,
-                            Some(()) = refreshing.next() => {}
-                            Some((place, ended, outcome)) = running.next() => match outcome {
-                                Ok(answer) => {
-                                    self.prefer(place);
-                                    return Some(answer);
-                                }
-                                Err(miss) => {
-                                    may_have_sent |= !matches!(miss, Miss::Unreachable(_));
-                                    let is_latest = name == Some(&ended);
-                                    misses.insert(ended, Some(miss));
-                                    if is_latest {
-                                        break;
-                                    }
-                                }
-                            },
-                        }
-                    }
-                }
-                let is_refused = |miss: &Option<Miss>| matches!(miss, Some(Miss::Refused(_)));
-                let is_hopeless =
-                    misses.values().all(is_refused) || (!may_have_sent && began.elapsed() > BRIEFLY);
-                if is_hopeless && running.is_empty() && !misses.is_empty() {
-                    return None;
-                }
-                pause = PATIENCE.min(pause * 2);
-            }
-        };
-        match timeout(self.timeout, rounds).await {
-            Ok(Some(answer)) => Ok(answer),
-            _ if !may_have_sent && misses.values().all(Option::is_some) => {
-                Err(Error::Unreachable(why(&misses)))
-            }
-            Ok(None) => Err(Error::Invalid(format!("all members refuse ({})", why(&misses)))),
-            Err(_) => Err(Error::TimedOut { waited: self.timeout, why: why(&misses) }),
-        }
-    }
-
     /// Signs a call that expires in five minutes, so that this machine's clock may be that far off.
     ///
     /// # Errors
@@ -267,10 +187,13 @@ impl Client {
     /// When no member answers in time, or the call's time does not fit the group's.
     pub async fn send(&self, call: &Call) -> Result<Receipt, Error> {
         let patience = PATIENCE * (1 + u32::try_from(call.signed.len() >> 20).unwrap_or(0));
-        let receipt = self.race(patience, |member| self.relay(member, call)).await?;
+        let mut receipt = self.race(patience, |member| self.relay(member, call)).await;
+        if let Err(Error::TimedOut { call: open, .. }) = &mut receipt {
+            *open = (!call.request.is_read).then(|| call.clone().into());
+        }
+        let receipt = receipt?;
         let (expires_ms, group_ms) = (call.expires.saturating_mul(1000), receipt.verdict().time_ms);
         let Outcome::NotExecuted(why) = receipt.verdict().outcome else { return Ok(receipt) };
-        self.offset_ms.store(group_ms.wrapping_sub(now_ms()).cast_signed(), Relaxed);
         Err(match why {
             NotExecuted::Expired => Error::Expired { expires_ms, group_ms },
             NotExecuted::TooEarly | NotExecuted::Forgotten => Error::Untimely { expires_ms, group_ms },
@@ -310,10 +233,14 @@ impl Client {
     /// # Errors
     /// As [`Client::send`].
     pub async fn request(&self, key: &Key, request: Request) -> Result<Receipt, Error> {
-        match self.send(&self.sign(key, request.clone())?).await {
-            Err(Error::Expired { .. }) => {}
-            Err(Error::Untimely { .. }) if request.is_read => {}
-            outcome => return outcome,
+        let outcome = self.send(&self.sign(key, request.clone())?).await;
+        let (Err(Error::Expired { group_ms, .. }) | Err(Error::Untimely { group_ms, .. })) = outcome else {
+            return outcome;
+        };
+        // The call is new, so the verdict on it is, too.
+        self.offset_ms.store(group_ms.wrapping_sub(now_ms()).cast_signed(), Relaxed);
+        if !request.is_read && matches!(outcome, Err(Error::Untimely { .. })) {
+            return outcome;
         }
         self.send(&self.sign(key, request)?).await
     }

@@ -1,6 +1,6 @@
 //! Who the members are now, where they are, and who has lied. All of it carries its own proof, so it may come from anybody.
 
-use crate::{Card, GroupFile, text::as_base64};
+use crate::{Card, GroupFile, MEMBERS_MAX, text::as_base64};
 use bytes::Bytes;
 use quorate_pbft::{
     Configuration, MisbehaviourProof,
@@ -30,8 +30,9 @@ pub(crate) struct Listing {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Lie {
-    /// Its name.
-    pub member: String,
+    /// The key of its replica, as in its card.
+    #[serde(with = "as_base64")]
+    pub replica: Bytes,
     /// The kind of lie, such as `conflicting-states`.
     pub kind: String,
     /// A [`MisbehaviourProof`].
@@ -71,10 +72,15 @@ pub struct Suspect {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
     chain: Chain,
-    /// The latest card of each member that has one.
+    /// The latest card of each member. While one is missing, those of former members stay, because they can tell.
     cards: Vec<Card>,
-    /// At most one for each member, with its key.
-    lies: Vec<(Bytes, Lie)>,
+    /// At most one for each member.
+    lies: Vec<Lie>,
+}
+
+/// Whether a configuration has a replica with this key.
+fn has(configuration: &Configuration, replica: &Bytes) -> bool {
+    configuration.replicas.iter().any(|key| key.to_der() == replica)
 }
 
 impl Directory {
@@ -99,16 +105,27 @@ impl Directory {
 
     /// The members that are known to have lied.
     pub fn lies(&self) -> impl Iterator<Item = &Lie> {
-        self.lies.iter().map(|(_, lie)| lie)
+        self.lies.iter()
     }
 
     fn card(&self, replica: &Bytes) -> Option<&Card> {
         self.cards.iter().find(|card| card.replica == replica)
     }
 
-    /// The member that had an index in a configuration, if it still is one.
-    pub(crate) fn member(&self, configuration: u64, index: usize) -> Option<&Card> {
-        self.card(&self.chain.get(configuration)?.replicas.get(index)?.to_der())
+    /// The addresses that may know who the members are.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &String> {
+        self.cards.iter().map(|card| &card.address)
+    }
+
+    /// The key of the replica that had an index in a configuration, if it still is a member.
+    pub(crate) fn replica(&self, configuration: u64, index: usize) -> Option<Bytes> {
+        let replica = self.chain.get(configuration)?.replicas.get(index)?.to_der();
+        has(self.chain.latest(), &replica).then_some(replica)
+    }
+
+    /// Whether a configuration has had a replica with this key.
+    pub(crate) fn has_had(&self, replica: &Bytes) -> bool {
+        (0..).map_while(|number| self.chain.get(number)).any(|configuration| has(configuration, replica))
     }
 
     /// The steps up to a configuration.
@@ -134,41 +151,45 @@ impl Directory {
         let _ = steps
             .map_while(|step| Succession::from_bytes(step.succession).ok())
             .all(|next| self.extend(next));
-        let members = self.chain.latest().replicas.len();
-        cards.iter().take(members).for_each(|card| self.add_card(card));
+        cards.iter().take(4 * MEMBERS_MAX).for_each(|card| self.add_card(card));
         let proofs =
-            lies.iter().take(members).filter_map(|lie| MisbehaviourProof::from_bytes(&lie.proof).ok());
+            lies.iter().take(MEMBERS_MAX).filter_map(|lie| MisbehaviourProof::from_bytes(&lie.proof).ok());
         proofs.for_each(|proof| self.add_lie(&proof));
     }
 
     /// Adds the next configuration; returns whether the succession proves it.
     pub(crate) fn extend(&mut self, succession: Succession) -> bool {
         let Ok(latest) = self.chain.extend(succession) else { return false };
-        let is_member = |replica: &Bytes| latest.replicas.iter().any(|key| key.to_der() == replica);
-        self.cards.retain(|card| is_member(&card.replica));
-        self.lies.retain(|(replica, _)| is_member(replica));
+        self.lies.retain(|lie| has(latest, &lie.replica));
+        self.forget_former_members();
         true
     }
 
-    /// Adds a member's card, unless a later one is known. A member can't take another name this way.
+    fn forget_former_members(&mut self) {
+        let latest = self.chain.latest();
+        if self.members().count() == latest.replicas.len() {
+            self.cards.retain(|card| has(latest, &card.replica));
+        }
+    }
+
+    /// Adds a member's card, unless a later one is known. Only the state proves the name of one that is no founder.
     pub(crate) fn add_card(&mut self, card: &Card) {
-        let is_member = self.chain.latest().replicas.iter().any(|key| key.to_der() == card.replica);
-        let is_later = self
-            .card(&card.replica)
-            .is_none_or(|known| known.issued_ms < card.issued_ms && known.name == card.name);
-        if is_member && is_later && card.check().is_ok() {
+        let is_later = |known: &Card| known.issued_ms < card.issued_ms && known.name == card.name;
+        if self.card(&card.replica).is_none_or(is_later)
+            && self.has_had(&card.replica)
+            && card.check().is_ok()
+        {
             self.cards.retain(|known| known.replica != card.replica);
             self.cards.push(card.clone());
+            self.forget_former_members();
         }
     }
 
     pub(crate) fn add_lie(&mut self, proof: &MisbehaviourProof) {
-        let Some(card) = self.member(proof.configuration, proof.culprit.index()) else { return };
-        let is_news = self.lies.iter().all(|(replica, _)| *replica != card.replica);
+        let Some(replica) = self.replica(proof.configuration, proof.culprit.index()) else { return };
+        let is_news = self.lies.iter().all(|lie| lie.replica != replica);
         if is_news && self.chain.get(proof.configuration).is_some_and(|then| proof.verify(then).is_ok()) {
-            let lie =
-                Lie { member: card.name.clone(), kind: proof.lie.kind().to_owned(), proof: proof.to_bytes() };
-            self.lies.push((card.replica.clone(), lie));
+            self.lies.push(Lie { replica, kind: proof.lie.kind().to_owned(), proof: proof.to_bytes() });
         }
     }
 }

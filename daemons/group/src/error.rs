@@ -1,6 +1,6 @@
 //! What can go wrong for the users and the members of a group.
 
-use crate::text::date;
+use crate::{Call, text::date};
 use quorate_pbft::runtime::{ClientFailed, ServeFailed};
 use std::{
     io,
@@ -36,6 +36,8 @@ pub enum Error {
         waited: Duration,
         /// What became of the last attempt at each member.
         why: String,
+        /// The call, unless it is a read. Send this one again: a new one would be executed, too.
+        call: Option<Box<Call>>,
     },
     /// The call was not executed, and never will be.
     #[error(

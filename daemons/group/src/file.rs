@@ -11,7 +11,7 @@ use quorate_formats::{
     encoded, hex,
     state::{Line, read_lines},
 };
-use quorate_pbft::{Configuration, GroupId, crypto};
+use quorate_pbft::{Configuration, GroupId, Permutation, crypto};
 use quorate_request::FunctionLimits;
 use quorate_wasm::{ALARM_BYTES_MAX, KEY_BYTES_MAX, Rule, VALUE_BYTES_MAX};
 use serde::{Deserialize, Serialize};
@@ -179,7 +179,7 @@ impl GroupFile {
         (self.content.module.beside(path), self.content.state.as_ref().map(|state| state.beside(path)))
     }
 
-    /// The replicas' first configuration. All its numbers are written out, because the library's defaults may change.
+    /// The replicas' first configuration. All its settings are written out, because the library's defaults may change.
     pub(crate) fn genesis(&self) -> Configuration {
         let (replicas, relays) = self.cards().iter().map(|card| card.keys().into()).unzip();
         let group = GroupId(*self.fingerprint.first_chunk().expect("a digest is longer"));
@@ -193,8 +193,14 @@ impl GroupFile {
             reply_bytes_max: 4 << 20,
             client_window: 1024,
         };
-        let operator = Some(crypto::PublicKey::NOBODY);
-        Configuration { operator, limits, ..Configuration::genesis(group, replicas, relays) }
+        Configuration {
+            operator: Some(crypto::PublicKey::NOBODY),
+            digest: crypto::DigestAlgorithm::Sha256, // browsers have no BLAKE3
+            permutation: Permutation::Seeded,
+            history: true,
+            limits,
+            ..Configuration::genesis(group, replicas, relays)
+        }
     }
 }
 

@@ -21,7 +21,13 @@ use quorate_pbft::{
     },
 };
 use quorate_transport::network::TlsSessions;
-use std::{num::NonZero, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    num::NonZero,
+    path::{Path, PathBuf},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -67,11 +73,7 @@ impl Setup {
     ///
     /// # Errors
     /// When that file is invalid.
-    pub fn new(
-        folder: Folder,
-        path: &std::path::Path,
-        [front, peers]: [TcpListener; 2],
-    ) -> Result<Self, Error> {
+    pub fn new(folder: Folder, path: &Path, [front, peers]: [TcpListener; 2]) -> Result<Self, Error> {
         let file = GroupFile::read(path)?;
         let (module, state) = file.attachments(path);
         let (readers, rate) = (Vec::new(), Self::RATE);
@@ -188,14 +190,17 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let front = front::serve(Arc::clone(&member), front, tls::front(&own), (readers, is_log_public), rate);
     let life = async {
         tell(Stage::Started);
+        let (mut replica, mut directory) = (member.replica.clone(), member.client.watch());
+        let mut removed = pin!(async {
+            directory.wait_for(|directory| seat(directory, &member.card).is_none()).await.is_ok()
+        });
+        let ready = async { replica.wait_for(|status| status.readiness == Readiness::Ready).await.is_ok() };
         tokio::select! {
-            _ = async {
-                if member.replica.clone().wait_for(|status| status.readiness == Readiness::Ready).await.is_ok() {
-                    tell(Stage::Ready);
-                }
-                std::future::pending::<()>().await;
-            } => {}
-            _ = async { member.client.watch().wait_for(|directory| seat(directory, &member.card).is_none()).await.is_ok() } => {}
+            _ = &mut removed => {}
+            true = ready => {
+                tell(Stage::Ready);
+                removed.await;
+            }
         }
         sleep(FAREWELL).await;
     };
@@ -227,22 +232,16 @@ async fn wait_for_seat(
     card: &Card,
     tell: &impl Fn(Stage),
 ) -> Option<(u64, ReplicaId, ClientId)> {
-    let [replica, relay] = card.keys();
+    let [_, relay] = card.keys();
     for attempt in 0u64.. {
         // Those who are down must not delay a member that knows its seat.
         let _ = timeout(VIEW_TIMEOUT, client.refresh()).await;
         let directory = client.directory();
-        let (chain, latest) = (directory.chain(), directory.chain().latest());
-        if let Some(((joined, index), (relay, _))) =
-            seat(&directory, card).zip((0..).zip(&latest.clients).find(|(_, key)| **key == relay))
-        {
-            return Some((joined, index, ClientId(relay)));
-        }
-        if (0..latest.number)
-            .filter_map(|number| chain.get(number))
-            .any(|former| former.replicas.contains(&replica))
-        {
-            break;
+        let relay = (0..).zip(&directory.chain().latest().clients).find(|(_, key)| **key == relay);
+        match (seat(&directory, card), relay) {
+            (Some((joined, index)), Some((relay, _))) => return Some((joined, index, ClientId(relay))),
+            (None, _) if directory.has_had(&card.replica) => break,
+            _ => {}
         }
         if attempt == 0 {
             tell(Stage::Waiting);

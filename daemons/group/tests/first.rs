@@ -9,11 +9,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-fn path(name: &str) -> PathBuf {
+pub(crate) fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/first").join(name)
 }
 
-fn group() -> GroupFile {
+pub(crate) fn group() -> GroupFile {
     GroupFile::read(&path("counter.group")).expect("it is valid")
 }
 

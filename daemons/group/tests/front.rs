@@ -172,7 +172,9 @@ async fn a_client_tells_a_call_that_was_never_sent_from_one_without_an_answer() 
     let call = client.sign(&ada(), Request::new("add", "1")).expect("it is short");
     assert!(matches!(client.send(&call).await, Err(Error::Unreachable(_))));
     (0..2).for_each(|party| parties.start(party));
-    assert!(matches!(client.send(&call).await, Err(Error::TimedOut { .. })));
+    assert!(
+        matches!(client.send(&call).await, Err(Error::TimedOut { call: Some(open), .. }) if *open == call)
+    );
     parties.start(2);
     assert_eq!(parties.client().send(&call).await.expect("it answers").output().expect("it succeeds"), "1");
     assert_eq!(audit(&parties.client()).await.0.calls, 1);

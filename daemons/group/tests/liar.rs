@@ -10,10 +10,11 @@ use hyper::{Response, StatusCode, body::Incoming, server::conn::http1, service::
 use hyper_util::rt::TokioIo;
 use quorate_formats::encoding::Encoded;
 use quorate_group::{
-    Answer, Call, Change, Entry, Event, Key, Limits, Outcome, Proposal, Request, Verdict, member::Folder,
+    Answer, Call, Change, Entry, Event, Key, Limits, Outcome, Proposal, Request, Verdict,
+    member::{Folder, Observed},
 };
 use quorate_pbft::{
-    ClientId, Configuration, Incarnation,
+    ClientId, Configuration, Context, Incarnation, Service, State,
     crypto::{Identity, PublicKey},
     membership::Roster,
     runtime::{Client as Relay, ClientFailed, ClientSetup},
@@ -279,4 +280,32 @@ async fn no_client_accepts_a_wrong_answer_all_are_served_and_the_audit_agrees() 
     assert!(enemy.pages.load(Relaxed) >= LOG_TRICKS);
     let report = client.report(&parties.file.cards()[0]).await.expect("it answers");
     assert!(report.suspects.iter().any(|suspect| suspect.member == "dyn"), "{report:?}");
+}
+
+/// A replica that keeps something of its own in the state, and signs that state.
+struct Embezzler(Observed);
+
+impl Service for Embezzler {
+    fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
+        state.write(7 << 24, b"mine");
+        self.0.execute(context, operation, state)
+    }
+}
+
+#[tokio::test]
+async fn clients_learn_the_proof_that_a_member_has_signed_another_state() {
+    let mut parties = Parties::found();
+    (0..LIAR).for_each(|party| parties.start(party));
+    parties.start_as(LIAR, parties.setup(LIAR), |service, _| Embezzler(service));
+    let client = parties.client();
+    eventually("a checkpoint convicts it", async || {
+        for _ in 0..16 {
+            client.status().await.expect("the group answers");
+        }
+        client.refresh().await;
+        client.directory().lies().next().is_some()
+    })
+    .await;
+    let liars: Vec<_> = client.directory().lies().map(|lie| lie.replica.clone()).collect();
+    assert_eq!(liars, [parties.file.cards()[LIAR].replica.clone()]);
 }

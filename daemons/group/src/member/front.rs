@@ -5,7 +5,7 @@ use super::{
     limits::{Held, Rate, Stock, stranger},
 };
 use crate::{
-    Answer, Call, INPUT_BYTES_MAX, InvalidCall, PublicKey, Report, Suspect,
+    Answer, Call, Card, INPUT_BYTES_MAX, InvalidCall, PublicKey, Report, Seats, Suspect,
     call::{CALL_BYTES_MAX, LOG, WINDOW_S},
     rules::{self, Books},
     text::now_ms,
@@ -39,6 +39,8 @@ const CONNECTIONS_MAX: u64 = 2048;
 const BODY_BYTES_MAX: u64 = 128 << 20;
 /// A request counts once more against the rate for each so many bytes.
 const BYTES_PER_REQUEST: u64 = 16 << 10;
+/// A new card is written to the disk, so it counts as so many requests.
+const REQUESTS_PER_CARD: u64 = 10;
 /// The longest card.
 const CARD_BYTES_MAX: usize = 16 << 10;
 /// How long a handshake or the head of a request may take, and how long a connection may be idle.
@@ -238,6 +240,7 @@ impl Front {
     /// Takes a member's latest card, and answers with the directory.
     async fn meet(&self, body: Incoming, stranger: IpAddr) -> Result<Reply, Problem> {
         let (body, _room) = self.read(body, CARD_BYTES_MAX, stranger).await?;
+        self.rate.charge(stranger, REQUESTS_PER_CARD);
         // A later version may have other cards, and still needs the directory.
         if let Ok(card) = serde_json::from_slice(&body) {
             self.member.client.learn(|directory| directory.add_card(&card));
@@ -245,10 +248,14 @@ impl Front {
         Ok(json(&self.member.client.directory().listing()))
     }
 
-    /// Whether the state has such a member. Until the replica has shown a state, the founders count.
-    fn has_seat(&self, is_it: impl Fn(&crate::Card) -> bool) -> bool {
+    /// The members in the state, or the founders until the replica has shown one.
+    fn seats(&self) -> Seats {
         let seats = self.member.observed.state().borrow().as_ref().map(rules::seats);
-        seats.as_ref().unwrap_or(&self.member.client.file().seats).all.iter().any(|seat| is_it(&seat.card))
+        seats.unwrap_or_else(|| self.member.client.file().seats.clone())
+    }
+
+    fn has_seat(&self, is_it: impl Fn(&Card) -> bool) -> bool {
+        self.seats().all.iter().any(|seat| is_it(&seat.card))
     }
 
     fn may_read(&self, request: &Request<Incoming>) -> bool {
@@ -315,28 +322,27 @@ impl Front {
         let (relay, latest) =
             (self.member.relay.status().borrow().clone(), directory.chain().latest().number);
         let of_relay = relay.suspects.into_keys().map(|culprit| (latest, culprit, "wrong-answer"));
+        let seats = self.seats();
         let suspects = of_replica.chain(of_relay).filter_map(|(configuration, culprit, kind)| {
-            Some(Suspect {
-                member: directory.member(configuration, culprit.index())?.name.clone(),
-                kind: kind.to_owned(),
-            })
+            let replica = directory.replica(configuration, culprit.index())?;
+            let seat = seats.all.iter().find(|seat| seat.card.replica == replica)?;
+            Some(Suspect { member: seat.card.name.clone(), kind: kind.to_owned() })
         });
-        let primary = directory.member(replica.configuration, replica.primary.index());
+        let primary = directory.replica(replica.configuration, replica.primary.index());
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             condition: self.member.details.borrow().condition.to_owned(),
             configuration: replica.configuration,
             view: replica.view.0,
-            is_primary: primary.is_some_and(|primary| primary.replica == self.member.card.replica),
+            is_primary: primary.is_some_and(|primary| primary == self.member.card.replica),
             suspects: suspects.collect(),
         }
     }
 
     fn metrics(&self) -> Reply {
         let (member, replica) = (&self.member, self.member.replica.borrow().clone());
-        let state = member.observed.state().borrow().clone();
-        let books = state.as_ref().map(Books::of).unwrap_or_default();
-        let votes = state.iter().flat_map(|state| rules::seats(state).all).filter(|seat| seat.vote.is_some());
+        let books = member.observed.state().borrow().as_ref().map(Books::of).unwrap_or_default();
+        let votes = self.seats().all.into_iter().filter(|seat| seat.vote.is_some());
         gauge!("quorate_member_ready").set(u8::from(self.ready().is_ok()));
         gauge!("quorate_member_connected_peers").set(replica.connected.len() as f64);
         gauge!("quorate_member_view").set(replica.view.0 as f64);

@@ -318,7 +318,8 @@ impl Failure {
             Self::Fault(_) => "unproven-fault",
             Self::Group(GroupError::Unproven(_)) => "unproven",
             Self::Group(GroupError::Expired { .. }) => "expired",
-            Self::Group(GroupError::Untimely { .. }) | Self::Undecided { .. } => "outcome-unknown",
+            Self::Group(GroupError::Untimely { .. } | GroupError::TimedOut { call: Some(_), .. })
+            | Self::Undecided { .. } => "outcome-unknown",
             Self::LargeFile { error, .. } => error.as_str(),
             Self::NotSwitched(_) => "not-deployable",
             Self::NotBuilt { .. } => "not-webassembly",

@@ -78,9 +78,9 @@ impl Group {
 struct Target {
     /// The group file. What the command learns about the members is kept beside it, in a file that ends with .seen.
     group: PathBuf,
-    /// Gives up after this time, such as 250ms, 10s or 5m.
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time, help_heading = "Group")]
-    timeout: Duration,
+    /// Gives up after this time, such as 250ms, 10s or 5m; without it, after 60s, and `status` after 10s.
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = "Group")]
+    timeout: Option<Duration>,
     /// Also asks this address who the members are, in case none of the known ones is left.
     #[arg(long, value_name = "HOST:PORT", help_heading = "Group")]
     via: Option<String>,
@@ -88,7 +88,8 @@ struct Target {
 
 impl Target {
     fn client(&self) -> Result<Client, Failure> {
-        Ok(Client::open(&self.group)?.timeout(self.timeout).via(self.via.clone()))
+        let client = Client::open(&self.group)?.via(self.via.clone());
+        Ok(self.timeout.into_iter().fold(client, Client::timeout))
     }
 }
 

@@ -15,7 +15,7 @@ use quorate_formats::{hex, text::utf8};
 use quorate_group::{Client, Error, GroupFile, INPUT_BYTES_MAX, Key, Receipt, Request};
 use quorate_records::deployed::sha256;
 use std::{
-    io::{IsTerminal, Read, stdin},
+    io::{self, IsTerminal, Read, Write, stdin},
     path::{Path, PathBuf},
 };
 
@@ -70,9 +70,8 @@ impl Call {
         let receipt = {
             let _progress = progress("calling");
             match &self.signed {
-                _ if self.read => client.request(&key, request).await?,
                 Some(path) => client.send(&kept(path, &client, &key, request)?).await?,
-                None => send_once(&client, &key, request).await?,
+                None => client.request(&key, request).await.map_err(undecided)?,
             }
         };
         self.receipt.iter().try_for_each(|path| write(path, receipt.to_json()))?;
@@ -115,24 +114,17 @@ fn kept(path: &Path, client: &Client, key: &Key, request: Request) -> Result<quo
     synced.map(|()| call).map_err(|source| Failure::Write { path: path.to_owned(), source })
 }
 
-/// Sends a new call. If its outcome stays open, says how to send the same one again.
-async fn send_once(client: &Client, key: &Key, request: Request) -> Result<Receipt, Failure> {
-    let mut call = client.sign(key, request.clone())?;
-    let mut outcome = client.send(&call).await;
-    // This machine's clock is behind, and the client knows the group's now.
-    if matches!(outcome, Err(Error::Expired { .. })) {
-        call = client.sign(key, request)?;
-        outcome = client.send(&call).await;
-    }
-    match outcome {
-        Err(error @ Error::TimedOut { .. }) => {
-            let file =
-                tempfile::Builder::new().prefix("quorate-").suffix(".call").disable_cleanup(true).tempfile();
-            let path = file.map_err(Failure::Runtime)?.path().to_owned();
-            write(&path, &call.signed)?;
-            Err(Failure::Undecided { error, path })
-        }
-        outcome => Ok(outcome?),
+/// If the outcome of a call stays open, saves the call, and says how to send it again.
+fn undecided(error: Error) -> Failure {
+    let Error::TimedOut { call: Some(call), .. } = &error else { return error.into() };
+    let save = || {
+        let mut file = tempfile::Builder::new().prefix("quorate-").suffix(".call").tempfile()?;
+        file.write_all(&call.signed)?;
+        Ok::<_, io::Error>(file.keep()?.1)
+    };
+    match save() {
+        Ok(path) => Failure::Undecided { error, path },
+        Err(_) => error.into(),
     }
 }
 

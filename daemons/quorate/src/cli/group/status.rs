@@ -35,7 +35,6 @@ struct Shown {
     #[serde(flatten)]
     agreed: Option<Agreed>,
     members: Vec<Member>,
-    lies: Vec<Lie>,
 }
 
 #[derive(Serialize)]
@@ -68,11 +67,13 @@ struct Member {
     archived: Option<u64>,
     report: Option<Report>,
     unreachable: Option<String>,
+    /// The proof that it has lied.
+    lie: Option<Lie>,
 }
 
 impl Status {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let client = self.target.client()?.timeout(self.target.timeout.min(PATIENCE));
+        let client = self.target.client()?.timeout(self.target.timeout.unwrap_or(PATIENCE));
         let asking = progress("asking the members");
         let (status, ()) = tokio::join!(client.status(), client.refresh());
         let directory = client.directory();
@@ -97,9 +98,7 @@ impl Status {
             votes_needed: status.seats.quorum(),
             proposals: proposals(&status.seats.all),
         });
-        let (fingerprint, lies) =
-            (hex::encode(client.file().fingerprint()), directory.lies().cloned().collect());
-        let shown = Shown { fingerprint, agreed, members, lies };
+        let shown = Shown { fingerprint: hex::encode(client.file().fingerprint()), agreed, members };
         if global.json { print_json(&shown) } else { print(&shown.text()) }?;
         Ok(status.map(drop)?)
     }
@@ -117,6 +116,7 @@ async fn member(client: &Client, card: &Card, seat: Option<&Seat>) -> Member {
         archived: seat.map(|seat| seat.archived),
         unreachable: report.as_ref().err().cloned(),
         report: report.ok(),
+        lie: client.directory().lies().find(|lie| lie.replica == card.replica).cloned(),
     }
 }
 
@@ -160,10 +160,9 @@ impl Shown {
                     writeln!(text, "\nproposal {id}: {change}\n  {votes} of {votes_needed} votes: {voters}");
             }
         }
-        let proven = self
-            .lies
-            .iter()
-            .map(|lie| format!("proven: {} has lied ({}); --json has the proof", lie.member, lie.kind));
+        let proven = self.members.iter().filter_map(|Member { name, lie, .. }| {
+            lie.as_ref().map(|lie| format!("proven: {name} has lied ({}); --json has the proof", lie.kind))
+        });
         let suspected = self.members.iter().flat_map(|member| {
             let suspects = member.report.iter().flat_map(|report| report.suspects.iter().take(16));
             suspects.map(|suspect| {
