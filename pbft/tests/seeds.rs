@@ -141,6 +141,25 @@ fn a_burst_after_a_quiet_time_does_not_depose_the_primary() {
     succeeds(include_str!("schedules/burst_after_a_quiet_time.txt"));
 }
 
+/// A replica wakes up, and follows the others through seven views before its disk reports anything.
+#[test]
+fn promises_of_former_views_do_not_pile_up() {
+    succeeds(include_str!("schedules/views_during_one_sync.txt"));
+}
+
+/// The others go through many windows during one sync of a replica's disk. With an odd seed, it has a page store.
+#[test]
+fn transferred_states_do_not_pile_up() {
+    let operations: String = (1..=200).map(|id| format!("submit c0 {id} size=0\nwait 50000us\n")).collect();
+    for seed in [1, 2] {
+        succeeds(&format!(
+            "group seed={seed} f=1 clients=1 keys=fast wire=no primaries=identity history=yes k=2 l=4 batch=1 \
+             in-flight=2 snapshot=18471 view-timeout=75000us bundle=1\n\
+             disk 2 20000000us..20000000us\n{operations}"
+        ));
+    }
+}
+
 #[test]
 fn members_can_be_replaced_with_real_keys() {
     succeeds(

@@ -37,12 +37,16 @@ pub(super) struct Outbox {
     journal: bool,
     /// The position of the last record.
     last: JournalPosition,
-    /// The waiting actions, by position. There are at most three for each slot, one for each checkpoint
-    /// between the watermarks, one for each view and one for a copy, plus those of slots that were cleared
-    /// since.
+    /// The waiting actions, by position. However long the disk takes, there are at most:
+    ///
+    /// * three for each slot of two windows. Each view and each checkpoint discards those of earlier views and of cleared
+    ///   slots, and until the next checkpoint the low watermark rises by at most one window.
+    /// * one VIEW-CHANGE and one NEW-VIEW.
+    /// * one for each checkpoint of a window and for a transferred state, and as many for their copies. Nothing is
+    ///   executed after a transfer until the earlier records are durable.
     waiting: VecDeque<(JournalPosition, AfterDurable)>,
-    /// The records that rely on a state which the page store does not have yet. The window bounds them, like all
-    /// records that are not durable.
+    /// The records that rely on a state which the page store does not have yet. The window bounds those of each view,
+    /// like all records that are not durable.
     held: Option<Vec<Action>>,
     /// The actions that were waiting when the replica halted, in case it goes on.
     put_off: Vec<AfterDurable>,
@@ -71,6 +75,25 @@ impl Outbox {
     /// Discards all waiting actions, because another configuration has begun.
     pub(super) fn forget_promises(&mut self, _: &NextConfiguration<'_>) {
         self.waiting.retain(|(_, then)| matches!(then, AfterDurable::Truncate(..)));
+    }
+
+    /// Discards the actions that would do nothing, because their view is over or their slot was cleared. The others can
+    /// go through any number of views while this replica's disk does one sync.
+    fn forget_outdated(&mut self, current: View, active: View, low: Sequence) {
+        self.waiting.retain(|(_, then)| match *then {
+            AfterDurable::SendProposal(view, sequence) | AfterDurable::SendCommit(view, sequence) => {
+                view == active && sequence > low
+            }
+            AfterDurable::Execute(sequence) => sequence > low,
+            AfterDurable::SendViewChange(view) => view == current,
+            AfterDurable::SendNewView(view) => view == active,
+            AfterDurable::SendCheckpoint(..) | AfterDurable::CopyOn | AfterDurable::Truncate(..) => true,
+        });
+    }
+
+    /// Whether the end of a copy of the state is written and not durable yet.
+    pub(super) fn awaits_copy(&self) -> bool {
+        self.waiting.iter().any(|(_, then)| matches!(then, AfterDurable::Truncate(..)))
     }
 
     /// Whether the journal has any records.
@@ -110,6 +133,12 @@ impl<S: Service> Replica<S> {
     pub(super) fn once_durable(&mut self, then: AfterDurable) {
         if !self.outbox.journal {
             return self.act(then);
+        }
+        if let AfterDurable::SendViewChange(_)
+        | AfterDurable::SendNewView(_)
+        | AfterDurable::SendCheckpoint(..) = then
+        {
+            self.outbox.forget_outdated(self.view, self.views.active(), self.log.low());
         }
         self.outbox.waiting.push_back((self.outbox.last, then));
     }

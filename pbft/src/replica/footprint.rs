@@ -63,9 +63,8 @@ impl<S: Service> Replica<S> {
         held.push(self.late.footprint(configuration.clients.len() as u64));
         // One for each replica and kind of evidence: eight kinds without a proof, seven with one.
         held.push(Held::new("accusations", self.accused.len(), n * 15));
-        // Three for each sequence number, one for each checkpoint and two for each view. They count twice:
-        // for the current window, and for one that a transferred state replaced while the disk was slow.
-        held.push(self.outbox.footprint(2 * (3 * window + checkpoints + 2 * n)));
+        // For the slots of two windows, checkpoints, copies and views; `Outbox::waiting` says why.
+        held.push(self.outbox.footprint(3 * 2 * window + 2 * checkpoints + 2));
         // One message can make a whole window of batches ready. Then each operation and each request for a
         // receipt is answered. In addition, waiting requests may be relayed to a new primary.
         let answers = window * (2 * u64::from(limits.batch_operations_max) + 8);

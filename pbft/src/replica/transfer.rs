@@ -290,7 +290,8 @@ impl<S: Service> Replica<S> {
 
     /// Installs the complete state.
     fn finish_transfer(&mut self) {
-        if self.copies.is_store_busy() {
+        // Otherwise one state after the other would pile up in front of a slow disk.
+        if self.copies.is_store_busy() || self.outbox.awaits_copy() {
             return;
         }
         let Some(mut active) = self.transfer.active.take() else { return };

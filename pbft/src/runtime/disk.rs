@@ -100,8 +100,8 @@ impl Disk {
         })
     }
 
-    /// Makes records durable, now or soon. The state machine's window bounds the number of records that are not
-    /// durable yet.
+    /// Makes records durable, now or soon. The state machine's window bounds the number of records of each view that
+    /// are not durable yet.
     pub(super) fn append(&mut self, records: Vec<(JournalPosition, Record)>) {
         let nothing_waits = self.progress.borrow().durable == self.last;
         self.last = records.last().map_or(self.last, |(position, _)| *position);
