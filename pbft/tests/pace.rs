@@ -67,6 +67,25 @@ fn views_change_less_and_less_often_if_every_primary_is_slow() {
     assert!(views.iter().all(|view| (3..8).contains(view)), "views {views:?} after a minute");
 }
 
+/// Most of its requests are late, but the primary has as many unfinished batches as it may while they wait.
+#[test]
+fn a_primary_is_kept_when_a_burst_follows_a_quiet_time() {
+    let mut setup = Setup::new(1, 1);
+    setup.settings.batches_in_flight = 1;
+    setup.configuration.limits.batch_operations_max = 1;
+    let mut net = Net::new(setup, [Ledger; 4], None);
+    for numbers in [1..2, 2..40] {
+        for number in numbers {
+            let request = signed(&net.configuration, request(Timestamp(number), operation(number)));
+            net.replicas.iter_mut().for_each(|replica| replica.handle_message(net.now, request.clone()));
+        }
+        net.run_for(Duration::from_secs(3));
+    }
+    for replica in &net.replicas {
+        assert_eq!((replica.view(), replica.executed().0), (View(0), 39));
+    }
+}
+
 #[test]
 fn a_group_with_slow_disks_learns_how_long_agreements_take() {
     for (milliseconds, views) in [(100, 1), (200, 2)] {
