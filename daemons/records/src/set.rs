@@ -179,7 +179,14 @@ impl SetRecord {
     /// The number of the configuration that the replica with this index has joined.
     #[must_use]
     pub fn joined(&self, index: u32) -> u64 {
-        group::number(self.abridged.as_ref(), &self.successions_of(Some(index)))
+        group::number(self.abridged.as_ref(), until_joined(&self.successions, index))
+    }
+
+    /// The same for the replica that had this index before; `None` if the record has no succession for the current one.
+    #[must_use]
+    pub fn predecessor_joined(&self, index: u32) -> Option<u64> {
+        let (_, earlier) = until_joined(&self.successions, index).split_last()?;
+        Some(group::number(self.abridged.as_ref(), until_joined(earlier, index)))
     }
 
     /// Whether the replica that had this pod in a configuration is still a member.
@@ -209,11 +216,7 @@ impl SetRecord {
     /// The successions with which the member with this index is started: for a replica always those up to its
     /// own membership, and for the worker (`None`) all.
     pub fn successions_of(&self, index: Option<u32>) -> Vec<String> {
-        let Some(index) = index else { return self.successions.clone() };
-        let of_it =
-            |text: &String| succession(text).is_some_and(|it| it.reconfigure.replaces(ReplicaId(index)));
-        let count = self.successions.iter().rposition(of_it).map_or(0, |last| last + 1);
-        self.successions[..count].to_vec()
+        index.map_or(&self.successions[..], |index| until_joined(&self.successions, index)).to_vec()
     }
 
     /// The replicas that vote: all except learners.
@@ -251,6 +254,12 @@ impl SetRecord {
     pub fn group(&self) -> Option<String> {
         Some(hex::encode(&self.genesis()?.group.0))
     }
+}
+
+/// The successions up to the last one that gives this index a new replica.
+fn until_joined(successions: &[String], index: u32) -> &[String] {
+    let of_it = |text: &String| succession(text).is_some_and(|it| it.reconfigure.replaces(ReplicaId(index)));
+    &successions[..successions.iter().rposition(of_it).map_or(0, |last| last + 1)]
 }
 
 /// The state of a set.

@@ -213,9 +213,7 @@ impl Cluster {
 
     /// Where the journal of the replica before this one was.
     fn predecessor(&self, set: &SetRecord, index: u32) -> Option<Predecessor> {
-        let mut successions = set.successions_of(Some(index));
-        successions.pop()?;
-        let joined = SetRecord { successions, ..set.clone() }.joined(index);
+        let joined = set.predecessor_joined(index)?;
         let folder = self.folder(set).join(format!("{}-{}", set.name, identity::replica(index, joined)));
         Some(Predecessor { journal: folder.join("journal"), joined })
     }
