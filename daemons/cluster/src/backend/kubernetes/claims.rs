@@ -63,24 +63,27 @@ impl Claims {
     /// Deletes the disks of the predecessors of a group's replicas. Those of later members stay, which records from an
     /// old backup don't know.
     pub(super) async fn remove_former(&self, replicas: &[PodSpec]) -> Result<(), CallError> {
-        let mut former = BTreeSet::new();
-        for mut spec in replicas.iter().filter(|spec| manifest::has_disk(spec)).cloned() {
-            while spec.successions.pop().is_some() {
-                former.insert(manifest::claim_name(&self.settings, &spec));
-            }
-        }
-        if former.is_empty() {
-            return Ok(());
-        }
-        self.remove_if(&replicas[0].set, |name| former.contains(name)).await
+        self.remove_except_latest(replicas, 1).await
     }
 
     /// Deletes the disks of replicas that their group has removed, and those of their predecessors.
     pub(super) async fn remove_with_former(&self, removed: &[PodSpec]) -> Result<(), CallError> {
-        let Some(first) = removed.first() else { return Ok(()) };
-        self.remove_former(removed).await?;
-        let last: Vec<_> = removed.iter().map(|spec| manifest::claim_name(&self.settings, spec)).collect();
-        self.remove_if(&first.set, |name| last.iter().any(|one| one == name)).await
+        self.remove_except_latest(removed, 0).await
+    }
+
+    /// Deletes the disks that each of these replicas and its predecessors have had, except for the `kept` latest ones.
+    async fn remove_except_latest(&self, replicas: &[PodSpec], kept: usize) -> Result<(), CallError> {
+        let mut over = BTreeSet::new();
+        for mut spec in replicas.iter().filter(|spec| manifest::has_disk(spec)).cloned() {
+            for count in (0..=spec.successions.len()).rev().skip(kept) {
+                spec.successions.truncate(count);
+                over.insert(manifest::claim_name(&self.settings, &spec));
+            }
+        }
+        if over.is_empty() {
+            return Ok(());
+        }
+        self.remove_if(&replicas[0].set, |name| over.contains(name)).await
     }
 
     /// Deletes the disks of a set's group.
