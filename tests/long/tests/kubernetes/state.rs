@@ -12,6 +12,15 @@ const CONFIG: &str =
     "[functions.default]\nreplication = \"none\"\n[kubernetes]\nstorage_class = \"quorate-test\"\n";
 const SET: &str = "quorate.io/set=account-s1-0";
 
+/// Starts a platform that has this many volumes, and deploys the ledger.
+async fn with_ledger(volumes: usize) -> (Volumes, Deployed, Data) {
+    let volumes = Volumes::create("quorate-test", volumes);
+    let platform = Deployed::start(CONFIG, None).await;
+    let data = Data::empty();
+    data.answer(&["deploy", ledger::MODULE, "--url", GATEWAY]).await;
+    (volumes, platform, data)
+}
+
 fn claims() -> Vec<String> {
     let all = kubectl(&["-n", "quorate", "get", "persistentvolumeclaims", "-l", SET, "-o", "name"]);
     all.lines().map(str::to_owned).collect()
@@ -20,10 +29,7 @@ fn claims() -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
     // One for each replica, and one for a successor.
-    let _volumes = Volumes::create("quorate-test", 5);
-    let platform = Deployed::start(CONFIG, None).await;
-    let data = Data::empty();
-    data.answer(&["deploy", ledger::MODULE, "--url", GATEWAY]).await;
+    let (_volumes, platform, data) = with_ledger(5).await;
     let call = async |function: &str, input: &str| {
         eventually_within(PATIENCE, function, || async {
             let url = format!("{GATEWAY}/v1/functions/account.{function}?wait=10");
@@ -73,10 +79,7 @@ async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ledger_in_kubernetes_grows_shrinks_and_is_renewed_without_a_failed_call() {
     // No volume is used twice: seven for the larger group, and one for each renewal.
-    let _volumes = Volumes::create("quorate-test", 20);
-    let platform = Deployed::start(CONFIG, None).await;
-    let data = Data::empty();
-    data.answer(&["deploy", ledger::MODULE, "--url", GATEWAY]).await;
+    let (_volumes, platform, data) = with_ledger(20).await;
     let opened = Cell::new(0);
     let open = async || {
         let url = format!("{GATEWAY}/v1/functions/account.open?wait=18");
