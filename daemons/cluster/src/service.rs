@@ -195,6 +195,7 @@ async fn work(setup: Setup) -> Result<(), ClusterError> {
         away: BTreeSet::new(),
         whole: HashMap::new(),
         sized: HashMap::new(),
+        delays: HashMap::new(),
         stops: BTreeMap::new(),
         stock_after: Some(Instant::now()),
         shutdown: setup.shutdown,
@@ -256,6 +257,8 @@ struct Cluster {
     whole: HashMap<String, u64>,
     /// For each set, the number of its configuration when this service last adapted the backend to its size.
     sized: HashMap<String, u64>,
+    /// The sets whose change of size or renewal has to wait.
+    delays: HashMap<String, upkeep::Delay>,
     /// What this service has last reported about each state: why its replicas can't answer, or nothing.
     stops: BTreeMap<Function, Option<String>>,
 }

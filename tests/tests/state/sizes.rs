@@ -5,7 +5,10 @@ use super::{
     receipts::{is_valid, proven},
 };
 use quorate_tests::{BYZANTINE, Platform, Status, eventually, process};
-use rustix::process::Signal;
+use rustix::{
+    fs::{CWD, Mode, mkfifoat},
+    process::Signal,
+};
 use std::cell::Cell;
 
 const SEVEN: &str = "[functions.counter]\nreplication = { f = 2 }";
@@ -63,6 +66,29 @@ async fn a_state_grows_and_shrinks_without_a_failed_call() {
         (super::members::folders(&platform.data).len() == 4).then_some(())
     })
     .await;
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn the_log_names_a_learner_that_hangs_and_the_group_grows_when_that_is_ended() {
+    let data = counter::up(BYZANTINE, &["counter"]).await.stop().await;
+    // The learner opens this pipe as its first file of the journal, and waits for a reader.
+    let journal = super::members::folders(&data)[0].with_file_name("counter-s1-0-replica-5.1/journal");
+    let pipe = journal.join("00000000000000000001.new");
+    std::fs::create_dir_all(journal).expect("the folder is ours");
+    mkfifoat(CWD, &pipe, Mode::RWXU).expect("the folder is ours");
+
+    let platform = Platform::up_on(data, SEVEN).await;
+    let count = Cell::new(1);
+    eventually("a warning about the learner alone", async || {
+        count_on(&platform, &count).await;
+        let is_it = |line: &String| line.contains("not caught up") && line.contains("counter-s1-0-replica-5");
+        platform.log().into_iter().filter(is_it).find(|line| line.matches("-replica-").count() == 1)
+    })
+    .await;
+    std::fs::remove_file(pipe).expect("can be removed");
+    process::signal(replicas_of_counter(&platform).await[5].process(), Signal::KILL);
+    count_until(&platform, &count, 7).await;
     platform.stop().await;
 }
 

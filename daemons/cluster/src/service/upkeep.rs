@@ -13,11 +13,19 @@ use std::time::{Duration, Instant};
 /// is renewed even if the configuration does not ask for it.
 const SUCCESSIONS_SPARE: usize = 32;
 
+/// The members that a set's next order waits for.
+pub(super) struct Delay {
+    pods: Vec<String>,
+    /// When the log names them; `None` after it has.
+    report_at: Option<Instant>,
+}
+
 impl Cluster {
     /// Gives the next order for each set with state that needs one. The records have to be compared with the running pods
     /// first: after a start, they still say that all members are ready.
     pub(super) fn keep_up(&mut self) {
         let names: Vec<_> = self.states().map(|set| set.name.clone()).collect();
+        let mut delays = std::mem::take(&mut self.delays);
         for name in names {
             let set = &self.sets[&name];
             if set.succession.is_some() || self.succeeding.contains_key(&name) {
@@ -37,8 +45,28 @@ impl Cluster {
                     }
                 }
                 self.begin_order(&name, "", chain.latest().clone(), change);
+            } else if is_due || !has_size(set, replicas) {
+                let delay = self.delay_of(set, delays.remove(&name));
+                self.delays.insert(name, delay);
             }
         }
+    }
+
+    /// Notes for whom a set's next order waits, and logs them once when they have been the same for as long as a pod may
+    /// take to start. They are not restarted: a replica that hangs looks like one that reads or fetches a large state.
+    fn delay_of(&self, set: &SetRecord, former: Option<Delay>) -> Delay {
+        let absent = set.members().filter(|member| !takes_part(member));
+        let (pods, now) = (absent.map(|member| member.pod.clone()).collect(), Instant::now());
+        let report_at = Some(now + self.config.timeouts.pod_start);
+        let mut delay = former.filter(|former| former.pods == pods).unwrap_or(Delay { pods, report_at });
+        if delay.report_at.take_if(|at| *at <= now).is_some() && !delay.pods.is_empty() {
+            tracing::warn!(
+                set = %set.name,
+                pods = %delay.pods.join(", "),
+                "a change of size or a renewal waits for pods that have not caught up; end them if they hang"
+            );
+        }
+        delay
     }
 
     /// When the next renewal becomes due. One that is overdue waits for an event of a pod.
@@ -98,18 +126,25 @@ fn renewal_ms(set: &SetRecord, renew: Duration) -> Option<u64> {
     Some((joined.clone().max()? + interval).min(joined.min()? + n * interval))
 }
 
+fn takes_part(member: &Member) -> bool {
+    member.state == MemberState::Ready && member.has_caught_up
+}
+
+/// Whether a set has this number of replicas, all of which vote.
+fn has_size(set: &SetRecord, replicas: u32) -> bool {
+    set.replication.replicas() == replicas && set.replicas.len() == replicas as usize
+}
+
 /// The order that a set needs now, if it shall have this number of replicas.
 ///
 /// Its size changes only when all members that stay have caught up: newcomers count only when they have the state, and a
 /// smaller group has less room for absent members. A renewal makes a replica absent, so it takes one that is absent
 /// anyway, and otherwise waits for all.
 fn next_change(set: &SetRecord, replicas: u32, is_due: bool) -> Option<MemberChange> {
-    let takes_part = |member: &Member| member.state == MemberState::Ready && member.has_caught_up;
     if set.is_waiting || !takes_part(&set.worker) {
         return None;
     }
-    let has_size = set.replication.replicas() == replicas && set.replicas.len() == replicas as usize;
-    if !has_size && set.replicas.iter().take(replicas as usize).all(takes_part) {
+    if !has_size(set, replicas) && set.replicas.iter().take(replicas as usize).all(takes_part) {
         return Some(MemberChange::Resize(replicas));
     }
     if !is_due {
