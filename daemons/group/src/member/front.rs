@@ -30,7 +30,7 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
 
@@ -51,6 +51,10 @@ const BODY_TIME: Duration = Duration::from_secs(60);
 const CONNECTION_TIME: Duration = Duration::from_secs(600);
 /// How long a request waits for entries that are not in the archive yet.
 const ARCHIVE_TIME: Duration = Duration::from_secs(5);
+/// Each batch costs every replica an RSA signature, which is the work of several calls. So with more than a few calls in
+/// progress, they leave together at the next tick.
+const CALLS_ALONE_MAX: usize = 4;
+const TICK: Duration = Duration::from_millis(10);
 /// The first byte of a TLS handshake (RFC 8446, section 5.1). No method of HTTP begins with it.
 const HANDSHAKE: u8 = 22;
 
@@ -66,6 +70,7 @@ struct Front {
     is_log_public: bool,
     rate: Rate,
     bodies: Arc<Stock>,
+    began: Instant,
 }
 
 /// Serves until it is dropped.
@@ -78,7 +83,15 @@ pub(super) async fn serve(
 ) {
     describe_metrics();
     let (rate, bodies) = (Rate::new(rate), Stock::new(BODY_BYTES_MAX));
-    let front = Arc::new(Front { member, tls: tls.into(), readers, is_log_public, rate, bodies });
+    let front = Arc::new(Front {
+        member,
+        tls: tls.into(),
+        readers,
+        is_log_public,
+        rate,
+        bodies,
+        began: Instant::now(),
+    });
     let (places, mut connections) = (Stock::new(CONNECTIONS_MAX), JoinSet::new());
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
@@ -231,6 +244,10 @@ impl Front {
             && !self.has_seat(|card| card.voter == call.key)
         {
             return Err(problem(StatusCode::FORBIDDEN, "only a voter may send so much"));
+        }
+        if self.member.observed.relayed() > CALLS_ALONE_MAX {
+            let since_tick = self.began.elapsed().as_nanos() % TICK.as_nanos();
+            sleep(TICK - Duration::from_nanos_u128(since_tick)).await;
         }
         let answer = self.member.relay.invoke_with_receipt(call.signed.clone()).await;
         let (reply, proof) = answer.map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error))?;

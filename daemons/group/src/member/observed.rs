@@ -1,16 +1,15 @@
 //! The rules as a member's replica runs them: with a window through which the member sees what they did.
 
-use crate::{
-    Call, InvalidCall, Rules,
-    rules::{Books, Duty},
-};
+use crate::{Call, InvalidCall, Rules, rules::Books};
 use bytes::Bytes;
-use quorate_formats::encoding::Encoded;
 use quorate_pbft::{Configuration, Context, Service, State};
 use std::{
     collections::HashMap,
     ops::RangeInclusive,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 use tokio::sync::{Notify, watch};
 
@@ -24,6 +23,7 @@ struct Shared {
     state: watch::Sender<Option<State>>,
     /// Wakes the member when the log has grown.
     news: Notify,
+    length: AtomicU64,
     /// The calls that the front has checked and is relaying, so that the replica need not check them again.
     checked: Mutex<HashMap<Bytes, Call>>,
 }
@@ -43,6 +43,7 @@ impl Observed {
             rules,
             state: watch::Sender::new(None),
             news: Notify::new(),
+            length: 0.into(),
             checked: Mutex::default(),
         }))
     }
@@ -61,6 +62,11 @@ impl Observed {
 
     fn checked(&self) -> MutexGuard<'_, HashMap<Bytes, Call>> {
         self.0.checked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The number of calls that the front is relaying.
+    pub(super) fn relayed(&self) -> usize {
+        self.checked().len()
     }
 
     pub(super) fn check(&self, signed: Bytes) -> Result<Checked<'_>, InvalidCall> {
@@ -84,13 +90,14 @@ impl Service for Observed {
             let checked = self.checked().get(&signed).cloned();
             checked.or_else(|| Call::verify(signed, self.rules().file.fingerprint()).ok())
         };
-        let before = Books::of(state).head;
         let result = self.rules().operate(context, operation, verify, state);
-        if Books::of(state).head != before {
-            self.0.news.notify_one();
-        }
-        if Duty::from_slice(operation).is_some() {
+        // Only duties have no result.
+        if result.is_empty() {
             self.0.state.send_replace(Some(state.clone()));
+        }
+        let length = Books::of(state).head.length;
+        if self.0.length.swap(length, Relaxed) != length {
+            self.0.news.notify_one();
         }
         result
     }
