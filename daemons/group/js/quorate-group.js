@@ -112,7 +112,7 @@ export class Group {
    * @param {Pick<Storage, "getItem" | "setItem">} [options.storage] Keeps the latest members, so that former ones can't answer
    *   in the group's name after a restart. What it returns is checked.
    * @param {number} [options.timeout] How many milliseconds a call may take. Default: 60,000.
-   * @param {string} [options.via] One more URL to ask, in case none of the known members is left.
+   * @param {string} [options.via] One more URL or `host:port` to ask, in case none of the known members is left.
    */
   static async open(file, { storage, timeout = 60_000, via } = {}) {
     expect(globalThis.crypto?.subtle, "there is no WebCrypto; it needs Node 20, or a page from https:// or localhost");
@@ -125,7 +125,7 @@ export class Group {
       expect(isValid, `the card of ${card.name} was changed after it was signed`);
     }
     await directory.recall();
-    return new Group(hex(fingerprint), directory, { timeout, via: via ? [endpoint(via)] : [] });
+    return new Group(hex(fingerprint), directory, { timeout, via: via ? [urlOf({ url: via, address: via })] : [] });
   }
 
   /** @private @param {string} fingerprint @param {Directory} directory @param {{ timeout: number, via: string[] }} options */
@@ -579,7 +579,7 @@ function wait(ms, signal, work) {
 
 /** Without a query or a fragment, no member can make clients ask for a route of its choice. @param {string} url */
 const endpoint = (url) => url.replace(/[?#].*/, "").replace(/\/$/, "");
-/** @param {Card} card */
+/** @param {Pick<Card, "url" | "address">} card */
 const urlOf = ({ url, address }) => endpoint(url && /^https?:\/\//.test(url) ? url : `http://${address}`);
 
 // Bytes. Numbers are big-endian, except in protobuf.

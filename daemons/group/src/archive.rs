@@ -49,7 +49,8 @@ impl Archive {
         Ok(Self { folder: folder.to_owned(), log: open("log")?, index: open("index")? })
     }
 
-    pub(crate) fn damaged(&self, why: impl std::fmt::Display) -> Error {
+    /// Says that the archive is damaged, and what to do.
+    pub fn damaged(&self, why: impl std::fmt::Display) -> Error {
         Error::Unproven(format!(
             "the archive in {} is damaged ({why}); remove its files `log` and `index`, and the member copies the others'",
             self.folder.display()

@@ -2,10 +2,10 @@
 
 use crate::{
     Error, PublicKey,
-    text::{as_base64, pretty, read_json},
+    text::{as_base64, pretty, read_json, sha256},
 };
 use bytes::Bytes;
-use quorate_formats::{encoded, encoding::Encoded};
+use quorate_formats::{encoded, encoding::Encoded, hex};
 use quorate_pbft::crypto::{self, Identity, Signature};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -73,6 +73,12 @@ impl Card {
         let card: Self = read_json(path, "a card that `quorate member init` has printed")?;
         card.check().map_err(|why| Error::Invalid(format!("{}: {why}", path.display())))?;
         Ok(card)
+    }
+
+    /// A short name for exactly this card, for people to compare.
+    #[must_use]
+    pub fn id(&self) -> String {
+        hex::encode(&sha256(&self.to_bytes())[..8])
     }
 
     /// The text of its file.

@@ -8,9 +8,10 @@ pub use pages::Entries;
 
 use crate::{
     Answer, Call, Card, Change, Directory, Error, GroupFile, Key, NotExecuted, Outcome, Proposal, Receipt,
-    Report, Request, Status, Tally,
+    Report, Request, Seat, Status, Tally,
     call::{APPROVE, STATUS, WINDOW_S},
     directory::Listing,
+    seals::Seals,
     text::{FILE_BYTES_MAX, now_ms, pretty, read_json, write_file},
 };
 use bytes::Bytes;
@@ -26,7 +27,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{sync::watch, time::timeout};
+use tokio::{net::TcpStream, sync::watch, time::timeout};
 
 /// How long a member has before the next one is asked, too. Large calls get a second more for each MiB.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -34,6 +35,16 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const BRIEFLY: Duration = Duration::from_secs(3);
 /// The longest answer: a verdict with the longest output or status, and the signatures.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
+
+/// What has come of asking who the members are.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Heard {
+    /// No member of this group is at the address.
+    Nobody,
+    /// There was no answer in time.
+    NotYet,
+    Member,
+}
 
 /// Calls a group, and checks every answer. Threads and tasks can share one, and its connections.
 #[derive(Debug)]
@@ -45,6 +56,7 @@ pub struct Client {
     via: Option<String>,
     timeout: Duration,
     connections: Connections,
+    seals: Seals,
     /// The place in the directory of the member that is asked first.
     preferred: AtomicUsize,
     /// By how much the group's time is known to be ahead of this machine's.
@@ -62,6 +74,7 @@ impl Client {
             via: None,
             timeout: Duration::from_secs(60),
             connections: Connections::default(),
+            seals: Seals::default(),
             preferred: usize::from(SeedRng::from_os().next_seed()[0]).into(),
             offset_ms: 0.into(),
         }
@@ -78,10 +91,15 @@ impl Client {
     /// Keeps the latest members in a file, so that former ones can't answer in the group's name. What the file says is checked.
     #[must_use]
     pub fn remembering(self, path: PathBuf) -> Self {
-        if let Ok(listing) = read_json(&path, "a directory") {
+        self.recall(&path);
+        Self { memory: Some(path), ..self }
+    }
+
+    /// Takes what is proven from a file in which another client or a member keeps the members, if there is one.
+    pub fn recall(&self, path: &Path) {
+        if let Ok(listing) = read_json(path, "a directory") {
             self.learn(|directory| directory.merge(listing));
         }
-        Self { memory: Some(path), ..self }
     }
 
     /// Also asks this `host:port` who the members are, in case none of the known ones is left.
@@ -141,23 +159,45 @@ impl Client {
         self.exchange(None).await;
     }
 
-    /// The same for a member, which tells the others its card.
-    pub(crate) async fn exchange(&self, own: Option<&Card>) {
+    /// The same for a member, which tells the others its card. Returns the best that has come of it.
+    pub(crate) async fn exchange(&self, own: Option<&Card>) -> Heard {
         let directory = self.directory();
         let addresses = directory.addresses().chain(&self.via);
-        join_all(addresses.map(|address| self.consult(address, own))).await;
+        join_all(addresses.map(|address| self.consult(address, own)))
+            .await
+            .into_iter()
+            .max()
+            .unwrap_or(Heard::Nobody)
     }
 
     /// A directory is public and proves itself, so it needs no TLS, and the address may have another member by now.
-    async fn consult(&self, address: &str, own: Option<&Card>) {
+    async fn consult(&self, address: &str, own: Option<&Card>) -> Heard {
         let body = own.map(|card| card.to_json().into());
         let ask =
             Ask { address, key: None, path: "/v1/group", ticket: None, body, bytes_max: FILE_BYTES_MAX };
-        if let Ok(Ok(body)) = timeout(BRIEFLY, self.connections.ask(ask)).await
-            && let Ok(listing) = serde_json::from_slice::<Listing>(&body)
-        {
-            self.learn(|directory| directory.merge(listing));
-        }
+        let Ok(body) = timeout(BRIEFLY, self.connections.ask(ask)).await else { return Heard::NotYet };
+        let listing = body.ok().and_then(|body| serde_json::from_slice::<Listing>(&body).ok());
+        let Some(listing) = listing.filter(|listing| listing.group == self.directory().name()) else {
+            return Heard::Nobody;
+        };
+        self.learn(|directory| directory.merge(listing));
+        Heard::Member
+    }
+
+    /// If more than f of the members after a change accept no connection from here, so that it would stop the group: their names.
+    pub async fn absent_after(&self, status: &Status, change: &Change) -> Option<Vec<String>> {
+        let Change::Members(members) = change else { return None };
+        let (seats, directory) =
+            (status.seats.after(members).ok().filter(|_| !status.has(change))?, self.directory());
+        let is_absent = async |seat: &Seat| {
+            let moved =
+                directory.members().map(|(_, card)| card).find(|card| card.replica == seat.card.replica);
+            let connected = timeout(BRIEFLY, TcpStream::connect(&moved.unwrap_or(&seat.card).address)).await;
+            (!matches!(connected, Ok(Ok(_)))).then(|| seat.card.name.clone())
+        };
+        let absent: Vec<_> =
+            join_all(seats.counted().iter().map(is_absent)).await.into_iter().flatten().collect();
+        (seats.counted().len() - absent.len() < seats.quorum()).then_some(absent)
     }
 
     /// What a member says about itself, or why it does not answer.
@@ -218,8 +258,13 @@ impl Client {
         if proof.configuration < directory.chain().latest().number {
             return Err(nonsense(&"former members have signed it"));
         }
-        let receipt =
-            Receipt::check(*self.file.fingerprint(), call.clone(), (answer.verdict, proof), directory);
+        let receipt = Receipt::check(
+            *self.file.fingerprint(),
+            call.clone(),
+            (answer.verdict, proof),
+            directory,
+            &self.seals,
+        );
         match receipt.map_err(|why| nonsense(&why))? {
             receipt if receipt.verdict().outcome == Outcome::NotExecuted(NotExecuted::Busy) => {
                 Err(Miss::Failed("its quota is used up, or the archives are behind".into()))
@@ -233,7 +278,20 @@ impl Client {
     /// # Errors
     /// As [`Client::send`].
     pub async fn request(&self, key: &Key, request: Request) -> Result<Receipt, Error> {
-        let outcome = self.send(&self.sign(key, request.clone())?).await;
+        self.request_noting(key, request, |_| ()).await
+    }
+
+    /// The same for a program that may be interrupted: `note` sees each signed call before it is sent.
+    ///
+    /// # Errors
+    /// As [`Client::send`].
+    pub async fn request_noting(
+        &self,
+        key: &Key,
+        request: Request,
+        mut note: impl FnMut(&Call),
+    ) -> Result<Receipt, Error> {
+        let outcome = self.send(&self.sign(key, request.clone()).inspect(&mut note)?).await;
         let (Err(Error::Expired { group_ms, .. }) | Err(Error::Untimely { group_ms, .. })) = outcome else {
             return outcome;
         };
@@ -242,7 +300,7 @@ impl Client {
         if !request.is_read && matches!(outcome, Err(Error::Untimely { .. })) {
             return outcome;
         }
-        self.send(&self.sign(key, request)?).await
+        self.send(&self.sign(key, request).inspect(note)?).await
     }
 
     /// Calls a function.
@@ -308,7 +366,7 @@ impl Client {
                     "the module would see entries that a later migration has written; --force allows that"
                         .into()
                 }
-                "migration-failed" => format!("the module's `migrate` has failed: {}", failure.message),
+                "migration-failed" => format!("the module's `migrate` has failed: {:?}", failure.message),
                 kind if failure.message.is_empty() => kind.to_owned(),
                 _ => failure.message.clone(),
             },

@@ -2,6 +2,7 @@
 
 use crate::{Card, GroupFile, MEMBERS_MAX, text::as_base64};
 use bytes::Bytes;
+use quorate_formats::hex;
 use quorate_pbft::{
     Configuration, MisbehaviourProof,
     membership::{Chain, Succession},
@@ -21,6 +22,9 @@ pub(crate) struct Step {
 /// A directory before it is checked. Later versions may add fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Listing {
+    /// The beginning of the fingerprint. It proves nothing, but tells a member of another group from one of this.
+    #[serde(default)]
+    pub(crate) group: String,
     pub(crate) chain: Vec<Step>,
     pub(crate) cards: Vec<Card>,
     pub(crate) lies: Vec<Lie>,
@@ -54,6 +58,8 @@ pub struct Report {
     pub view: u64,
     /// Whether it is the primary.
     pub is_primary: bool,
+    /// By how many seconds its clock is ahead of the group's.
+    pub clock_ahead_s: i64,
     /// What it has seen others do wrong, without a proof.
     pub suspects: Vec<Suspect>,
 }
@@ -137,8 +143,13 @@ impl Directory {
         (1..=until).zip(self.chain.successions()).filter_map(step).collect()
     }
 
+    pub(crate) fn name(&self) -> String {
+        hex::encode(&self.chain.genesis().group.0)
+    }
+
     pub(crate) fn listing(&self) -> Listing {
         Listing {
+            group: self.name(),
             chain: self.steps(u64::MAX),
             cards: self.cards.clone(),
             lies: self.lies().cloned().collect(),
@@ -146,7 +157,7 @@ impl Directory {
     }
 
     /// Takes from a listing what is new and proven. Looks at no more than a correct one has.
-    pub(crate) fn merge(&mut self, Listing { chain, cards, lies }: Listing) {
+    pub(crate) fn merge(&mut self, Listing { chain, cards, lies, .. }: Listing) {
         let steps = chain.into_iter().skip(self.chain.successions().len());
         let _ = steps
             .map_while(|step| Succession::from_bytes(step.succession).ok())

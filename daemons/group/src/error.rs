@@ -27,7 +27,7 @@ pub enum Error {
     #[error("{0}")]
     Unproven(String),
     /// No member has accepted a connection, so nothing was sent.
-    #[error("no member is reachable ({0})")]
+    #[error("no member is reachable ({0}); if all these have been replaced, --via names a current one")]
     Unreachable(String),
     /// No member has given a valid answer in time. A call may have been executed, or may still be until it expires.
     #[error("no member has given a valid answer within {} ({why})", humantime::format_duration(*waited))]
@@ -54,7 +54,7 @@ pub enum Error {
     /// log knows whether it was executed.
     #[error(
         "the call expires at {}, but the group's time is {}, so it can't tell what becomes of the call; check this machine's \
-         clock, and look for the call in the log before you sign it again",
+         clock",
         date(*expires_ms), date(*group_ms)
     )]
     Untimely {

@@ -28,6 +28,7 @@ mod error;
 mod text;
 
 mod key;
+mod seals;
 
 mod call;
 mod card;

@@ -1,18 +1,23 @@
 //! A member of a group: a replica, a relay that submits operations to all replicas, and a front for HTTP.
 //!
-//! `folder` has its keys and files, `front` answers clients within the `limits` for strangers, and `duties` does what the group
-//! needs done without being asked.
+//! `folder` has its keys and files. `front` answers clients within the `limits` for strangers, with the help of `relay` and
+//! `health`. `duties` does what the group needs done without being asked.
 
 mod duties;
 mod folder;
 mod front;
+mod health;
 mod limits;
 mod observed;
+mod relay;
+mod reply;
 
 pub use folder::{Folder, Whereabouts};
 pub use observed::Observed;
 
-use crate::{Archive, Card, Client, Directory, Error, GroupFile, Head, Key, PublicKey, Rules, tls};
+use crate::{
+    Archive, Card, Client, Directory, Error, GroupFile, Head, Key, PublicKey, Rules, client::Heard, tls,
+};
 use quorate_pbft::{
     ClientId, Incarnation, Readiness, ReplicaId, Service,
     crypto::SeedRng,
@@ -85,6 +90,8 @@ impl Setup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stage {
+    /// It is no founder, and reaches no member of its group.
+    Searching,
     /// The group has not voted it in yet.
     Waiting,
     /// Its replica runs, and it listens.
@@ -96,6 +103,7 @@ pub enum Stage {
 /// What the parts of a running member share.
 struct Member {
     card: Card,
+    index: ReplicaId,
     reader: Key,
     /// The member's own client of its group, which has the directory.
     client: Client,
@@ -130,8 +138,12 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let Setup { folder, file, module, state, front, peers, via, readers, is_log_public, rate } = setup;
     let (card, keys, home) = (folder.card()?, folder.keys()?, folder.home(&file));
     let _lock = folder.lock(&home)?;
-    let client = Client::new(file.clone()).remembering(home.join("directory.json")).via(via);
-    let Some((joined, index, relay)) = wait_for_seat(&client, &card, &tell).await else { return Ok(()) };
+    let client = Client::new(file.clone()).remembering(folder.directory(&file)).via(via);
+    let seated = tokio::select! {
+        seated = wait_for_seat(&client, &card, &tell) => seated,
+        never = front::decline(&front) => match never {},
+    };
+    let Some((joined, index, relay)) = seated else { return Ok(()) };
     client.learn(|directory| directory.add_card(&card));
     let (directory, archive) = (client.directory(), Archive::open(&home, true)?);
     let (chain, archived) = (directory.chain(), archive.head(file.fingerprint())?);
@@ -175,6 +187,7 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let (replica, details, archived) = (handle.status(), handle.details(), watch::Sender::new(archived));
     let reader = keys.reader;
     let member = Arc::new(Member {
+        index,
         card,
         reader,
         client,
@@ -233,20 +246,19 @@ async fn wait_for_seat(
     tell: &impl Fn(Stage),
 ) -> Option<(u64, ReplicaId, ClientId)> {
     let [_, relay] = card.keys();
-    for attempt in 0u64.. {
-        // Those who are down must not delay a member that knows its seat.
-        let _ = timeout(VIEW_TIMEOUT, client.refresh()).await;
+    // Those who are down must not delay a member that knows its seat.
+    let mut heard = timeout(VIEW_TIMEOUT, client.exchange(None)).await.ok();
+    let mut told = None;
+    loop {
         let directory = client.directory();
         let relay = (0..).zip(&directory.chain().latest().clients).find(|(_, key)| **key == relay);
         match (seat(&directory, card), relay) {
             (Some((joined, index)), Some((relay, _))) => return Some((joined, index, ClientId(relay))),
-            (None, _) if directory.has_had(&card.replica) => break,
+            (None, _) if directory.has_had(&card.replica) => return None,
             _ => {}
         }
-        if attempt == 0 {
-            tell(Stage::Waiting);
-        }
-        tokio::join!(client.refresh(), sleep(VIEW_TIMEOUT));
+        let stage = heard.map(|heard| if heard == Heard::Member { Stage::Waiting } else { Stage::Searching });
+        stage.filter(|stage| told.replace(*stage) != Some(*stage)).into_iter().for_each(tell);
+        heard = Some(tokio::join!(client.exchange(None), sleep(VIEW_TIMEOUT)).0);
     }
-    None
 }

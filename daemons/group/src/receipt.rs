@@ -4,6 +4,7 @@ use crate::{
     Call, Directory, Error, Failure, GroupFile, Outcome, Verdict,
     directory::{Listing, Step},
     log::Readable,
+    seals::Seals,
     text::{as_base64, as_hex, pretty, read_json},
 };
 use bytes::Bytes;
@@ -63,12 +64,13 @@ impl Receipt {
         call: Call,
         (verdict, proof): (Bytes, Proof),
         directory: Arc<Directory>,
+        seals: &Seals,
     ) -> Result<Self, String> {
         let signers = directory
             .chain()
             .get(proof.configuration)
             .ok_or("nothing proves that its signers were members")?;
-        proof.verify_contents(signers, &call.signed, &verdict).map_err(|error| error.to_string())?;
+        seals.verify(&proof, signers, &call.signed, &verdict).map_err(|error| error.to_string())?;
         let verdict = Verdict::from_bytes(verdict).ok_or("its verdict needs a later version of Quorate")?;
         Ok(Self { group, call, verdict, proof, directory })
     }
@@ -89,8 +91,13 @@ impl Receipt {
             let proof = Proof::from_bytes(&file.proof).map_err(|error| error.to_string())?;
             let mut directory = Directory::new(group);
             directory.merge(Listing { chain: file.chain.clone(), ..Listing::default() });
-            let receipt =
-                Self::check(*group.fingerprint(), call, (file.verdict.clone(), proof), directory.into())?;
+            let receipt = Self::check(
+                *group.fingerprint(),
+                call,
+                (file.verdict.clone(), proof),
+                directory.into(),
+                &Seals::default(),
+            )?;
             match receipt.verdict.outcome {
                 Outcome::NotExecuted(_) => Err("its call was not executed".to_owned()),
                 _ if receipt.file() != file => Err("its fields differ from what was signed".to_owned()),

@@ -19,6 +19,7 @@ mod outcomes;
 mod votes;
 
 pub(crate) use books::{Books, entries, seats, status};
+pub(crate) use outcomes::{QUOTA_BYTES, cost};
 
 use crate::{
     Call, Entry, Error, Event, Failure, GroupFile, NotExecuted, Outcome, Verdict,
@@ -93,6 +94,14 @@ impl Rules {
             ))
         };
         let (mut state, content) = (State::default(), &self.file.content);
+        if let Some(missing) =
+            [module].into_iter().chain(exported).find(|path| matches!(path.try_exists(), Ok(false)))
+        {
+            return Err(Error::Invalid(format!(
+                "{} is missing; a founder needs what the group began with as long as its archive is empty",
+                missing.display()
+            )));
+        }
         if !self.begin(std::fs::read(module).map_err(Error::at(module))?.into(), &mut state) {
             return Err(other(module, &content.module.sha256));
         }

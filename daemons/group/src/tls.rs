@@ -41,7 +41,9 @@ impl Pinned {
 
     fn check(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
         let is_known = self.0.iter().any(|key| key.as_ref() == shown.as_ref());
-        is_known.then_some(()).ok_or(Error::InvalidCertificate(CertificateError::UnknownIssuer))
+        is_known
+            .then_some(())
+            .ok_or(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure))
     }
 }
 

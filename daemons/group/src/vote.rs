@@ -183,14 +183,9 @@ impl fmt::Display for Change {
             }
             Self::Members(Members { remove, add }) => {
                 let removed = remove.iter().map(|name| format!("remove {name}"));
-                let added = add.iter().map(|card| {
-                    format!(
-                        "add {} at {} with the voter {}",
-                        card.name,
-                        card.address,
-                        card.voter.thumbprint()
-                    )
-                });
+                let added = add
+                    .iter()
+                    .map(|card| format!("add {} at {} (card {})", card.name, card.address, card.id()));
                 to.write_str(&removed.chain(added).collect::<Vec<_>>().join(", "))
             }
             Self::Withdrawal => to.write_str("withdraw the open vote"),

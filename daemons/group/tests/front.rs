@@ -4,7 +4,7 @@ use crate::{
     parties::{Parties, audit, eventually},
     table::{ada, voter},
 };
-use quorate_group::{Error, INPUT_BYTES_MAX, Key, Request};
+use quorate_group::{Error, INPUT_BYTES_MAX, Key, Request, member::Setup};
 use std::{net::IpAddr, num::NonZero, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -119,7 +119,7 @@ async fn a_stranger_that_floods_leaves_room_for_others() {
             .take(3)
             .collect::<String>()
     };
-    assert_eq!(status(HERE).await, "200");
+    eventually("it has started", async || status(HERE).await == "200").await;
     eventually("the flood is refused", async || {
         futures::future::join_all((0..20).map(|_| status([127, 0, 0, 2]))).await.contains(&"429".into())
     })
@@ -128,6 +128,21 @@ async fn a_stranger_that_floods_leaves_room_for_others() {
     // A large body counts against the following seconds.
     ask([127, 0, 0, 4], &address, POST, &vec![b'x'; 8 << 20]).await;
     assert_eq!(status([127, 0, 0, 4]).await, "429");
+}
+
+#[tokio::test]
+async fn a_stranger_can_not_use_up_a_members_quota() {
+    let mut parties = Parties::found();
+    let mut setup = parties.setup(0);
+    setup.rate = Setup::RATE;
+    parties.start_as(0, setup, |service, _| service);
+    (1..3).for_each(|party| parties.start(party));
+    let (client, address) = (parties.client(), parties.file.cards()[0].address.clone());
+    let large =
+        client.sign(&ada(), Request::new("echo", vec![b'x'; INPUT_BYTES_MAX as usize])).expect("it fits");
+    let is_refused = async || ask([127, 0, 0, 2], &address, POST, &large.signed).await.contains("its share");
+    eventually("the stranger has used up its share", is_refused).await;
+    assert!(ask(HERE, &address, POST, &large.signed).await.starts_with("HTTP/1.1 200"));
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ use rustls::{
     sign::{CertifiedKey, public_key_to_spki},
 };
 use std::{
+    collections::BTreeSet,
     convert::Infallible,
     future::pending,
     sync::{
@@ -199,6 +200,15 @@ async fn start(parties: &mut Parties) -> Arc<Enemy> {
         Liar { service, lies: Arc::new(true.into()) }
     });
     let (genesis, peers, transport, replica) = told.await.expect("it starts");
+    // Of two processes with one key, the replicas hear the one that has connected last. A second report follows an answer.
+    let (client, mut reports) = (parties.client(), BTreeSet::from([0]));
+    client.prefer(0);
+    eventually("the correct relay has connected", async || {
+        reports.insert(client.status().await.expect("it answers").0.seats.all[LIAR].heard_ms);
+        client.call(&voter(LIAR), "count", b"").await.expect("it answers");
+        reports.len() > 2
+    })
+    .await;
     let relay = PrivatePkcs8KeyDer::from_pem_file(parties.folder.path().join("dyn/relay.key"))
         .expect("it has the file");
     let relay = Identity::from_pkcs8(relay.secret_pkcs8_der()).expect("it is a key");

@@ -1,10 +1,15 @@
 //! Asks one member after the other, without giving up on slow ones, until one succeeds.
 
-use super::{BRIEFLY, Client, PATIENCE, http::Miss};
+use super::{BRIEFLY, Client, Heard, PATIENCE, http::Miss};
 use crate::{Card, Error};
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
-use std::{collections::BTreeMap, pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    collections::BTreeMap,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The pause after all members have been asked. It doubles up to [`PATIENCE`].
@@ -65,7 +70,7 @@ impl Client {
         attempt: impl Fn(Card) -> F,
     ) -> Result<T, Error> {
         let (began, first, mut pause) = (Instant::now(), self.preferred.load(Relaxed), PAUSE);
-        let mut attempts = Attempts::default();
+        let (mut attempts, mut heard) = (Attempts::default(), Heard::NotYet);
         let rounds = async {
             let (mut running, mut refreshing) = (FuturesUnordered::new(), FuturesUnordered::new());
             loop {
@@ -80,14 +85,17 @@ impl Client {
                             running.push(async move { (place, member, attempt.await) });
                         }
                         Some(_) => continue,
-                        None if refreshing.is_empty() => refreshing.push(self.refresh()),
+                        None if refreshing.is_empty() => refreshing.push(self.exchange(None)),
                         None => {}
                     }
                     let mut wait = pin!(sleep(if place.is_some() { patience } else { pause }));
                     loop {
                         let (ended, member, outcome) = tokio::select! {
                             () = &mut wait => break,
-                            Some(()) = refreshing.next() => continue,
+                            Some(latest) = refreshing.next() => {
+                                heard = latest;
+                                continue;
+                            }
                             Some(ended) = running.next() => ended,
                         };
                         match outcome {
@@ -102,7 +110,8 @@ impl Client {
                         }
                     }
                 }
-                let is_down = attempts.has_sent_nothing() && began.elapsed() > BRIEFLY;
+                let knows_all = heard != Heard::NotYet && Arc::ptr_eq(&directory, &self.directory());
+                let is_down = attempts.has_sent_nothing() && knows_all && began.elapsed() > BRIEFLY;
                 if is_down || attempts.is_refused(directory.chain().latest().f as usize) {
                     return None;
                 }
@@ -111,7 +120,10 @@ impl Client {
         };
         match timeout(self.timeout, rounds).await {
             Ok(Some(answer)) => Ok(answer),
-            _ if attempts.has_sent_nothing() => Err(Error::Unreachable(attempts.why())),
+            _ if attempts.has_sent_nothing() => {
+                let via = self.via.iter().map(|via| format!("; {via} has named no others"));
+                Err(Error::Unreachable(attempts.why() + &via.collect::<String>()))
+            }
             Ok(None) => Err(Error::Invalid(format!("the members refuse ({})", attempts.why()))),
             Err(_) => Err(Error::TimedOut { waited: self.timeout, why: attempts.why(), call: None }),
         }

@@ -134,6 +134,12 @@ impl Folder {
         Archive::open(&self.home(group), false)
     }
 
+    /// The file in which the member keeps the members of a group, for [`Client::recall`](crate::Client::recall).
+    #[must_use]
+    pub fn directory(&self, group: &GroupFile) -> PathBuf {
+        self.home(group).join("directory.json")
+    }
+
     pub(super) fn keys(&self) -> Result<Keys, Error> {
         let identity = |name| {
             let path = self.0.join(name);

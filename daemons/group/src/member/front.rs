@@ -2,35 +2,33 @@
 
 use super::{
     Member,
-    limits::{Held, Rate, Stock, stranger},
+    health::{count, describe_metrics},
+    limits::{Held, Quota, Rate, Stock, percent, stranger},
+    relay::Relay,
+    reply::{Problem, Reply, json, problem, reply},
 };
 use crate::{
-    Answer, Call, Card, INPUT_BYTES_MAX, InvalidCall, PublicKey, Report, Seats, Suspect,
+    Call, PublicKey,
     call::{CALL_BYTES_MAX, LOG, WINDOW_S},
-    rules::{self, Books},
     text::now_ms,
 };
 use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use hyper::{
-    Method, Request, Response, StatusCode,
+    Method, Request, StatusCode,
     body::{Body, Incoming},
     header,
     server::conn::http1,
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
-use metrics::{counter, describe_counter, describe_gauge, gauge};
-use quorate_pbft::{Evidence, Readiness};
-use quorate_process::telemetry;
 use rustls::ServerConfig;
-use serde::Serialize;
 use std::{convert::Infallible, net::IpAddr, num::NonZero, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     task::JoinSet,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
 
@@ -51,17 +49,10 @@ const BODY_TIME: Duration = Duration::from_secs(60);
 const CONNECTION_TIME: Duration = Duration::from_secs(600);
 /// How long a request waits for entries that are not in the archive yet.
 const ARCHIVE_TIME: Duration = Duration::from_secs(5);
-/// Each batch costs every replica an RSA signature, which is the work of several calls. So with more than a few calls in
-/// progress, they leave together at the next tick.
-const CALLS_ALONE_MAX: usize = 4;
-const TICK: Duration = Duration::from_millis(10);
+/// The pause after an error of the listener. Usually the process has no more file descriptors, and some will become free.
+const REST: Duration = Duration::from_millis(50);
 /// The first byte of a TLS handshake (RFC 8446, section 5.1). No method of HTTP begins with it.
 const HANDSHAKE: u8 = 22;
-
-type Reply = Response<Full<Bytes>>;
-
-/// An error as in RFC 9457. No client believes it.
-struct Problem(StatusCode, String);
 
 struct Front {
     member: Arc<Member>,
@@ -70,7 +61,7 @@ struct Front {
     is_log_public: bool,
     rate: Rate,
     bodies: Arc<Stock>,
-    began: Instant,
+    relay: Arc<Relay>,
 }
 
 /// Serves until it is dropped.
@@ -82,21 +73,14 @@ pub(super) async fn serve(
     rate: NonZero<u32>,
 ) {
     describe_metrics();
-    let (rate, bodies) = (Rate::new(rate), Stock::new(BODY_BYTES_MAX));
-    let front = Arc::new(Front {
-        member,
-        tls: tls.into(),
-        readers,
-        is_log_public,
-        rate,
-        bodies,
-        began: Instant::now(),
-    });
-    let (places, mut connections) = (Stock::new(CONNECTIONS_MAX), JoinSet::new());
+    let percent = percent(rate);
+    let (rate, bodies) = (Rate::new(rate), Stock::new(BODY_BYTES_MAX, percent));
+    let relay = Arc::new(Relay::new(Arc::clone(&member), Quota::new(percent)));
+    let front = Arc::new(Front { member, tls: tls.into(), readers, is_log_public, rate, bodies, relay });
+    let (places, mut connections) = (Stock::new(CONNECTIONS_MAX, percent), JoinSet::new());
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
-            // Usually the process has no more file descriptors, and some will become free.
-            sleep(Duration::from_millis(50)).await;
+            sleep(REST).await;
             continue;
         };
         while connections.try_join_next().is_some() {}
@@ -108,22 +92,21 @@ pub(super) async fn serve(
     }
 }
 
-fn reply(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Reply {
-    // Calls are signed, and there are no cookies, so any page may ask.
-    let reply = Response::builder()
-        .status(status)
-        .header(header::CONTENT_TYPE, kind)
-        .header(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*")
-        .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff");
-    reply.body(Full::new(body.into())).expect("the headers are valid")
-}
-
-fn json(value: &impl Serialize) -> Reply {
-    reply(StatusCode::OK, "application/json", serde_json::to_vec(value).expect("plain data serialises"))
-}
-
-fn problem(status: StatusCode, detail: impl ToString) -> Problem {
-    Problem(status, detail.to_string())
+/// Answers for a member that has no seat yet.
+pub(super) async fn decline(listener: &TcpListener) -> Infallible {
+    let answer = |_| async {
+        Ok::<_, Infallible>(problem(StatusCode::SERVICE_UNAVAILABLE, "it is no member yet").reply())
+    };
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            sleep(REST).await;
+            continue;
+        };
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .serve_connection(TokioIo::new(stream), service_fn(answer));
+        let _ = timeout(Duration::from_secs(1), connection).await;
+    }
 }
 
 impl Front {
@@ -167,11 +150,11 @@ impl Front {
             (&Method::POST, "/v1/group") => self.meet(request.into_body(), stranger).await,
             (&Method::GET, "/v1/group") => Ok(json(&self.member.client.directory().listing())),
             (&Method::GET, "/v1/log") => self.log(&request).await,
-            (&Method::GET, "/v1/member") => Ok(json(&self.report())),
+            (&Method::GET, "/v1/member") => Ok(json(&self.member.report())),
             (&Method::GET, "/readyz") => {
-                self.ready().map(|()| reply(StatusCode::OK, "text/plain", "ready\n"))
+                self.member.ready().map(|()| reply(StatusCode::OK, "text/plain", "ready\n"))
             }
-            (&Method::GET, "/metrics") => Ok(self.metrics()),
+            (&Method::GET, "/metrics") => Ok(self.member.metrics()),
             (&Method::OPTIONS, _) => {
                 let mut reply = reply(StatusCode::NO_CONTENT, "text/plain", "");
                 let allowed = header::HeaderValue::from_static("content-type, authorization");
@@ -186,10 +169,7 @@ impl Front {
                 Err(problem(StatusCode::METHOD_NOT_ALLOWED, "/v1/calls takes POST, and the other routes GET"))
             }
         };
-        let answer = answer.unwrap_or_else(|Problem(status, detail)| {
-            let problem = serde_json::json!({ "status": status.as_u16(), "detail": detail });
-            reply(status, "application/problem+json", problem.to_string())
-        });
+        let answer = answer.unwrap_or_else(Problem::reply);
         count(route, answer.status());
         answer
     }
@@ -233,25 +213,11 @@ impl Front {
     }
 
     async fn call(&self, body: Incoming, stranger: IpAddr) -> Result<Reply, Problem> {
-        let (body, _room) = self.read(body, CALL_BYTES_MAX, stranger).await?;
-        let checked =
-            self.member.observed.check(body.slice_ref(body.trim_ascii())).map_err(|error| match error {
-                InvalidCall::TooLarge(_) => problem(StatusCode::PAYLOAD_TOO_LARGE, error),
-                _ => problem(StatusCode::BAD_REQUEST, error),
-            })?;
-        let call = &checked.1;
-        if call.request.input.len() > INPUT_BYTES_MAX as usize
-            && !self.has_seat(|card| card.voter == call.key)
-        {
-            return Err(problem(StatusCode::FORBIDDEN, "only a voter may send so much"));
-        }
-        if self.member.observed.relayed() > CALLS_ALONE_MAX {
-            let since_tick = self.began.elapsed().as_nanos() % TICK.as_nanos();
-            sleep(TICK - Duration::from_nanos_u128(since_tick)).await;
-        }
-        let answer = self.member.relay.invoke_with_receipt(call.signed.clone()).await;
-        let (reply, proof) = answer.map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error))?;
-        Ok(json(&Answer { verdict: reply.result, proof: proof.to_bytes().into() }))
+        let ((body, room), relay) =
+            (self.read(body, CALL_BYTES_MAX, stranger).await?, Arc::clone(&self.relay));
+        // A stranger who hangs up still holds the room, and is charged.
+        let relayed = tokio::spawn(async move { (relay.call(body, stranger).await, room).0 }).await;
+        Ok(json(&relayed.map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error))??))
     }
 
     /// Takes a member's latest card, and answers with the directory.
@@ -263,16 +229,6 @@ impl Front {
             self.member.client.learn(|directory| directory.add_card(&card));
         }
         Ok(json(&self.member.client.directory().listing()))
-    }
-
-    /// The members in the state, or the founders until the replica has shown one.
-    fn seats(&self) -> Seats {
-        let seats = self.member.observed.state().borrow().as_ref().map(rules::seats);
-        seats.unwrap_or_else(|| self.member.client.file().seats.clone())
-    }
-
-    fn has_seat(&self, is_it: impl Fn(&Card) -> bool) -> bool {
-        self.seats().all.iter().any(|seat| is_it(&seat.card))
     }
 
     fn may_read(&self, request: &Request<Incoming>) -> bool {
@@ -290,7 +246,8 @@ impl Front {
                 && (now_s..=now_s + WINDOW_S).contains(&ticket.expires)
         };
         ticket.filter(is_valid).is_some_and(|Call { key, .. }| {
-            self.readers.contains(&key) || self.has_seat(|card| card.reader == key || card.voter == key)
+            self.readers.contains(&key)
+                || self.member.has_seat(|card| card.reader == key || card.voter == key)
         })
     }
 
@@ -323,80 +280,4 @@ impl Front {
         })?;
         Ok(reply(StatusCode::OK, "application/octet-stream", page))
     }
-
-    fn ready(&self) -> Result<(), Problem> {
-        match self.member.replica.borrow().readiness {
-            Readiness::Ready => Ok(()),
-            _ => Err(problem(StatusCode::SERVICE_UNAVAILABLE, self.member.details.borrow().condition)),
-        }
-    }
-
-    fn report(&self) -> Report {
-        let (replica, directory) = (self.member.replica.borrow().clone(), self.member.client.directory());
-        let local = replica.evidence.iter().filter(|evidence| matches!(evidence, Evidence::Local { .. }));
-        let of_replica = local
-            .filter_map(|evidence| Some((evidence.configuration(), evidence.culprit()?, evidence.kind())));
-        let (relay, latest) =
-            (self.member.relay.status().borrow().clone(), directory.chain().latest().number);
-        let of_relay = relay.suspects.into_keys().map(|culprit| (latest, culprit, "wrong-answer"));
-        let seats = self.seats();
-        let suspects = of_replica.chain(of_relay).filter_map(|(configuration, culprit, kind)| {
-            let replica = directory.replica(configuration, culprit.index())?;
-            let seat = seats.all.iter().find(|seat| seat.card.replica == replica)?;
-            Some(Suspect { member: seat.card.name.clone(), kind: kind.to_owned() })
-        });
-        let primary = directory.replica(replica.configuration, replica.primary.index());
-        Report {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            condition: self.member.details.borrow().condition.to_owned(),
-            configuration: replica.configuration,
-            view: replica.view.0,
-            is_primary: primary.is_some_and(|primary| primary == self.member.card.replica),
-            suspects: suspects.collect(),
-        }
-    }
-
-    fn metrics(&self) -> Reply {
-        let (member, replica) = (&self.member, self.member.replica.borrow().clone());
-        let books = member.observed.state().borrow().as_ref().map(Books::of).unwrap_or_default();
-        let votes = self.seats().all.into_iter().filter(|seat| seat.vote.is_some());
-        gauge!("quorate_member_ready").set(u8::from(self.ready().is_ok()));
-        gauge!("quorate_member_connected_peers").set(replica.connected.len() as f64);
-        gauge!("quorate_member_view").set(replica.view.0 as f64);
-        gauge!("quorate_member_configuration").set(replica.configuration as f64);
-        gauge!("quorate_member_log_entries").set(books.head.length as f64);
-        gauge!("quorate_member_archived_entries").set(member.archived.borrow().length as f64);
-        gauge!("quorate_member_open_votes").set(votes.count() as f64);
-        gauge!("quorate_member_proven_liars").set(member.client.directory().lies().count() as f64);
-        gauge!("quorate_member_suspicions").set(self.report().suspects.len() as f64);
-        reply(StatusCode::OK, "text/plain; version=0.0.4", telemetry::metrics().render())
-    }
-}
-
-fn count(route: &'static str, status: StatusCode) {
-    counter!("quorate_member_requests_total", "route" => route, "status" => status.as_str().to_owned())
-        .increment(1);
-}
-
-fn describe_metrics() {
-    telemetry::metrics();
-    describe_counter!(
-        "quorate_member_requests_total",
-        "Requests to the member's front, by route and status."
-    );
-    describe_gauge!("quorate_member_ready", "Whether the member's replica takes part in its group.");
-    describe_gauge!("quorate_member_connected_peers", "The other members that its replica is connected to.");
-    describe_gauge!("quorate_member_view", "How many primaries the current members have replaced.");
-    describe_gauge!("quorate_member_configuration", "The number of the replicas' configuration.");
-    describe_gauge!("quorate_member_log_entries", "The entries in the group's log.");
-    describe_gauge!("quorate_member_archived_entries", "The entries in this member's archive.");
-    describe_gauge!(
-        "quorate_member_open_votes",
-        "The parties that have voted for a change that is not in effect."
-    );
-    describe_gauge!("quorate_member_proven_liars", "The members that are proven to have lied.");
-    describe_gauge!(
-        "quorate_member_suspicions",
-        "What this member has seen others do wrong, without a proof."
-    );
 }

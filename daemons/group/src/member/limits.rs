@@ -1,13 +1,15 @@
 //! What strangers may take of a member's front. Keys cost nothing, so the limits are for network addresses.
 
+use crate::{call::WINDOW_S, rules::QUOTA_BYTES};
 use quorate_process::shares::Shares;
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     net::{IpAddr, Ipv6Addr},
     num::NonZero,
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
+use tokio::time::Instant;
 
 /// An address, or a network of IPv6, in which one machine can have any number of them.
 pub(super) fn stranger(address: IpAddr) -> IpAddr {
@@ -17,7 +19,13 @@ pub(super) fn stranger(address: IpAddr) -> IpAddr {
     }
 }
 
-/// Something scarce, of which a stranger may hold as much as stays free.
+/// How many percent of what stays free a stranger may hold. At the default rate, it takes 25 addresses to leave less than a
+/// hundredth. An operator who raises the rate trusts each address with more.
+pub(super) fn percent(rate: NonZero<u32>) -> u64 {
+    u64::from(rate.get() / 10).max(20)
+}
+
+/// Something scarce, of which each stranger may hold a share.
 #[derive(Debug)]
 pub(super) struct Stock {
     size: u64,
@@ -28,8 +36,8 @@ pub(super) struct Stock {
 pub(super) struct Held(Arc<Stock>, IpAddr, u64);
 
 impl Stock {
-    pub(super) fn new(size: u64) -> Arc<Self> {
-        Arc::new(Self { size, shares: Mutex::new(Shares::new(100)) })
+    pub(super) fn new(size: u64, percent: u64) -> Arc<Self> {
+        Arc::new(Self { size, shares: Mutex::new(Shares::new(percent)) })
     }
 
     pub(super) fn take(self: &Arc<Self>, stranger: IpAddr, amount: u64) -> Option<Held> {
@@ -44,6 +52,40 @@ impl Stock {
 impl Drop for Held {
     fn drop(&mut self) {
         self.0.shares.lock().unwrap_or_else(PoisonError::into_inner).give_back(&self.1, self.2);
+    }
+}
+
+/// Divides the member's quota of remembered calls, so that no stranger can make it busy for all others.
+#[derive(Debug)]
+pub(super) struct Quota(Mutex<(Shares<IpAddr>, VecDeque<(Instant, HashMap<IpAddr, u64>)>)>);
+
+impl Quota {
+    /// What is charged within this time is given back together.
+    const STEP: Duration = Duration::from_secs(60);
+    /// The longest time for which the group remembers a call.
+    const KEPT: Duration = Duration::from_secs(2 * WINDOW_S);
+
+    pub(super) fn new(percent: u64) -> Self {
+        Self(Mutex::new((Shares::new(percent), VecDeque::new())))
+    }
+
+    pub(super) fn allows(&self, stranger: IpAddr, now: Instant) -> bool {
+        let (shares, steps) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        while let Some((_, charged)) =
+            steps.pop_front_if(|(began, _)| *began + Self::STEP + Self::KEPT <= now)
+        {
+            charged.iter().for_each(|(stranger, bytes)| shares.give_back(stranger, *bytes));
+        }
+        shares.allows(&stranger, 1, QUOTA_BYTES.saturating_sub(shares.used()))
+    }
+
+    pub(super) fn charge(&self, stranger: IpAddr, bytes: u64, now: Instant) {
+        let (shares, steps) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if steps.back().is_none_or(|(began, _)| *began + Self::STEP <= now) {
+            steps.push_back((now, HashMap::new()));
+        }
+        *steps.back_mut().expect("there is one now").1.entry(stranger).or_default() += bytes;
+        shares.take(&stranger, bytes);
     }
 }
 
@@ -92,8 +134,22 @@ mod tests {
     }
 
     #[test]
+    fn a_stranger_uses_up_a_sixth_of_the_quota_until_the_group_has_forgotten_its_calls() {
+        let (quota, now, flood) =
+            (Quota::new(percent(crate::member::Setup::RATE)), Instant::now(), of("192.0.2.1"));
+        let calls =
+            std::iter::from_fn(|| quota.allows(flood, now).then(|| quota.charge(flood, 1 << 20, now)));
+        assert_eq!(calls.count(), 43);
+        assert!(quota.allows(of("192.0.2.2"), now));
+        assert_eq!(
+            [20, 21].map(|minutes| quota.allows(flood, now + Duration::from_mins(minutes))),
+            [false, true]
+        );
+    }
+
+    #[test]
     fn a_stranger_that_hoards_leaves_half_for_the_others() {
-        let stock = Stock::new(100);
+        let stock = Stock::new(100, 100);
         let hoard = |address| std::iter::from_fn(|| stock.take(of(address), 1)).collect::<Vec<_>>();
         let first = hoard("2001:db8::1");
         assert_eq!([first.len(), hoard("2001:db8::2").len(), hoard("2001:db8:0:1::1").len()], [50, 0, 25]);

@@ -9,7 +9,7 @@ use quorate_formats::{encoded, encoding::Encoded};
 use quorate_pbft::State;
 
 /// The bytes that may be charged to one account.
-const QUOTA_BYTES: u64 = 256 << 20;
+pub(crate) const QUOTA_BYTES: u64 = 256 << 20;
 /// What a verdict takes in the state besides its own bytes.
 const OVERHEAD_BYTES: u64 = 64;
 
@@ -55,8 +55,12 @@ pub(super) fn recall(call: &Call, state: &State) -> Option<Bytes> {
 }
 
 /// The input is charged, too, so that the quota also limits how fast a member can make the others' archives grow.
+pub(crate) fn cost(call: &Call, verdict: &[u8]) -> u64 {
+    (call.request.input.len() + verdict.len()) as u64 + OVERHEAD_BYTES
+}
+
 pub(super) fn keep(call: &Call, account: Account, verdict: &Bytes, state: &mut State) {
-    let cost = (call.request.input.len() + verdict.len()) as u64 + OVERHEAD_BYTES;
+    let cost = cost(call, verdict);
     OUTCOMES.insert(state, &key(call), &Kept { account, cost, verdict: verdict.clone() }.to_bytes());
     account.charge(account.charged(state) + cost, state);
 }

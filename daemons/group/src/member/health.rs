@@ -1,0 +1,103 @@
+//! What a member tells people and monitors about itself.
+
+use super::{
+    Member,
+    reply::{Problem, Reply, problem, reply},
+};
+use crate::{
+    Card, Report, Seats, Suspect,
+    rules::{self, Books},
+};
+use hyper::StatusCode;
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use quorate_pbft::{Evidence, Readiness};
+use quorate_process::telemetry;
+
+impl Member {
+    /// The members in the state, or the founders until the replica has shown one.
+    pub(super) fn seats(&self) -> Seats {
+        let seats = self.observed.state().borrow().as_ref().map(rules::seats);
+        seats.unwrap_or_else(|| self.client.file().seats.clone())
+    }
+
+    pub(super) fn has_seat(&self, is_it: impl Fn(&Card) -> bool) -> bool {
+        self.seats().all.iter().any(|seat| is_it(&seat.card))
+    }
+
+    pub(super) fn ready(&self) -> Result<(), Problem> {
+        match self.replica.borrow().readiness {
+            Readiness::Ready => Ok(()),
+            _ => Err(problem(StatusCode::SERVICE_UNAVAILABLE, self.details.borrow().condition)),
+        }
+    }
+
+    pub(super) fn report(&self) -> Report {
+        let (replica, directory) = (self.replica.borrow().clone(), self.client.directory());
+        let local = replica.evidence.iter().filter(|evidence| matches!(evidence, Evidence::Local { .. }));
+        let of_replica = local
+            .filter_map(|evidence| Some((evidence.configuration(), evidence.culprit()?, evidence.kind())));
+        let (relay, latest) = (self.relay.status().borrow().clone(), directory.chain().latest().number);
+        let of_relay = relay.suspects.into_keys().map(|culprit| (latest, culprit, "wrong-answer"));
+        let seats = self.seats();
+        let suspects = of_replica.chain(of_relay).filter_map(|(configuration, culprit, kind)| {
+            let replica = directory.replica(configuration, culprit.index())?;
+            let seat = seats.all.iter().find(|seat| seat.card.replica == replica)?;
+            Some(Suspect { member: seat.card.name.clone(), kind: kind.to_owned() })
+        });
+        let primary = directory.replica(replica.configuration, replica.primary.index());
+        let details = self.details.borrow().clone();
+        Report {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            condition: details.condition.to_owned(),
+            clock_ahead_s: details.clock_offsets_ms.get(&self.index).map_or(0, |ms| ms / 1000),
+            configuration: replica.configuration,
+            view: replica.view.0,
+            is_primary: primary.is_some_and(|primary| primary == self.card.replica),
+            suspects: suspects.collect(),
+        }
+    }
+
+    pub(super) fn metrics(&self) -> Reply {
+        let replica = self.replica.borrow().clone();
+        let books = self.observed.state().borrow().as_ref().map(Books::of).unwrap_or_default();
+        let votes = self.seats().all.into_iter().filter(|seat| seat.vote.is_some());
+        gauge!("quorate_member_ready").set(u8::from(self.ready().is_ok()));
+        gauge!("quorate_member_connected_peers").set(replica.connected.len() as f64);
+        gauge!("quorate_member_view").set(replica.view.0 as f64);
+        gauge!("quorate_member_configuration").set(replica.configuration as f64);
+        gauge!("quorate_member_log_entries").set(books.head.length as f64);
+        gauge!("quorate_member_archived_entries").set(self.archived.borrow().length as f64);
+        gauge!("quorate_member_open_votes").set(votes.count() as f64);
+        gauge!("quorate_member_proven_liars").set(self.client.directory().lies().count() as f64);
+        gauge!("quorate_member_suspicions").set(self.report().suspects.len() as f64);
+        reply(StatusCode::OK, "text/plain; version=0.0.4", telemetry::metrics().render())
+    }
+}
+
+pub(super) fn count(route: &'static str, status: StatusCode) {
+    counter!("quorate_member_requests_total", "route" => route, "status" => status.as_str().to_owned())
+        .increment(1);
+}
+
+pub(super) fn describe_metrics() {
+    telemetry::metrics();
+    describe_counter!(
+        "quorate_member_requests_total",
+        "Requests to the member's front, by route and status."
+    );
+    describe_gauge!("quorate_member_ready", "Whether the member's replica takes part in its group.");
+    describe_gauge!("quorate_member_connected_peers", "The other members that its replica is connected to.");
+    describe_gauge!("quorate_member_view", "How many primaries the current members have replaced.");
+    describe_gauge!("quorate_member_configuration", "The number of the replicas' configuration.");
+    describe_gauge!("quorate_member_log_entries", "The entries in the group's log.");
+    describe_gauge!("quorate_member_archived_entries", "The entries in this member's archive.");
+    describe_gauge!(
+        "quorate_member_open_votes",
+        "The parties that have voted for a change that is not in effect."
+    );
+    describe_gauge!("quorate_member_proven_liars", "The members that are proven to have lied.");
+    describe_gauge!(
+        "quorate_member_suspicions",
+        "What this member has seen others do wrong, without a proof."
+    );
+}
