@@ -1,6 +1,6 @@
 //! One function with several owners: members as real processes, and the commands of parties and users.
 
-use quorate_tests::{Data, NONE, Parties, Platform, ledger::MODULE, process};
+use quorate_tests::{Data, Http, NONE, PATIENCE, Parties, Platform, eventually, ledger::MODULE, process};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
@@ -77,8 +77,13 @@ async fn a_member_that_has_lost_its_disk_is_replaced_by_vote() {
     let (code, log) = parties.ended("dyn").await;
     assert!(code == Some(2) && log.contains("could contradict its own votes"), "{log}");
 
-    parties.init("dyn", "dyn2").await;
+    let address = parties.init("dyn", "dyn2").await;
+    parties.init("erg", "erg").await;
+    let fatal = parties.run("approve", &["--remove", "cora", "--add", "erg.card", "--key", "acme.key"]).await;
+    assert!(fatal.stderr.contains("the group would stop, because erg and dyn can't be reached"), "{fatal:?}");
     parties.start("dyn2", &[]);
+    let readyz = async || Http::new(PATIENCE).get(&format!("http://{address}/readyz")).send().await.ok();
+    assert!(eventually("the newcomer listens", readyz).await.text().contains("no member yet"));
     let change = ["--remove", "dyn", "--add", "dyn2.card"];
     assert_eq!(parties.approve(&THREE[..2], &change).await, "2 of 3 votes");
     assert!(parties.answer("status", &[]).await.contains("2 of 3 votes: acme, bolt"));
@@ -95,6 +100,16 @@ async fn a_member_that_has_lost_its_disk_is_replaced_by_vote() {
             .starts_with("valid")
     );
     parties.data.answer(&["verify", "early.json", "--group", Parties::GROUP]).await;
+
+    // A client that knows only the founders finds the newcomer through an address, or through a member's folder.
+    for name in ["bolt", "cora"] {
+        parties.kill(name).await;
+    }
+    for hint in [["--via", &address], ["--data", "dyn2"]] {
+        fs::remove_file(parties.path("test.group.seen")).expect("the commands have written it");
+        let found = parties.run("log", &[&hint[..], &["--timeout", "3s"]].concat()).await;
+        assert!(found.code == Some(4) && found.stderr.contains("dyn: no answer"), "{found:?}");
+    }
 }
 
 #[tokio::test]
@@ -163,6 +178,12 @@ async fn a_call_without_an_answer_is_sent_again_and_outlives_a_crash_of_all_memb
     );
     fs::remove_file(signed).expect("removed");
     assert_eq!(parties.call("balance", "ada").await, "7");
+    let undelivered =
+        parties.run("call", &[&deposit[..], &["--signed", "s", "--receipt", "/dev/full"]].concat()).await;
+    assert!(
+        undelivered.code == Some(4) && undelivered.stderr.contains("The call was executed"),
+        "{undelivered:?}"
+    );
 }
 
 #[tokio::test]
@@ -250,6 +271,10 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
             "is not what the group began with",
         ),
         (vec!["group", "call", Parties::GROUP, "f", "--key", "ada.pub"], "the .key file"),
+        (
+            vec!["group", "call", Parties::GROUP, "f", "--key", "ada.key", "--receipt", "ada.key"],
+            "has a private key",
+        ),
         (vec!["group", "call", "acme.card", "f", "--key", "ada.key"], "`quorate group create`"),
     ];
     for (arguments, expected) in cases {

@@ -151,11 +151,12 @@ pub(crate) enum Failure {
     Request(String),
     #[error(transparent)]
     Group(#[from] GroupError),
-    #[error(
-        "{error}. The call may have been executed, or may still be for five minutes; to find out without a second one, repeat \
-         the command with --signed {}", path.display()
-    )]
-    Undecided { error: GroupError, path: PathBuf },
+    /// The outcome of a group's call has not reached the user. `path` has the signed call.
+    #[error("{cause}. The call {fate}; {}", match path {
+        Some(path) => format!("to get its outcome without a second call, repeat the command with --signed {}", path.display()),
+        None => "the group's log has its outcome".to_owned(),
+    })]
+    Undecided { cause: Box<Self>, fate: &'static str, path: Option<PathBuf> },
     #[error("interrupted")]
     Interrupted,
     #[error("can't start: {0}")]
@@ -343,7 +344,7 @@ impl Failure {
             if let Self::Expression { log: Some(log), .. } = self {
                 error["log"] = serde_json::json!(log);
             }
-            if let Self::Undecided { path, .. } = self {
+            if let Self::Undecided { path: Some(path), .. } = self {
                 error["signed"] = serde_json::json!(path.to_string_lossy());
             }
             eprintln!("{error}");

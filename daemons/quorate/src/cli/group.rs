@@ -9,14 +9,16 @@ mod trial;
 pub(super) use call::verify;
 
 use super::{
+    eval::check_writable,
     failure::Failure,
-    input::{read_module, size, time},
+    input::{read_at_most, read_module, size, time},
+    member::FOLDER,
     options::GlobalOptions,
     output::{print, print_json},
 };
 use clap::{Args, Subcommand};
 use quorate_formats::hex;
-use quorate_group::{Card, Client, Error, GroupFile, Key, Limits};
+use quorate_group::{Card, Client, Error, GroupFile, Key, Limits, member::Folder};
 use std::{
     path::{Path, PathBuf},
     time::Duration,
@@ -89,6 +91,7 @@ struct Target {
 impl Target {
     fn client(&self) -> Result<Client, Failure> {
         let client = Client::open(&self.group)?.via(self.via.clone());
+        client.recall(&Folder::at(FOLDER).directory(client.file()));
         Ok(self.timeout.into_iter().fold(client, Client::timeout))
     }
 }
@@ -108,6 +111,14 @@ impl LimitOptions {
     fn over(&self, base: Limits) -> Limits {
         Limits { fuel: self.fuel.unwrap_or(base.fuel), memory: self.memory.unwrap_or(base.memory) }
     }
+}
+
+/// Refuses a file for a result before anything has happened. A key is never overwritten, because nothing could bring it back.
+fn check_output(path: &Path) -> Result<(), Failure> {
+    if path.is_file() && String::from_utf8_lossy(&read_at_most(path, 100)?).contains("PRIVATE KEY") {
+        return Err(Error::Invalid(format!("{} has a private key; name another file", path.display())).into());
+    }
+    check_writable(path)
 }
 
 fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<(), Failure> {

@@ -75,7 +75,12 @@ impl Init {
         let (peer_address, url) = (self.peer_address.map(typed), self.url.map(typed));
         let at = Whereabouts { address: typed(self.address), peer_address, url };
         let card = Folder::at(&self.data).init(bare(&self.name), at, PublicKey::read(&self.voter)?)?;
-        eprintln!("the keys of {} are in {}; its card is public", card.name, self.data.display());
+        eprintln!(
+            "the keys of {} are in {}; its card {} is public",
+            card.name,
+            self.data.display(),
+            card.id()
+        );
         print(&card.to_json())
     }
 }
@@ -145,6 +150,9 @@ impl Run {
             // A member that waits for others is no failed service.
             tell_service_manager();
             match stage {
+                Stage::Searching => eprintln!(
+                    "{name} is no founder, and reaches no member of this group; if the founders have left, --via names another"
+                ),
                 Stage::Waiting => {
                     eprintln!("{name} is no member yet, and waits until the parties approve its card")
                 }

@@ -31,7 +31,7 @@ const BYTES_MAX: u64 = 8 << 30;
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Verify {
-    /// A receipt that `quorate eval --receipt` wrote.
+    /// A receipt that `quorate eval`, `call` or `group call` wrote with --receipt.
     #[arg(required_unless_present = "fault", conflicts_with = "fault")]
     receipt: Option<PathBuf>,
     /// Verifies a proof that a replica lied, which `quorate faults --proof` printed.

@@ -10,7 +10,7 @@ use crate::cli::{
 };
 use clap::{ArgGroup, Args};
 use quorate_config::excerpt::tame;
-use quorate_group::{Card, Change, Key};
+use quorate_group::{Card, Change, Error, Key};
 use std::path::PathBuf;
 
 const AFTER_HELP: &str = "\
@@ -27,7 +27,7 @@ makes a new card in a new folder, which replaces the old one under the same name
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
 #[command(group = ArgGroup::new("change").args(["module", "remove", "add", "withdraw"]).required(true).multiple(true))]
-#[command(group = ArgGroup::new("of_code").args(["module", "force", "fuel", "memory"]).multiple(true))]
+#[command(group = ArgGroup::new("of_code").args(["module", "fuel", "memory"]).multiple(true))]
 pub(crate) struct Approve {
     #[command(flatten)]
     target: Target,
@@ -39,7 +39,8 @@ pub(crate) struct Approve {
     module: Option<PathBuf>,
     #[command(flatten)]
     limits: LimitOptions,
-    /// Lets a module without `migrate` see entries that a later migration has written.
+    /// Lets a module without `migrate` see entries that a later migration has written, or votes for members of whom too few
+    /// can be reached from here.
     #[arg(long)]
     force: bool,
     /// Votes for these members to leave.
@@ -71,6 +72,12 @@ impl Approve {
             eprintln!("proposal {id}: {}", tame(&change.to_string()));
         }
         let voting = progress("voting");
+        if !self.force
+            && let Some(absent) = client.absent_after(&status, &change).await
+        {
+            let why = format!("the group would stop, because {} can't be reached", absent.join(" and "));
+            return Err(Error::Invalid(why + "; start them first, or vote with --force").into());
+        }
         let tally = client.approve(&key, &status, change, module.unwrap_or_default().into()).await?;
         drop(voting);
         let is_done = !self.withdraw && tally.is_none_or(|tally| tally.votes >= tally.needed);

@@ -1,9 +1,8 @@
 //! `quorate group call`, and `quorate verify --group` for its receipt.
 
-use super::{Target, write};
+use super::{Target, check_output, write};
 use crate::cli::{
-    eval::check_writable,
-    failure::Failure,
+    failure::{Exit, Failure},
     input::{read_at_most, read_module},
     options::GlobalOptions,
     output::{print, print_bytes, print_json},
@@ -13,6 +12,7 @@ use bytes::Bytes;
 use clap::Args;
 use quorate_formats::{hex, text::utf8};
 use quorate_group::{Client, Error, GroupFile, INPUT_BYTES_MAX, Key, Receipt, Request};
+use quorate_process::shutdown::asked_to_end;
 use quorate_records::deployed::sha256;
 use std::{
     io::{self, IsTerminal, Read, Write, stdin},
@@ -58,7 +58,7 @@ pub(crate) struct Call {
 
 impl Call {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        self.receipt.iter().try_for_each(|path| check_writable(path))?;
+        self.receipt.iter().try_for_each(|path| check_output(path))?;
         let client = self.target.client()?;
         let key = self.key.as_deref().map_or_else(|| Ok(Key::generate()), Key::read)?;
         let mut request = Request::new(&self.function, self.input()?);
@@ -67,16 +67,41 @@ impl Call {
             request.module =
                 hex::decode(&sha256(&read_module(path)?)).and_then(|digest| digest.try_into().ok());
         }
-        let receipt = {
+        let (ended, mut sent) = (asked_to_end(), None);
+        let sending = async {
             let _progress = progress("calling");
             match &self.signed {
-                Some(path) => client.send(&kept(path, &client, &key, request)?).await?,
-                None => client.request(&key, request).await.map_err(undecided)?,
+                Some(path) => Ok(client.send(sent.insert(kept(path, &client, &key, request)?)).await?),
+                None => Ok(client.request_noting(&key, request, |call| sent = Some(call.clone())).await?),
             }
         };
+        let receipt = tokio::select! {
+            receipt = sending => receipt,
+            _ = ended => Err(Failure::Interrupted),
+        };
+        let open = |fate, cause: Failure| match sent.as_ref().filter(|_| !self.read) {
+            Some(call) => Failure::Undecided {
+                cause: cause.into(),
+                fate,
+                path: self.signed.clone().or_else(|| saved(call).ok()),
+            },
+            None => cause,
+        };
+        let receipt = receipt.map_err(|cause| match cause.exit() {
+            Exit::TimedOut => open("may have been executed, or may still be until it expires", cause),
+            _ => cause,
+        })?;
+        self.deliver(&receipt, global).map_err(|cause| open("was executed", cause))?;
+        receipt.output().map(drop).map_err(refusal)
+    }
+
+    fn deliver(&self, receipt: &Receipt, global: &GlobalOptions) -> Result<(), Failure> {
         self.receipt.iter().try_for_each(|path| write(path, receipt.to_json()))?;
-        let output = receipt.output().map_err(refusal)?;
-        if global.json { print_json(&receipt.file()) } else { print_bytes(output) }
+        match receipt.output() {
+            Ok(_) if global.json => print_json(&receipt.file()),
+            Ok(output) => print_bytes(output),
+            Err(_) => Ok(()),
+        }
     }
 
     fn input(&self) -> Result<Bytes, Failure> {
@@ -114,18 +139,11 @@ fn kept(path: &Path, client: &Client, key: &Key, request: Request) -> Result<quo
     synced.map(|()| call).map_err(|source| Failure::Write { path: path.to_owned(), source })
 }
 
-/// If the outcome of a call stays open, saves the call, and says how to send it again.
-fn undecided(error: Error) -> Failure {
-    let Error::TimedOut { call: Some(call), .. } = &error else { return error.into() };
-    let save = || {
-        let mut file = tempfile::Builder::new().prefix("quorate-").suffix(".call").tempfile()?;
-        file.write_all(&call.signed)?;
-        Ok::<_, io::Error>(file.keep()?.1)
-    };
-    match save() {
-        Ok(path) => Failure::Undecided { error, path },
-        Err(_) => error.into(),
-    }
+/// Writes a call to a temporary file that stays.
+fn saved(call: &quorate_group::Call) -> io::Result<PathBuf> {
+    let mut file = tempfile::Builder::new().prefix("quorate-").suffix(".call").tempfile()?;
+    file.write_all(&call.signed)?;
+    Ok(file.keep()?.1)
 }
 
 fn refusal(failure: &quorate_group::Failure) -> Failure {
@@ -140,7 +158,7 @@ fn refusal(failure: &quorate_group::Failure) -> Failure {
         "other-module" => "the group runs another module than --module names",
         _ => "the call has failed, and changed nothing",
     };
-    let (kind, detail) = (failure.kind.clone(), quorate_config::excerpt::tame(detail).into_owned());
+    let (kind, detail) = (failure.kind.clone(), quorate_config::excerpt::tame(detail).replace('\n', "\\n"));
     Failure::Expression { kind, detail, span: None, text: String::new(), log: None }
 }
 

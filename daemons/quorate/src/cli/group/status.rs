@@ -22,6 +22,9 @@ are what it says itself. Without a quorum, the command shows only those, and fai
 /// A group that is slower than this has a problem, which people have come to look at.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+/// A member whose clock is further off is marked. Messages that were held up make a clock seem wrong by some seconds.
+const CLOCK_ERROR_S_MAX: u64 = 60;
+
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Status {
@@ -187,10 +190,13 @@ impl Member {
         let state = match &self.report {
             _ if self.arrived == Some(false) => "joining".into(),
             None => "unreachable".into(),
+            Some(report) if report.clock_ahead_s.unsigned_abs() > CLOCK_ERROR_S_MAX => {
+                format!("{}, clock {:+} s", claimed(&report.condition), report.clock_ahead_s)
+            }
             Some(report) => claimed(&report.condition) + if report.is_primary { ", primary" } else { "" },
         };
         let archived = self.archived.map_or("-".into(), |entries| entries.to_string());
         let version = self.report.as_ref().map_or("-".into(), |report| claimed(&report.version));
-        [self.name.clone(), self.address.clone(), state, archived, version, self.voter.clone()]
+        [self.name.clone(), self.address.clone(), state, archived, version, format!("{:.8}…", self.voter)]
     }
 }
