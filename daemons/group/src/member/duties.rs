@@ -17,7 +17,7 @@ use tokio::{
 };
 
 /// The shortest time between two reports, and so how far the archives are behind.
-const PAUSE: Duration = Duration::from_millis(200);
+const PAUSE: Duration = Duration::from_millis(500);
 /// The longest time between two reports. A replica that has copied its state shows it to its member only after the next one.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 /// The time between two attempts at what has failed.
@@ -53,10 +53,11 @@ async fn report(member: &Member) -> Infallible {
     loop {
         let is_ready = member.replica.borrow().readiness == Readiness::Ready;
         let archived = member.archived.borrow().length;
-        if is_ready && submit(member, Duty::Report(archived)).await {
+        let has_reported = is_ready && submit(member, Duty::Report(archived)).await;
+        sleep(PAUSE).await;
+        if has_reported {
             let _ = timeout(HEARTBEAT, member.observed.news().notified()).await;
         }
-        sleep(PAUSE).await;
     }
 }
 
@@ -119,7 +120,7 @@ async fn ring(member: &Member) -> Infallible {
             let Ok(state) = timeout(AGAIN, next(&mut states)).await else { continue };
             // If nothing has rung, this machine's clock is ahead of the group's. Many alarms for one moment look the same.
             if std::mem::replace(&mut due_ms, earliest(state)) == due_ms {
-                sleep(PAUSE / 10).await;
+                sleep(PAUSE / 25).await;
             }
         }
     }
