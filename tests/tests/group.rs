@@ -260,6 +260,7 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
         (create("cora.card"), "cora has the same name"),
         (create("moved.card"), "was changed after it was signed"),
         (create("empty.card"), "it is empty"),
+        ([create("dyn.card"), vec!["--state", "empty.card"]].concat(), "begin without a state"),
         (create("dyn.card")[..6].to_vec(), "not 3"),
         (init("Acme", "a.example:1", "acme.pub"), "lower-case"),
         (init("acme", "https://a.example", "acme.pub"), "acme.example:7500"),

@@ -123,6 +123,12 @@ impl GroupFile {
         members.sort_by(|one, other| one.name.cmp(&other.name));
         let state =
             state.map(|path| import(path, drop).map(|sha256| Attachment::new(path, sha256))).transpose()?;
+        if let Some(empty) = state.as_ref().filter(|state| state.sha256 == sha256(&[])) {
+            let file = &empty.file;
+            return Err(Error::Invalid(format!(
+                "{file} is empty; if the group is to begin without a state, name none"
+            )));
+        }
         let (module, engine) = (Attachment::new(path, sha256(module)), Rule::NEWEST.name().to_owned());
         Self::of(Content { format: FORMAT, module, state, engine, limits, members }).map_err(Error::Invalid)
     }

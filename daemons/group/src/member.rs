@@ -149,8 +149,9 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let (chain, archived) = (directory.chain(), archive.head(file.fingerprint())?);
 
     let rules = Rules::new(file);
-    // Whatever is in the archive was in the journal before.
-    let needs_state = joined == 0 && archived.length == 0;
+    // This file is first written when the replica has started, and so its journal has the state.
+    let incarnation = home.join("incarnation");
+    let needs_state = joined == 0 && !incarnation.exists();
     let state = needs_state.then(|| rules.first_state(&module, state.as_deref())).transpose()?;
     let journal = folder.journal(&home, chain.get(joined).expect("it is in the chain"), index)?;
     let own = tls::own(&keys.replica);
@@ -176,7 +177,6 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let service = adjust(observed.clone(), &mut setup);
     let mut handle = runtime::start_parallel(setup, service).await?;
 
-    let incarnation = home.join("incarnation");
     let incarnation = Incarnation::from_file(&incarnation).map_err(Error::at(&incarnation))?;
     let mut setup =
         ClientSetup::new(chain.latest().clone(), relay, keys.relay, incarnation, book, random.next_seed());

@@ -98,7 +98,7 @@ impl Rules {
             [module].into_iter().chain(exported).find(|path| matches!(path.try_exists(), Ok(false)))
         {
             return Err(Error::Invalid(format!(
-                "{} is missing; a founder needs what the group began with as long as its archive is empty",
+                "{} is missing; for its first start, a founder needs what the group begins with",
                 missing.display()
             )));
         }
