@@ -423,7 +423,7 @@ describe("with members behind proxies that lie", PATIENCE, () => {
     const [{ address }, { ports }] = [await serve((_, response) => response.destroy()), members.dyn];
     const card = JSON.parse(read("dyn.card"));
     fs.cpSync(path.join(folder, "dyn"), path.join(folder, "moved"), { recursive: true, filter: (file) => /(dyn|\.key|card\.json)$/.test(file) });
-    const addresses = ["--address", ports[0].address, "--peer-address", ports[1].address, "--url", `http://${address}/member?route=`];
+    const addresses = ["--address", ports[0].address, "--peer-address", ports[1].address, "--url", `http://${address}/member/`];
     const later = JSON.parse(await quorate("member", "init", "dyn", "--data", "moved", "--voter", "dyn.pub", ...addresses));
     const [storage, first] = [memory(), `http://${members.dyn.proxy.address}`];
     const urlAfter = async (told) => {
