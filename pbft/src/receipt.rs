@@ -15,7 +15,7 @@ use bytes::{Buf, BufMut as _};
 use thiserror::Error;
 
 use crate::{
-    crypto::{Digest, Domain, Kind, Principal, SIGNATURE_BYTES_MAX, Signature},
+    crypto::{Digest, Domain, Kind, Principal, PublicKey, SIGNATURE_BYTES_MAX, Scope, Signature},
     group::{
         ClientId, Configuration, Group, GroupId, Incarnation, REPLICAS_MAX, ReplicaId, Sequence, Timestamp,
         Voters,
@@ -144,12 +144,81 @@ pub enum InvalidReceipt {
     },
 }
 
+/// Signatures over a root, with everything that decides whether they are valid.
+#[derive(Debug, PartialEq, Eq)]
+struct Seal {
+    scope: Scope,
+    statement: [u8; 48],
+    /// Each with the key of its signer, if that is a voter.
+    signatures: Vec<(ReplicaId, Option<PublicKey>, Signature)>,
+}
+
+impl Seal {
+    fn verify(&self) -> Result<(), InvalidReceipt> {
+        let mut last = None;
+        for (replica, key, signature) in &self.signatures {
+            let key = key.as_ref().filter(|_| last < Some(*replica));
+            let key = key.ok_or(InvalidReceipt::Signer(*replica))?;
+            last = Some(*replica);
+            self.scope
+                .verify(
+                    (Principal::Replica(*replica), key),
+                    Domain::new(Kind::Seal, 0),
+                    &self.statement,
+                    signature,
+                )
+                .map_err(|_| InvalidReceipt::Signature(*replica))?;
+        }
+        Ok(())
+    }
+}
+
+/// Verifies one receipt after another. Those of a batch have the same signatures, which it verifies once.
+#[derive(Debug, Default)]
+pub struct Verifier {
+    /// The last seal that was valid.
+    known: Option<Seal>,
+}
+
+impl Verifier {
+    /// Has the same result as [`Receipt::verify_contents`].
+    ///
+    /// # Errors
+    /// When the receipt is invalid.
+    pub fn verify(
+        &mut self,
+        receipt: &Receipt,
+        configuration: &Configuration,
+        operation: &[u8],
+        result: &[u8],
+    ) -> Result<(), InvalidReceipt> {
+        let seal = receipt.seal(configuration)?;
+        if self.known.as_ref() != Some(&seal) {
+            seal.verify()?;
+            self.known = Some(seal);
+        }
+        let digest = |kind, bytes| configuration.scope().digest(Domain::new(kind, 0), &[bytes]);
+        if digest(Kind::Operation, operation) != receipt.leaf.operation {
+            return Err(InvalidReceipt::Content("operation"));
+        }
+        if digest(Kind::Outcome, result) != receipt.leaf.result || receipt.leaf.ending != Ending::Done {
+            return Err(InvalidReceipt::Content("result"));
+        }
+        Ok(())
+    }
+}
+
 impl Receipt {
     /// Verifies the receipt with the configuration that it names.
     ///
     /// # Errors
     /// When the receipt is invalid.
     pub fn verify(&self, configuration: &Configuration) -> Result<(), InvalidReceipt> {
+        self.seal(configuration)?.verify()
+    }
+
+    /// What its signers have to have signed, after all checks that need no signature.
+    fn seal(&self, configuration: &Configuration) -> Result<Seal, InvalidReceipt> {
         if self.group != configuration.group {
             return Err(InvalidReceipt::Group);
         }
@@ -171,19 +240,11 @@ impl Receipt {
         let (position, size, digests) = (self.position, self.size, self.path.len());
         let root = root.ok_or(InvalidReceipt::Path { digests, position, size })?;
 
+        let signer = |(replica, signature): &(ReplicaId, Signature)| {
+            (*replica, configuration.voters().get(replica.index()).cloned(), signature.clone())
+        };
         let statement = root_statement(self.sequence, self.size, &root);
-        let domain = Domain::new(Kind::Seal, 0);
-        let mut last = None;
-        for (replica, signature) in &self.signatures {
-            let key = configuration.voters().get(replica.index());
-            let key = key.filter(|_| last < Some(*replica));
-            let key = key.ok_or(InvalidReceipt::Signer(*replica))?;
-            last = Some(*replica);
-            scope
-                .verify((Principal::Replica(*replica), key), domain, &statement, signature)
-                .map_err(|_| InvalidReceipt::Signature(*replica))?;
-        }
-        Ok(())
+        Ok(Seal { scope, statement, signatures: self.signatures.iter().map(signer).collect() })
     }
 
     /// Like [`Receipt::verify`], and also checks that the receipt is for this operation and this result.
@@ -196,15 +257,7 @@ impl Receipt {
         operation: &[u8],
         result: &[u8],
     ) -> Result<(), InvalidReceipt> {
-        self.verify(configuration)?;
-        let digest = |kind, bytes| configuration.scope().digest(Domain::new(kind, 0), &[bytes]);
-        if digest(Kind::Operation, operation) != self.leaf.operation {
-            return Err(InvalidReceipt::Content("operation"));
-        }
-        if digest(Kind::Outcome, result) != self.leaf.result || self.leaf.ending != Ending::Done {
-            return Err(InvalidReceipt::Content("result"));
-        }
-        Ok(())
+        Verifier::default().verify(self, configuration, operation, result)
     }
 
     /// Compares two receipts of the same group. Returns `None` if they do not contradict each other.
@@ -420,6 +473,25 @@ mod tests {
         borrowed.signatures[2].0 = ReplicaId(3);
         let refused = Err(InvalidReceipt::Signature(ReplicaId(3)));
         assert_eq!(borrowed.verify(&SIGNERS.configuration), refused);
+    }
+
+    #[test]
+    fn known_signatures_prove_nothing_else() {
+        let (known, mut verifier) = (receipt(&[0, 1, 2]), Verifier::default());
+        let mut is_valid = |[receipt, operation, result]: &[Vec<u8>; 3], configuration: &Configuration| {
+            Receipt::from_bytes(receipt)
+                .and_then(|receipt| verifier.verify(&receipt, configuration, operation, result))
+                .is_ok()
+        };
+        let (parts, mut group) =
+            ([known.to_bytes(), OPERATION.into(), RESULT.into()], SIGNERS.configuration.clone());
+        for (part, place) in (0..3).flat_map(|part| (0..parts[part].len()).map(move |place| (part, place))) {
+            let mut changed = parts.clone();
+            changed[part][place] ^= 1;
+            assert!(is_valid(&parts, &group) && !is_valid(&changed, &group), "byte {place} of part {part}");
+        }
+        group.replicas.swap(0, 3);
+        assert!(!is_valid(&parts, &group), "other keys under the same name");
     }
 
     #[test]

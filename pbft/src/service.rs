@@ -157,6 +157,14 @@ pub trait Service {
         let _ = operation;
         false
     }
+
+    /// Sees all operations of a [task](crate::Task) before the first one is executed, for work that is cheaper for many at
+    /// once, such as verifying their signatures. The service may keep what it finds in a cache.
+    ///
+    /// This may affect only speed: a replica leaves it out for a batch that it executes itself, and ignores a panic.
+    fn prepare(&self, operations: &[&[u8]]) {
+        let _ = operations;
+    }
 }
 
 /// A service that a replica shares with the threads that run its [tasks](crate::Task).
@@ -202,5 +210,9 @@ impl<S: Service + ?Sized> Service for Arc<S> {
 
     fn is_quick(&self, operation: &[u8]) -> bool {
         S::is_quick(self, operation)
+    }
+
+    fn prepare(&self, operations: &[&[u8]]) {
+        S::prepare(self, operations);
     }
 }

@@ -107,6 +107,8 @@ impl Task {
             Work::Read(client, operation) => Done::Read(stage.read(service, client, &operation)),
             Work::Batch { version, operations } => {
                 stage.migrate(service, version);
+                let all: Vec<_> = operations.iter().map(|(_, operation)| &operation[..]).collect();
+                let _ = catch_unwind(AssertUnwindSafe(|| service.prepare(&all)));
                 let serve =
                     |(client, operation): &(ClientId, Bytes)| stage.serve(service, *client, operation);
                 let served = operations.iter().map(serve).collect();

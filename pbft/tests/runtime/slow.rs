@@ -15,6 +15,8 @@ struct Gate {
     opened: Condvar,
     /// The number of calls that have come to it, on all replicas.
     came: watch::Sender<usize>,
+    /// The operations that it was shown in advance, on all replicas.
+    prepared: Mutex<Vec<Vec<u8>>>,
 }
 
 impl Gate {
@@ -36,6 +38,11 @@ impl Gate {
 }
 
 impl Service for Gate {
+    fn prepare(&self, operations: &[&[u8]]) {
+        self.prepared.lock().unwrap().extend(operations.iter().map(|operation| operation.to_vec()));
+        assert_ne!(operations, [b"panic"]);
+    }
+
     fn execute(&self, _: &Context, operation: &[u8], state: &mut State) -> Bytes {
         self.pass(operation);
         let count = state.page(0).first().map_or(1, |count| count + 1);
@@ -116,4 +123,15 @@ async fn replicas_answer_reads_and_replace_their_primary_while_they_execute() {
     cluster.until(backup, |status| status.view >= View(view.0 + 1) && !status.changing).await;
     gate.open();
     assert_eq!([slow.await.unwrap().0, next.await.unwrap().0], [[1], [2]].map(|count| count.to_vec()));
+}
+
+#[tokio::test]
+async fn a_service_sees_operations_before_it_executes_them_and_may_panic_at_that() {
+    let (_cluster, client, gate) = group().await;
+    let slow = ask(&client, "wait", Options::default());
+    gate.has(4).await;
+    assert_eq!(*gate.prepared.lock().unwrap(), [b"wait"; 4]);
+    gate.open();
+    assert_eq!(slow.await.unwrap().0, [1][..]);
+    assert_eq!(ask(&client, "panic", Options::default()).await.unwrap().0, [2][..]);
 }

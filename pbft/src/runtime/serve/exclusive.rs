@@ -86,4 +86,8 @@ impl<S: Service> Service for Exclusive<S> {
         self.probation.load(Relaxed) == 0
             && !matches!(self.service.try_lock(), Err(std::sync::TryLockError::WouldBlock))
     }
+
+    fn prepare(&self, operations: &[&[u8]]) {
+        self.call(|service| service.prepare(operations));
+    }
 }
