@@ -12,6 +12,15 @@ pub fn encode(bytes: &[u8]) -> String {
     String::from_utf8(text).expect("digits are ASCII")
 }
 
+/// The bytes as a text if they are UTF-8, and otherwise in hexadecimal, for a pair of fields such as `value` and `value_hex`.
+#[must_use]
+pub fn unless_text(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(encode(bytes))),
+    }
+}
+
 /// Decodes the text; returns `None` if it is malformed.
 #[must_use]
 pub fn decode(text: &str) -> Option<Vec<u8>> {

@@ -108,7 +108,7 @@ impl Audit {
             return wrong("has another outcome when it is executed again");
         }
         (self.head, self.time) = (books.head, entry.time);
-        books.trim(u64::MAX, &mut self.state);
+        Rules::tidy(now, u64::MAX, &mut self.state);
         Ok(())
     }
 

@@ -169,6 +169,14 @@ impl Call {
         if call.key.has_signed(&content, &signature) { Ok(call) } else { Err(InvalidCall::Signature) }
     }
 
+    /// The calls among these bytes, if all of their signatures are valid, and otherwise none.
+    pub(crate) fn verify_all(all: Vec<Bytes>, group: &[u8; 32]) -> Vec<Self> {
+        let parsed: Vec<_> = all.into_iter().filter_map(|signed| Self::parse(signed, group).ok()).collect();
+        let claims = parsed.iter().map(|(call, content, signature)| (call.key, &content[..], &signature[..]));
+        let are_valid = PublicKey::have_all_signed(claims);
+        parsed.into_iter().filter(|_| are_valid).map(|(call, ..)| call).collect()
+    }
+
     /// The call, what was signed, and the unchecked signature.
     pub(crate) fn parse(signed: Bytes, group: &[u8; 32]) -> Result<(Self, Bytes, Bytes), InvalidCall> {
         let parts: Vec<_> = signed.splitn(3, |byte| *byte == b'.').collect();
@@ -197,5 +205,38 @@ impl Call {
             Request { function: header.function, input, is_read: header.read, module: module.transpose()? };
         check_sizes(encoded, &request)?;
         Ok((Self { id: sha256(&content), signed, key, expires: header.exp, request }, content, signature))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ring::{
+        rand::SystemRandom,
+        signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair},
+    };
+
+    #[test]
+    fn calls_that_are_verified_together_are_valid_alone() {
+        let p256 = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
+        let p256 = Key::from_pkcs8(p256.expect("a key").as_ref()).expect("it is for P-256");
+        let (group, keys) = ([7; 32], [Key::from_seed(&[1; 32]), p256, Key::from_seed(&[2; 32])]);
+        let sign = |key: usize| Request::new("add", "1").sign(&keys[key], &group, 5).expect("it is short");
+        let calls = [0, 1, 0, 2].map(sign);
+        let signed = calls.clone().map(|call| call.signed);
+        assert_eq!(Call::verify_all([&signed[..], &["no call".into()]].concat(), &group), calls);
+        for (index, call) in signed.iter().enumerate() {
+            // The last 86 letters are the signature, and the one before the dot is of the input.
+            let changed = [5, 40, 80, 89].map(|back| {
+                let (mut changed, place) = (call.to_vec(), call.len() - back);
+                changed[place] = if changed[place] == b'A' { b'B' } else { b'A' };
+                changed
+            });
+            for changed in changed.into_iter().chain([[call, &b"AAAA"[..]].concat()]) {
+                let mut all = signed.to_vec();
+                all[index] = changed.into();
+                assert_eq!(Call::verify_all(all, &group), [], "call {index}");
+            }
+        }
     }
 }

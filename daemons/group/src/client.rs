@@ -11,18 +11,20 @@ use crate::{
     Report, Request, Seat, Status, Tally,
     call::{APPROVE, STATUS, WINDOW_S},
     directory::Listing,
-    seals::Seals,
     text::{FILE_BYTES_MAX, now_ms, pretty, read_json, write_file},
 };
 use bytes::Bytes;
 use futures::future::join_all;
 use http::{Ask, Connections, Miss};
 use quorate_formats::encoding::Encoded;
-use quorate_pbft::{crypto::SeedRng, receipt::Receipt as Proof};
+use quorate_pbft::{
+    crypto::SeedRng,
+    receipt::{Receipt as Proof, Verifier},
+};
 use std::{
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -56,7 +58,7 @@ pub struct Client {
     via: Option<String>,
     timeout: Duration,
     connections: Connections,
-    seals: Seals,
+    verifier: Mutex<Verifier>,
     /// The place in the directory of the member that is asked first.
     preferred: AtomicUsize,
     /// By how much the group's time is known to be ahead of this machine's.
@@ -74,7 +76,7 @@ impl Client {
             via: None,
             timeout: Duration::from_secs(60),
             connections: Connections::default(),
-            seals: Seals::default(),
+            verifier: Mutex::default(),
             preferred: usize::from(SeedRng::from_os().next_seed()[0]).into(),
             offset_ms: 0.into(),
         }
@@ -190,9 +192,7 @@ impl Client {
         let (seats, directory) =
             (status.seats.after(members).ok().filter(|_| !status.has(change))?, self.directory());
         let is_absent = async |seat: &Seat| {
-            let moved =
-                directory.members().map(|(_, card)| card).find(|card| card.replica == seat.card.replica);
-            let connected = timeout(BRIEFLY, TcpStream::connect(&moved.unwrap_or(&seat.card).address)).await;
+            let connected = timeout(BRIEFLY, TcpStream::connect(&directory.latest(&seat.card).address)).await;
             (!matches!(connected, Ok(Ok(_)))).then(|| seat.card.name.clone())
         };
         let absent: Vec<_> =
@@ -263,7 +263,7 @@ impl Client {
             call.clone(),
             (answer.verdict, proof),
             directory,
-            &self.seals,
+            &mut self.verifier.lock().unwrap_or_else(PoisonError::into_inner),
         );
         match receipt.map_err(|why| nonsense(&why))? {
             receipt if receipt.verdict().outcome == Outcome::NotExecuted(NotExecuted::Busy) => {

@@ -114,6 +114,12 @@ impl Directory {
         self.lies.iter()
     }
 
+    /// The latest card of the member that has this one. It may have other addresses.
+    #[must_use]
+    pub fn latest<'a>(&'a self, card: &'a Card) -> &'a Card {
+        self.card(&card.replica).unwrap_or(card)
+    }
+
     fn card(&self, replica: &Bytes) -> Option<&Card> {
         self.cards.iter().find(|card| card.replica == replica)
     }

@@ -136,6 +136,21 @@ impl PublicKey {
             }
         }
     }
+
+    /// Whether each key has signed its message. One equation over many signatures of Ed25519 takes about half the time, and
+    /// ZIP 215 makes it accept the same ones.
+    pub(crate) fn have_all_signed<'a>(all: impl IntoIterator<Item = (Self, &'a [u8], &'a [u8])>) -> bool {
+        let mut equation = ed25519_zebra::batch::Verifier::new();
+        let may_have_signed = |(key, message, signature): (Self, _, &[u8])| match (key, signature.try_into())
+        {
+            (Self::Ed25519(point), Ok(signature)) => {
+                equation.queue((point.into(), ed25519_zebra::Signature::from_bytes(signature), message));
+                true
+            }
+            _ => key.has_signed(message, signature),
+        };
+        all.into_iter().all(may_have_signed) && equation.verify(SeedRng::from_os()).is_ok()
+    }
 }
 
 /// A private key that signs calls. `Debug` shows only its thumbprint.

@@ -28,7 +28,6 @@ mod error;
 mod text;
 
 mod key;
-mod seals;
 
 mod call;
 mod card;

@@ -3,7 +3,7 @@
 use crate::{
     Call, Change, Error, Failure, Head, Outcome, Proposal,
     call::APPROVE,
-    text::{as_base64, as_hex, date, sha256, text_or_hex},
+    text::{as_base64, as_hex, date, sha256},
 };
 use bytes::Bytes;
 use quorate_formats::{encoded, encoding::Encoded, hex};
@@ -86,7 +86,7 @@ impl Readable {
     fn of_outcome(outcome: &Outcome) -> Self {
         match outcome {
             Outcome::Output(output) => {
-                let (output, output_hex) = text_or_hex(output);
+                let (output, output_hex) = hex::unless_text(output);
                 Self { output, output_hex, ..Self::default() }
             }
             Outcome::Failure(failure) => Self { failure: Some(failure.clone()), ..Self::default() },
@@ -100,7 +100,7 @@ impl Readable {
             .then(|| Proposal::from_bytes(input.clone()))
             .flatten()
             .map(|vote| vote.change);
-        let (input, input_hex) = if change.is_some() { (None, None) } else { text_or_hex(input) };
+        let (input, input_hex) = if change.is_some() { (None, None) } else { hex::unless_text(input) };
         let (id, caller) = (Some(hex::encode(&call.id)), Some(call.key.thumbprint()));
         Self {
             id,

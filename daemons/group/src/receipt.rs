@@ -4,12 +4,11 @@ use crate::{
     Call, Directory, Error, Failure, GroupFile, Outcome, Verdict,
     directory::{Listing, Step},
     log::Readable,
-    seals::Seals,
     text::{as_base64, as_hex, pretty, read_json},
 };
 use bytes::Bytes;
 use quorate_formats::encoding::Encoded;
-use quorate_pbft::receipt::Receipt as Proof;
+use quorate_pbft::receipt::{Receipt as Proof, Verifier};
 use serde::{Deserialize, Serialize};
 use std::{path::Path, sync::Arc};
 
@@ -64,13 +63,13 @@ impl Receipt {
         call: Call,
         (verdict, proof): (Bytes, Proof),
         directory: Arc<Directory>,
-        seals: &Seals,
+        verifier: &mut Verifier,
     ) -> Result<Self, String> {
         let signers = directory
             .chain()
             .get(proof.configuration)
             .ok_or("nothing proves that its signers were members")?;
-        seals.verify(&proof, signers, &call.signed, &verdict).map_err(|error| error.to_string())?;
+        verifier.verify(&proof, signers, &call.signed, &verdict).map_err(|error| error.to_string())?;
         let verdict = Verdict::from_bytes(verdict).ok_or("its verdict needs a later version of Quorate")?;
         Ok(Self { group, call, verdict, proof, directory })
     }
@@ -96,7 +95,7 @@ impl Receipt {
                 call,
                 (file.verdict.clone(), proof),
                 directory.into(),
-                &Seals::default(),
+                &mut Verifier::default(),
             )?;
             match receipt.verdict.outcome {
                 Outcome::NotExecuted(_) => Err("its call was not executed".to_owned()),

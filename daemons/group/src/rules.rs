@@ -127,7 +127,7 @@ impl Rules {
             return false;
         }
         books::seat(seats, state);
-        let mut books = Books::new(*self.file.fingerprint(), content.module.sha256);
+        let mut books = Books::new(*self.file.fingerprint());
         books.log(Moment::FOUNDING, Event::Begin(module), Outcome::Output(Bytes::new()), state);
         true
     }
@@ -149,10 +149,10 @@ impl Rules {
         state: &mut State,
     ) -> Bytes {
         let mut books = Books::of(state);
-        let verdict = |books: &Books, outcome| {
-            Verdict { time_ms: now.ms(), module: books.module, head: books.head, outcome }.to_bytes()
+        let verdict = |head, outcome, state: &State| {
+            Verdict { time_ms: now.ms(), module: books::module(state), head, outcome }.to_bytes()
         };
-        let not = |why| verdict(&books, Outcome::NotExecuted(why));
+        let not = |why| verdict(books.head, Outcome::NotExecuted(why), state);
         let Some(call) = call else { return not(NotExecuted::Invalid) };
         let (now_s, is_vote) = (now.ms() / 1000, call.request.function == APPROVE && !call.request.is_read);
         if call.expires > now_s + WINDOW_S {
@@ -168,7 +168,7 @@ impl Rules {
             return not(NotExecuted::Expired);
         }
         if call.request.is_read {
-            return verdict(&books, self.invoke(now, &call, &books, state).into());
+            return verdict(books.head, self.invoke(now, &call, state).into(), state);
         }
         let voter =
             is_vote.then(|| books::seats(state)).and_then(|seats| Some((seats.of_voter(&call.key)?, seats)));
@@ -177,23 +177,22 @@ impl Rules {
             None if is_vote => return not(NotExecuted::NoVoter),
             None => Account::Relay(relay.unwrap_or_default()),
         };
-        outcomes::forget(now_s, 2, state);
         if relay.is_some() && (account.is_full(state) || (!is_vote && books.log_bytes > LOG_BYTES_MAX)) {
             return not(NotExecuted::Busy);
         }
         let outcome = Outcome::from(match voter {
-            Some((index, seats)) => self.vote(now, &call, (index, seats), &mut books, state),
-            None => self.invoke(now, &call, &books, state),
+            Some((index, seats)) => self.vote(now, &call, (index, seats), state),
+            None => self.invoke(now, &call, state),
         });
         books.log(now, Event::Call(call.signed.clone()), outcome.clone(), state);
-        let verdict = verdict(&books, outcome);
+        let verdict = verdict(books.head, outcome, state);
         outcomes::keep(&call, account, &verdict, state);
         verdict
     }
 
-    fn invoke(&self, now: Moment, call: &Call, books: &Books, state: &mut State) -> Result<Bytes, Failure> {
+    fn invoke(&self, now: Moment, call: &Call, state: &mut State) -> Result<Bytes, Failure> {
         let request = &call.request;
-        if request.module.is_some_and(|module| module != books.module) {
+        if request.module.is_some_and(|module| module != books::module(state)) {
             return Err(Failure::new("other-module", ""));
         }
         if request.function == STATUS && request.is_read {
@@ -236,11 +235,16 @@ impl Rules {
         // At least f + 1 correct members have the entries up to there.
         let mut archived: Vec<_> = seats.counted().iter().map(|seat| seat.archived).collect();
         archived.sort_unstable_by(|one, other| other.cmp(one));
-        Books::of(state).trim(archived[seats.quorum() - 1], state);
-        outcomes::forget(now.ms() / 1000, books::REMOVALS_MAX, state);
+        Self::tidy(now, archived[seats.quorum() - 1], state);
         if seats.all[seats.counted().len()..].iter().all(|seat| seat.has_arrived) {
             Self::grow(now, state);
         }
+    }
+
+    /// Removes the entries below an index, and the verdicts that nobody can ask for any more.
+    pub(crate) fn tidy(now: Moment, archived: u64, state: &mut State) {
+        Books::of(state).trim(archived, state);
+        outcomes::forget(now.ms() / 1000, state);
     }
 
     /// Lets the members on new seats count, if there are some.

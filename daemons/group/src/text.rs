@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 use sha2::{Digest as _, Sha256};
 use std::{
     fs::File,
-    io::{Read, Write},
+    io::Read,
     path::Path,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -39,14 +39,6 @@ pub(crate) fn now_ms() -> u64 {
 pub(crate) fn date(ms: u64) -> String {
     humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms.min(253_402_300_799_999)))
         .to_string()
-}
-
-/// The bytes as a text if they are UTF-8, and otherwise in hexadecimal.
-pub(crate) fn text_or_hex(bytes: &[u8]) -> (Option<String>, Option<String>) {
-    match str::from_utf8(bytes) {
-        Ok(text) => (Some(text.to_owned()), None),
-        Err(_) => (None, Some(hex::encode(bytes))),
-    }
 }
 
 /// Bytes in JSON.
@@ -104,15 +96,6 @@ pub(crate) fn pretty(value: &impl Serialize) -> String {
     serde_json::to_string_pretty(value).expect("plain data serialises") + "\n"
 }
 
-/// Writes a whole file durably, readable only by its owner. It replaces another one only if `replaces`.
 pub(crate) fn write_file(path: &Path, bytes: &[u8], replaces: bool) -> Result<(), Error> {
-    let folder = path.with_file_name(".");
-    let write = || {
-        let mut draft = tempfile::NamedTempFile::new_in(&folder)?;
-        draft.write_all(bytes)?;
-        draft.as_file().sync_all()?;
-        if replaces { draft.persist(path) } else { draft.persist_noclobber(path) }?;
-        File::open(&folder)?.sync_all()
-    };
-    write().map_err(Error::at(path))
+    quorate_transport::write_durably(path, bytes, replaces).map_err(Error::at(path))
 }

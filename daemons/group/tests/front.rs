@@ -79,6 +79,13 @@ async fn the_front_answers_plain_http_and_says_what_is_wrong() {
         get("/metrics").await.contains("quorate_member_archived_entries 2")
     })
     .await;
+
+    parties.stop(2).await;
+    parties.stop(3).await;
+    eventually("it misses the quorum", async || {
+        get("/readyz").await.contains("connected to too few members")
+    })
+    .await;
 }
 
 #[tokio::test]

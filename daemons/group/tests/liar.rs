@@ -5,6 +5,7 @@ use crate::{
     table::{ada, card, counter, voter},
 };
 use bytes::Bytes;
+use futures::future::join_all;
 use http_body_util::{BodyExt, Full};
 use hyper::{Response, StatusCode, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
@@ -175,9 +176,8 @@ impl Enemy {
         ]);
         let duties =
             [[&[0][..], &u64::MAX.to_be_bytes()].concat(), vec![1], vec![], vec![9; 99]].map(Bytes::from);
-        for operation in seen.into_iter().chain(votes).chain(duties) {
-            self.relay(operation).await;
-        }
+        // All at once, so that the replicas find forged signatures among genuine ones.
+        join_all(seen.into_iter().chain(votes).chain(duties).map(|operation| self.relay(operation))).await;
         let mut roster = Roster::of(&self.genesis);
         roster.replicas[0] = PublicKey::from_der(card(4).replica).expect("it is one");
         let order = roster.proposal(&self.genesis).expect("it is well-formed").expect("it changes something");

@@ -13,3 +13,5 @@ mod temporary_file;
 pub mod tls;
 pub mod token;
 pub mod witness;
+
+pub use temporary_file::write_durably;

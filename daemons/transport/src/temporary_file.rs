@@ -1,26 +1,39 @@
 //! Writes files atomically, readable only by their owner.
 
 use std::{
+    fs::File,
     io::{self, Write},
     path::Path,
 };
 use tempfile::NamedTempFile;
 
+fn folder_of(path: &Path) -> &Path {
+    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
 /// Creates a temporary file next to `path`, whose folder has to exist. The caller renames it to `path`.
 pub(crate) fn temporary_file(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut file = NamedTempFile::new_in(folder)?;
+    let mut file = NamedTempFile::new_in(folder_of(path))?;
     file.write_all(bytes)?;
     Ok(file)
 }
 
-/// Writes a file durably unless it exists, and returns whether it did.
-pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> io::Result<bool> {
+/// Writes a whole file, readable only by its owner, so that it survives a loss of power.
+///
+/// # Errors
+/// When it can't be written, or when it exists and `replaces` is false.
+pub fn write_durably(path: &Path, bytes: &[u8], replaces: bool) -> io::Result<()> {
     let draft = temporary_file(path, bytes)?;
     draft.as_file().sync_all()?;
-    match draft.persist_noclobber(path) {
-        Ok(_) => Ok(true),
-        Err(error) if error.error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-        Err(error) => Err(error.error),
+    if replaces { draft.persist(path) } else { draft.persist_noclobber(path) }?;
+    File::open(folder_of(path))?.sync_all()
+}
+
+/// Writes a file durably unless it exists, and returns whether it did.
+pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> io::Result<bool> {
+    match write_durably(path, bytes, false) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        Err(error) => Err(error),
     }
 }

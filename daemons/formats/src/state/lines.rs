@@ -33,11 +33,7 @@ impl StateEntry {
     /// An entry with this key and value.
     #[must_use]
     pub fn new(key: &[u8], value: &[u8]) -> Self {
-        let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
-            Ok(text) => (Some(text.to_owned()), None),
-            Err(_) => (None, Some(hex::encode(bytes))),
-        };
-        let ((key, key_hex), (value, value_hex)) = (text(key), text(value));
+        let ((key, key_hex), (value, value_hex)) = (hex::unless_text(key), hex::unless_text(value));
         Self { key, key_hex, value, value_hex }
     }
 

@@ -24,11 +24,18 @@ impl Member {
         self.seats().all.iter().any(|seat| is_it(&seat.card))
     }
 
-    pub(super) fn ready(&self) -> Result<(), Problem> {
-        match self.replica.borrow().readiness {
-            Readiness::Ready => Ok(()),
-            _ => Err(problem(StatusCode::SERVICE_UNAVAILABLE, self.details.borrow().condition)),
+    /// Why the replica does not take part in its group. It notices a lost quorum itself only when a call has waited for long.
+    fn hindrance(&self) -> Option<&'static str> {
+        let f = self.client.directory().chain().latest().f as usize;
+        match &*self.replica.borrow() {
+            replica if replica.readiness != Readiness::Ready => Some(self.details.borrow().condition),
+            replica if replica.connected.len() < 2 * f => Some("connected to too few members"),
+            _ => None,
         }
+    }
+
+    pub(super) fn ready(&self) -> Result<(), Problem> {
+        self.hindrance().map_or(Ok(()), |why| Err(problem(StatusCode::SERVICE_UNAVAILABLE, why)))
     }
 
     pub(super) fn report(&self) -> Report {
@@ -48,7 +55,7 @@ impl Member {
         let details = self.details.borrow().clone();
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            condition: details.condition.to_owned(),
+            condition: self.hindrance().unwrap_or(details.condition).to_owned(),
             clock_ahead_s: details.clock_offsets_ms.get(&self.index).map_or(0, |ms| ms / 1000),
             configuration: replica.configuration,
             view: replica.view.0,

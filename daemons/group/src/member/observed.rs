@@ -26,6 +26,12 @@ struct Shared {
     length: AtomicU64,
     /// The calls that the front has checked and is relaying, so that the replica need not check them again.
     checked: Mutex<HashMap<Bytes, Call>>,
+    /// The other calls of the batch that the replica is executing, whose signatures were checked together.
+    prepared: Mutex<HashMap<Bytes, Call>>,
+}
+
+fn lock(calls: &Mutex<HashMap<Bytes, Call>>) -> MutexGuard<'_, HashMap<Bytes, Call>> {
+    calls.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A call that the front has checked. The replica knows about it until this is dropped.
@@ -45,6 +51,7 @@ impl Observed {
             news: Notify::new(),
             length: 0.into(),
             checked: Mutex::default(),
+            prepared: Mutex::default(),
         }))
     }
 
@@ -61,7 +68,7 @@ impl Observed {
     }
 
     fn checked(&self) -> MutexGuard<'_, HashMap<Bytes, Call>> {
-        self.0.checked.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.checked)
     }
 
     /// The number of calls that the front is relaying.
@@ -85,9 +92,19 @@ impl Service for Observed {
         self.rules().migrate(from, to, state);
     }
 
+    fn prepare(&self, operations: &[&[u8]]) {
+        let unchecked = operations.iter().filter(|operation| !self.checked().contains_key(**operation));
+        let unchecked: Vec<_> = unchecked.copied().map(Bytes::copy_from_slice).collect();
+        if unchecked.len() > 1 {
+            let calls = Call::verify_all(unchecked, self.rules().file.fingerprint());
+            *lock(&self.0.prepared) = calls.into_iter().map(|call| (call.signed.clone(), call)).collect();
+        }
+    }
+
     fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
         let verify = |signed: Bytes| {
-            let checked = self.checked().get(&signed).cloned();
+            let prepared = lock(&self.0.prepared).remove(&signed);
+            let checked = prepared.or_else(|| self.checked().get(&signed).cloned());
             checked.or_else(|| Call::verify(signed, self.rules().file.fingerprint()).ok())
         };
         let result = self.rules().operate(context, operation, verify, state);

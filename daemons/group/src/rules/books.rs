@@ -3,7 +3,7 @@
 use super::Moment;
 use crate::{Card, Entry, Event, Head, Limits, Outcome, Seats, Status, text::sha256};
 use bytes::Bytes;
-use quorate_formats::{encoded, encoding::Encoded};
+use quorate_formats::{encoded, encoding::Encoded, state::Code};
 use quorate_pbft::{SortedMap, State};
 use quorate_pods::state::Bare;
 
@@ -32,14 +32,13 @@ encoded! {
         pub(crate) trimmed: Head,
         /// The size of the rest.
         pub(crate) log_bytes: u64,
-        pub(crate) module: [u8; 32],
     }
 }
 
 impl Books {
-    pub(super) fn new(fingerprint: [u8; 32], module: [u8; 32]) -> Self {
+    pub(super) fn new(fingerprint: [u8; 32]) -> Self {
         let head = Head { length: 0, hash: fingerprint };
-        Self { head, trimmed: head, log_bytes: 0, module }
+        Self { head, trimmed: head, log_bytes: 0 }
     }
 
     pub(crate) fn of(state: &State) -> Self {
@@ -57,7 +56,7 @@ impl Books {
     }
 
     /// Removes entries below an index.
-    pub(crate) fn trim(mut self, below: u64, state: &mut State) {
+    pub(super) fn trim(mut self, below: u64, state: &mut State) {
         let indices =
             self.trimmed.length..below.min(self.head.length).min(self.trimmed.length + REMOVALS_MAX as u64);
         for index in indices.clone() {
@@ -101,9 +100,17 @@ pub(super) fn was_seated(card: &Card, state: &State) -> bool {
     [&card.replica, &card.relay].iter().any(|key| MEMBERS.get(state, &sha256(key)).is_some())
 }
 
+fn code(state: &State) -> Code {
+    Bare::status(state).release.expect("a state begins with its module").code
+}
+
+/// The SHA-256 of the current module.
+pub(super) fn module(state: &State) -> [u8; 32] {
+    code(state).module
+}
+
 pub(crate) fn status(state: &State) -> Status {
-    let function = Bare::status(state);
-    let code = function.release.expect("a state begins with its module").code;
+    let (function, code) = (Bare::status(state), code(state));
     let limits = Limits { fuel: code.limits.fuel, memory: code.limits.memory };
     Status {
         seats: seats(state),

@@ -2,7 +2,7 @@
 //!
 //! Keys cost nothing, so the quota is that of the member that has relayed a call. A member that wastes its own harms no other.
 
-use super::books::{ACCOUNTS, OUTCOMES};
+use super::books::{ACCOUNTS, OUTCOMES, REMOVALS_MAX};
 use crate::{Call, call::WINDOW_S};
 use bytes::Bytes;
 use quorate_formats::{encoded, encoding::Encoded};
@@ -65,10 +65,10 @@ pub(super) fn keep(call: &Call, account: Account, verdict: &Bytes, state: &mut S
     account.charge(account.charged(state) + cost, state);
 }
 
-/// Removes at most so many verdicts that nobody can ask for any more.
-pub(super) fn forget(now_s: u64, most: usize, state: &mut State) {
+/// Removes verdicts that nobody can ask for any more.
+pub(super) fn forget(now_s: u64, state: &mut State) {
     let end = now_s.saturating_sub(WINDOW_S).to_be_bytes();
-    for _ in 0..most {
+    for _ in 0..REMOVALS_MAX {
         let Some(oldest) = OUTCOMES.range(state, ..&end[..]).next() else { break };
         let (key, kept) = (oldest.key().to_vec(), Kept::from_slice(&oldest.value()));
         let Kept { account, cost, .. } = kept.expect("only `keep` writes here");

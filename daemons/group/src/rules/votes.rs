@@ -1,6 +1,6 @@
 //! Counts a vote, and makes the change that 2f + 1 parties have voted for.
 
-use super::{Books, ENGINES, Moment, Rules, books};
+use super::{ENGINES, Moment, Rules, books};
 use crate::{Call, Change, Failure, Proposal, Seats};
 use bytes::Bytes;
 use quorate_formats::encoding::Encoded;
@@ -13,7 +13,6 @@ impl Rules {
         now: Moment,
         call: &Call,
         (voter, mut seats): (usize, Seats),
-        books: &mut Books,
         state: &mut State,
     ) -> Result<Bytes, Failure> {
         let invalid = |why: String| Failure::new("invalid-vote", why);
@@ -38,7 +37,6 @@ impl Rules {
                 Change::Module(code) => {
                     let how = (ENGINES[now.version as usize], code.limits.of_function());
                     self.engine.install(now.time, module, how, code.force, state)?;
-                    books.module = code.sha256;
                 }
                 Change::Members(members) => seats = seats.after(members).map_err(invalid)?,
                 Change::Withdrawal => unreachable!("it is no open vote"),

@@ -3,7 +3,7 @@
 use super::{
     eval::{check_writable, with_receipt},
     failure::Failure,
-    input::time,
+    input::{piped_input, time},
     options::{GlobalOptions, PlatformOptions},
     output::{print_bytes, print_json},
     platform::{Platform, progress},
@@ -12,11 +12,7 @@ use clap::Args;
 use quorate_formats::{function::is_free_name, hex};
 use quorate_gateway::api::{FunctionLimits, Parameter, Submission};
 use quorate_records::deployed::module_of;
-use std::{
-    io::{IsTerminal, Read, stdin},
-    path::PathBuf,
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -58,7 +54,7 @@ impl Call {
                 .chars()
                 .all(|letter| letter.is_alphanumeric() || matches!(letter, '_' | '.') || !letter.is_ascii());
         let answer = if self.input.is_empty() || !is_name {
-            let input = if is_name { standard_input()? } else { Vec::new() };
+            let input = if is_name { piped_input(FunctionLimits::MOST.input.into())? } else { Vec::new() };
             let _progress = progress("calling");
             client.invoke(&self.function, input.into(), receipt, self.timeout).await
         } else {
@@ -105,14 +101,4 @@ impl Call {
         }
         Failure::Expression { kind, detail, span: None, text: String::new(), log }
     }
-}
-
-fn standard_input() -> Result<Vec<u8>, Failure> {
-    let mut input = Vec::new();
-    if !stdin().is_terminal() {
-        // The platform refuses one byte more than its largest limit.
-        let most = u64::from(FunctionLimits::MOST.input) + 1;
-        stdin().lock().take(most).read_to_end(&mut input).map_err(Failure::Input)?;
-    }
-    Ok(input)
 }

@@ -3,7 +3,7 @@
 use super::{
     explain,
     failure::Failure,
-    input::{text, time},
+    input::{read_at_most, text, time},
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::{self, Platform},
@@ -143,11 +143,17 @@ impl Eval {
     }
 }
 
-/// Refuses a file for a receipt before the request has an effect.
+/// Refuses a file for a result before the request has an effect. A key is never overwritten, because nothing could bring it back.
 pub(super) fn check_writable(path: &Path) -> Result<(), Failure> {
     let checked = match path.metadata() {
         // Opening a pipe would be noticed by its reader.
         Ok(about) if !about.is_file() && !about.is_dir() => Ok(()),
+        Ok(_)
+            if read_at_most(path, 100)
+                .is_ok_and(|head| String::from_utf8_lossy(&head).contains("PRIVATE KEY")) =>
+        {
+            Err(std::io::Error::other("it has a private key; name another file"))
+        }
         Ok(_) => File::options().append(true).open(path).map(drop),
         Err(_) => tempfile::tempfile_in(path.with_file_name(".")).map(drop),
     };

@@ -9,9 +9,8 @@ mod trial;
 pub(super) use call::verify;
 
 use super::{
-    eval::check_writable,
     failure::Failure,
-    input::{read_at_most, read_module, size, time},
+    input::{read_module, size, time},
     member::FOLDER,
     options::GlobalOptions,
     output::{print, print_json},
@@ -90,8 +89,13 @@ struct Target {
 
 impl Target {
     fn client(&self) -> Result<Client, Failure> {
+        self.client_beside(FOLDER.as_ref())
+    }
+
+    /// A client that also knows the members whom the one in this folder knows.
+    fn client_beside(&self, folder: &Path) -> Result<Client, Failure> {
         let client = Client::open(&self.group)?.via(self.via.clone());
-        client.recall(&Folder::at(FOLDER).directory(client.file()));
+        client.recall(&Folder::at(folder).directory(client.file()));
         Ok(self.timeout.into_iter().fold(client, Client::timeout))
     }
 }
@@ -111,14 +115,6 @@ impl LimitOptions {
     fn over(&self, base: Limits) -> Limits {
         Limits { fuel: self.fuel.unwrap_or(base.fuel), memory: self.memory.unwrap_or(base.memory) }
     }
-}
-
-/// Refuses a file for a result before anything has happened. A key is never overwritten, because nothing could bring it back.
-fn check_output(path: &Path) -> Result<(), Failure> {
-    if path.is_file() && String::from_utf8_lossy(&read_at_most(path, 100)?).contains("PRIVATE KEY") {
-        return Err(Error::Invalid(format!("{} has a private key; name another file", path.display())).into());
-    }
-    check_writable(path)
 }
 
 fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<(), Failure> {

@@ -7,20 +7,29 @@ use quorate_formats::text::{bare, utf8};
 use quorate_wasm::{MODULE_BYTES_MAX, check_file};
 use std::{
     fs::File,
-    io::{self, Read},
+    io::{self, IsTerminal, Read, stdin},
     path::{Path, PathBuf},
     time::Duration,
 };
 
-/// The text of an argument, or standard input for `-`. Reads at most one byte more than the limit.
+/// Standard input, up to one byte more than the limit, which is enough to refuse it.
+pub(super) fn standard_input(bytes_max: u64) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    stdin().lock().take(bytes_max + 1).read_to_end(&mut bytes).map_err(Failure::Input)?;
+    Ok(bytes)
+}
+
+/// The same, but nothing from a terminal, where people don't expect the command to wait.
+pub(super) fn piped_input(bytes_max: u64) -> Result<Vec<u8>, Failure> {
+    if stdin().is_terminal() { Ok(Vec::new()) } else { standard_input(bytes_max) }
+}
+
+/// The text of an argument, or standard input for `-`.
 pub(super) fn text(argument: &str, bytes_max: usize) -> Result<String, Failure> {
     if argument != "-" {
         return Ok(argument.to_owned());
     }
-    let mut bytes = Vec::new();
-    let most = bytes_max as u64 + 1;
-    std::io::stdin().lock().take(most).read_to_end(&mut bytes).map_err(Failure::Input)?;
-    let text = String::from_utf8(utf8(&bytes).into_owned());
+    let text = String::from_utf8(utf8(&standard_input(bytes_max as u64)?).into_owned());
     let mut text = text.map_err(|error| Failure::Input(io::Error::new(io::ErrorKind::InvalidData, error)))?;
     text.truncate(text.trim_end().len());
     Ok(text)

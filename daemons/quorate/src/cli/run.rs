@@ -5,7 +5,7 @@ mod state_file;
 
 use super::{
     failure::Failure,
-    input::{read_module, size},
+    input::{read_module, size, standard_input},
     options::GlobalOptions,
     output::{print, print_bytes, print_json},
     variables::{Variables, warn_unless_read},
@@ -17,7 +17,7 @@ use quorate_pods::program::here_and_now;
 use quorate_wasm::{ALARM, Call, CallLimits, Input, Module, Output, Signature, Surroundings};
 use request::Request;
 use state_file::StateFile;
-use std::{io::Read, path::PathBuf, time::Instant};
+use std::{path::PathBuf, time::Instant};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -151,13 +151,7 @@ impl Run {
     }
 
     fn standard_input(&self) -> Result<Vec<u8>, Failure> {
-        let mut input = Vec::new();
-        std::io::stdin()
-            .lock()
-            .take(u64::from(self.input) + 1)
-            .read_to_end(&mut input)
-            .map_err(Failure::Input)?;
-        Ok(input)
+        standard_input(self.input.into())
     }
 
     fn call(

@@ -1,9 +1,10 @@
 //! `quorate group call`, and `quorate verify --group` for its receipt.
 
-use super::{Target, check_output, write};
+use super::{Target, write};
 use crate::cli::{
+    eval::check_writable,
     failure::{Exit, Failure},
-    input::{read_at_most, read_module},
+    input::{piped_input, read_at_most, read_module},
     options::GlobalOptions,
     output::{print, print_bytes, print_json},
     platform::progress,
@@ -15,7 +16,7 @@ use quorate_group::{Client, Error, GroupFile, INPUT_BYTES_MAX, Key, Receipt, Req
 use quorate_process::shutdown::asked_to_end;
 use quorate_records::deployed::sha256;
 use std::{
-    io::{self, IsTerminal, Read, Write, stdin},
+    io::{self, Write},
     path::{Path, PathBuf},
 };
 
@@ -58,7 +59,7 @@ pub(crate) struct Call {
 
 impl Call {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        self.receipt.iter().try_for_each(|path| check_output(path))?;
+        self.receipt.iter().try_for_each(|path| check_writable(path))?;
         let client = self.target.client()?;
         let key = self.key.as_deref().map_or_else(|| Ok(Key::generate()), Key::read)?;
         let mut request = Request::new(&self.function, self.input()?);
@@ -105,16 +106,10 @@ impl Call {
     }
 
     fn input(&self) -> Result<Bytes, Failure> {
-        let mut input = self.input.join(" ").into_bytes();
-        if self.input.is_empty() && !stdin().is_terminal() {
-            // One byte more than the limit is enough to refuse it.
-            stdin()
-                .lock()
-                .take(u64::from(INPUT_BYTES_MAX) + 1)
-                .read_to_end(&mut input)
-                .map_err(Failure::Input)?;
-        }
-        Ok(input.into())
+        Ok(match &self.input[..] {
+            [] => piped_input(INPUT_BYTES_MAX.into())?.into(),
+            words => words.join(" ").into(),
+        })
     }
 }
 

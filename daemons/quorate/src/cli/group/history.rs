@@ -1,7 +1,8 @@
 //! `quorate group log` and `quorate group audit`.
 
-use super::{Target, check_output, write};
+use super::{Target, write};
 use crate::cli::{
+    eval::check_writable,
     failure::Failure,
     member::FOLDER,
     options::GlobalOptions,
@@ -35,13 +36,6 @@ struct Reader {
 }
 
 impl Reader {
-    /// A client that knows the members whom the one on this machine knows.
-    fn client(&self, target: &Target) -> Result<Client, Failure> {
-        let client = target.client()?;
-        client.recall(&Folder::at(&self.data).directory(client.file()));
-        Ok(client)
-    }
-
     fn key(&self) -> Result<Key, Error> {
         match &self.key {
             Some(path) => Key::read(path),
@@ -90,8 +84,9 @@ pub(crate) struct Log {
 
 impl Log {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        self.receipt.iter().try_for_each(|path| check_output(path))?;
-        let (client, key, mut from) = (self.reader.client(&self.target)?, self.reader.key()?, self.from);
+        self.receipt.iter().try_for_each(|path| check_writable(path))?;
+        let (client, key, mut from) =
+            (self.target.client_beside(&self.reader.data)?, self.reader.key()?, self.from);
         let (mut out, mut has_begun) = (BufWriter::new(stdout()), false);
         loop {
             let next = async {
@@ -150,8 +145,8 @@ pub(crate) struct Audit {
 
 impl Audit {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        self.export.iter().try_for_each(|path| check_output(path))?;
-        let client = self.reader.client(&self.target)?;
+        self.export.iter().try_for_each(|path| check_writable(path))?;
+        let client = self.target.client_beside(&self.reader.data)?;
         let file = client.file();
         let mut receipt = self.receipt.as_deref().map(|path| Receipt::read(path, file)).transpose()?;
         let mut length = receipt.as_ref().map(|receipt| receipt.verdict().head.length);

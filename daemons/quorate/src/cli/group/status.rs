@@ -80,15 +80,13 @@ impl Status {
         let asking = progress("asking the members");
         let (status, ()) = tokio::join!(client.status(), client.refresh());
         let directory = client.directory();
-        let known = || directory.members().map(|(_, card)| card);
-        let latest = |seat: &Seat| {
-            known().find(|card| card.replica == seat.card.replica).unwrap_or(&seat.card).clone()
-        };
         let members: Vec<_> = match &status {
-            Ok((status, _)) => status.seats.all.iter().map(|seat| (latest(seat), Some(seat))).collect(),
-            Err(_) => known().map(|card| (card.clone(), None)).collect(),
+            Ok((status, _)) => {
+                status.seats.all.iter().map(|seat| (directory.latest(&seat.card), Some(seat))).collect()
+            }
+            Err(_) => directory.members().map(|(_, card)| (card, None)).collect(),
         };
-        let members = join_all(members.iter().map(|(card, seat)| member(&client, card, *seat))).await;
+        let members = join_all(members.into_iter().map(|(card, seat)| member(&client, card, seat))).await;
         drop(asking);
         let agreed = status.as_ref().ok().map(|(status, receipt)| Agreed {
             time: receipt.verdict().date(),
