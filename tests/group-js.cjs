@@ -91,7 +91,7 @@ describe("with correct members", PATIENCE, () => {
 
   before(async () => {
     await start("group", "try", REGISTRY, "--json");
-    group = await Group.open(read(FILE));
+    group = await Group.open(`\ufeff${read(FILE)}`); // as some editors save it
     await group.call(null, "owner", "example.org", { read: true });
   });
 

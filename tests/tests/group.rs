@@ -57,7 +57,8 @@ async fn a_user_claims_a_name_and_anybody_can_check_it() {
     assert_eq!(kinds.collect::<Vec<_>>(), ["begin", "call", "call"]);
     let audit = ["--file", "log.jsonl", "--receipt", "end.json"];
     data.file("log.jsonl", &format!("\u{feff}{}\r\n\r\n", log.replace('\n', "\r\n")));
-    assert!(parties.answer("audit", &audit).await.starts_with("valid"));
+    let audited = parties.answer("audit", &audit).await;
+    assert!(audited.starts_with("valid") && audited.contains("limits   --fuel 100000000 --memory 67108864"));
     data.file("log.jsonl", log.rsplit_once('\n').expect("several lines").0);
     assert!(
         parties.run("audit", &audit).await.stderr.contains("has 2 entries, but the receipt is for one of 3")
@@ -80,7 +81,10 @@ async fn a_member_that_has_lost_its_disk_is_replaced_by_vote() {
     let address = parties.init("dyn", "dyn2").await;
     parties.init("erg", "erg").await;
     let fatal = parties.run("approve", &["--remove", "cora", "--add", "erg.card", "--key", "acme.key"]).await;
-    assert!(fatal.stderr.contains("the group would stop, because erg and dyn can't be reached"), "{fatal:?}");
+    assert!(
+        fatal.stderr.contains("the group would stop, because erg (new) and dyn can't be reached"),
+        "{fatal:?}"
+    );
     parties.start("dyn2", &[]);
     let readyz = async || Http::new(PATIENCE).get(&format!("http://{address}/readyz")).send().await.ok();
     assert!(eventually("the newcomer listens", readyz).await.text().contains("no member yet"));
@@ -162,7 +166,9 @@ async fn a_call_without_an_answer_is_sent_again_and_outlives_a_crash_of_all_memb
     for name in Parties::FOUNDERS {
         parties.kill(name).await;
     }
-    assert_eq!(parties.run("call", &deposit).await.code, Some(3));
+    let repeated = [&deposit[..], &["--signed", signed]].concat();
+    let (new, again) = tokio::join!(parties.run("call", &deposit), parties.run("call", &repeated));
+    assert_eq!((new.code, again.code), (Some(3), Some(4)), "only a new call is known not to have been sent");
     // The journals have the module.
     fs::remove_file(parties.path("first.wasm")).expect("removed");
     // One member comes back elsewhere, and the group needs it.
@@ -170,7 +176,7 @@ async fn a_call_without_an_answer_is_sent_again_and_outlives_a_crash_of_all_memb
     THREE.iter().for_each(|name| parties.start(name, &[]));
     parties.status().await;
     for _ in 0..2 {
-        parties.answer("call", &[&deposit[..], &["--signed", signed]].concat()).await;
+        parties.answer("call", &repeated).await;
     }
     assert_eq!(
         parties.run("call", &["deposit", "ada 8", "--key", "ada.key", "--signed", signed]).await.code,
@@ -275,6 +281,18 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
         (
             vec!["group", "call", Parties::GROUP, "f", "--key", "ada.key", "--receipt", "ada.key"],
             "has a private key",
+        ),
+        (
+            vec!["group", "audit", Parties::GROUP, "--export", "./test.group"],
+            "the command reads ./test.group",
+        ),
+        (
+            vec!["group", "call", Parties::GROUP, "f", "--key", "ada.key", "--signed", "s", "--receipt", "s"],
+            "the command reads s",
+        ),
+        (
+            vec!["group", "call", Parties::GROUP, "f", "1", "--key", "ada.key", "--signed", "ada.key"],
+            "no signed call",
         ),
         (vec!["group", "call", "acme.card", "f", "--key", "ada.key"], "`quorate group create`"),
     ];

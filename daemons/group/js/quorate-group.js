@@ -116,7 +116,7 @@ export class Group {
    */
   static async open(file, { storage, timeout = 60_000, via } = {}) {
     expect(globalThis.crypto?.subtle, "there is no WebCrypto; it needs Node 20, or a page from https:// or localhost");
-    const content = typeof file === "string" ? JSON.parse(file) : structuredClone(file);
+    const content = typeof file === "string" ? JSON.parse(file.trim()) : structuredClone(file); // `trim` removes a BOM
     const fingerprint = await fingerprintOf(content);
     const directory = new Directory(genesis(fingerprint, content.members), `quorate-group ${hex(fingerprint)}`, storage);
     for (const card of content.members) {

@@ -1,7 +1,7 @@
 //! Executes a group's history again, by the rules that its replicas follow.
 
 use crate::{
-    Call, Entry, Error, Event, GroupFile, Head, Receipt, Rules,
+    Call, Entry, Error, Event, GroupFile, Head, Limits, Receipt, Rules,
     rules::{Books, Moment, status},
     text::as_hex,
 };
@@ -41,6 +41,8 @@ pub struct Audited {
     /// The SHA-256 of the module at the end.
     #[serde(with = "as_hex")]
     pub module: [u8; 32],
+    /// The limits of each call at the end.
+    pub limits: Limits,
     /// The names of the members at the end.
     pub members: Vec<String>,
 }
@@ -166,7 +168,16 @@ impl Audit {
         let (status, &mut Self { head, calls, alarms, .. }) = (status(&self.state), self);
         let members = status.seats.all.into_iter().map(|seat| seat.card.name).collect();
         let (entries, changes) = (head.length, status.seats.changes);
-        Ok(Audited { entries, calls, alarms, changes, hash: head.hash, module: status.module, members })
+        Ok(Audited {
+            entries,
+            calls,
+            alarms,
+            changes,
+            hash: head.hash,
+            module: status.module,
+            limits: status.limits,
+            members,
+        })
     }
 
     /// The function's state after the entries so far, with which a platform or a new group can begin.

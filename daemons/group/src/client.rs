@@ -193,7 +193,9 @@ impl Client {
             (status.seats.after(members).ok().filter(|_| !status.has(change))?, self.directory());
         let is_absent = async |seat: &Seat| {
             let connected = timeout(BRIEFLY, TcpStream::connect(&directory.latest(&seat.card).address)).await;
-            (!matches!(connected, Ok(Ok(_)))).then(|| seat.card.name.clone())
+            let is_new = seat.relay >= status.seats.relays;
+            (!matches!(connected, Ok(Ok(_))))
+                .then(|| seat.card.name.clone() + if is_new { " (new)" } else { "" })
         };
         let absent: Vec<_> =
             join_all(seats.counted().iter().map(is_absent)).await.into_iter().flatten().collect();

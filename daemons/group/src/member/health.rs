@@ -28,6 +28,7 @@ impl Member {
     fn hindrance(&self) -> Option<&'static str> {
         let f = self.client.directory().chain().latest().f as usize;
         match &*self.replica.borrow() {
+            replica if replica.replaced => Some("removed from the group"),
             replica if replica.readiness != Readiness::Ready => Some(self.details.borrow().condition),
             replica if replica.connected.len() < 2 * f => Some("connected to too few members"),
             _ => None,

@@ -11,6 +11,7 @@ use crate::cli::{
 use clap::{ArgGroup, Args};
 use quorate_config::excerpt::tame;
 use quorate_group::{Card, Change, Error, Key};
+use quorate_process::shutdown::asked_to_end;
 use std::path::PathBuf;
 
 const AFTER_HELP: &str = "\
@@ -56,6 +57,19 @@ pub(crate) struct Approve {
 
 impl Approve {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        let ended = asked_to_end();
+        tokio::select! {
+            voted = self.vote(global) => voted,
+            _ = ended => {
+                if !global.json {
+                    eprintln!("the vote may count; `quorate group status` shows that, and it is safe to vote again");
+                }
+                Err(Failure::Interrupted)
+            }
+        }
+    }
+
+    async fn vote(self, global: &GlobalOptions) -> Result<(), Failure> {
         let (client, key) = (self.target.client()?, Key::read(&self.key)?);
         let module = self.module.as_deref().map(read_module).transpose()?;
         let add = self.add.iter().map(|path| Card::read(path)).collect::<Result<_, _>>()?;

@@ -2,7 +2,6 @@
 
 use super::{Target, write};
 use crate::cli::{
-    eval::check_writable,
     failure::{Exit, Failure},
     input::{piped_input, read_at_most, read_module},
     options::GlobalOptions,
@@ -59,7 +58,7 @@ pub(crate) struct Call {
 
 impl Call {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        self.receipt.iter().try_for_each(|path| check_writable(path))?;
+        self.target.check_output(self.receipt.as_deref(), [&self.signed, &self.module])?;
         let client = self.target.client()?;
         let key = self.key.as_deref().map_or_else(|| Ok(Key::generate()), Key::read)?;
         let mut request = Request::new(&self.function, self.input()?);
@@ -68,11 +67,16 @@ impl Call {
             request.module =
                 hex::decode(&sha256(&read_module(path)?)).and_then(|digest| digest.try_into().ok());
         }
-        let (ended, mut sent) = (asked_to_end(), None);
+        let earlier =
+            self.signed.as_deref().map(|path| kept(path, &client, &key, &request)).transpose()?.flatten();
+        let (ended, is_repeated, mut sent) = (asked_to_end(), earlier.is_some(), None);
         let sending = async {
             let _progress = progress("calling");
             match &self.signed {
-                Some(path) => Ok(client.send(sent.insert(kept(path, &client, &key, request)?)).await?),
+                Some(path) => {
+                    let call = earlier.map_or_else(|| keep(path, client.sign(&key, request)?), Ok)?;
+                    Ok(client.send(sent.insert(call)).await?)
+                }
                 None => Ok(client.request_noting(&key, request, |call| sent = Some(call.clone())).await?),
             }
         };
@@ -90,6 +94,7 @@ impl Call {
         };
         let receipt = receipt.map_err(|cause| match cause.exit() {
             Exit::TimedOut => open("may have been executed, or may still be until it expires", cause),
+            Exit::Unavailable if is_repeated => open("may have been executed at an earlier attempt", cause),
             _ => cause,
         })?;
         self.deliver(&receipt, global).map_err(|cause| open("was executed", cause))?;
@@ -113,22 +118,30 @@ impl Call {
     }
 }
 
-/// The call in a file, which is signed now if the file is missing or empty.
-fn kept(path: &Path, client: &Client, key: &Key, request: Request) -> Result<quorate_group::Call, Failure> {
-    if path.metadata().is_ok_and(|about| about.len() > 0) {
-        let text = read_at_most(path, 2 * u64::from(INPUT_BYTES_MAX))?;
-        let call = quorate_group::Call::verify(
-            utf8(&text).trim_ascii().to_vec().into(),
-            client.file().fingerprint(),
-        );
-        let other =
-            || Error::Invalid(format!("{} has another call; name a new file for this one", path.display()));
-        return Ok(call
-            .ok()
-            .filter(|call| call.request == request && call.key == key.public())
-            .ok_or_else(other)?);
+/// The call that an earlier attempt has left in a file; `None` if the file is missing or empty.
+fn kept(
+    path: &Path,
+    client: &Client,
+    key: &Key,
+    request: &Request,
+) -> Result<Option<quorate_group::Call>, Failure> {
+    if !path.metadata().is_ok_and(|about| about.len() > 0) {
+        return Ok(None);
     }
-    let call = client.sign(key, request)?;
+    let text = read_at_most(path, 2 * u64::from(INPUT_BYTES_MAX))?;
+    let has = match quorate_group::Call::verify(
+        utf8(&text).trim_ascii().to_vec().into(),
+        client.file().fingerprint(),
+    ) {
+        Ok(call) if call.request == *request && call.key == key.public() => return Ok(Some(call)),
+        Ok(_) => "another call",
+        Err(_) => "no signed call for this group",
+    };
+    Err(Error::Invalid(format!("{} has {has}; name a new file for a new call", path.display())).into())
+}
+
+/// Writes a call to a file durably, before it is sent.
+fn keep(path: &Path, call: quorate_group::Call) -> Result<quorate_group::Call, Failure> {
     write(path, &call.signed)?;
     let synced = std::fs::File::open(path).and_then(|file| file.sync_all());
     synced.map(|()| call).map_err(|source| Failure::Write { path: path.to_owned(), source })

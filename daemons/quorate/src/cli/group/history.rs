@@ -1,8 +1,7 @@
 //! `quorate group log` and `quorate group audit`.
 
-use super::{Target, write};
+use super::{Target, limits_line, write};
 use crate::cli::{
-    eval::check_writable,
     failure::Failure,
     member::FOLDER,
     options::GlobalOptions,
@@ -84,7 +83,7 @@ pub(crate) struct Log {
 
 impl Log {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        self.receipt.iter().try_for_each(|path| check_writable(path))?;
+        self.target.check_output(self.receipt.as_deref(), [&None; 2])?;
         let (client, key, mut from) =
             (self.target.client_beside(&self.reader.data)?, self.reader.key()?, self.from);
         let (mut out, mut has_begun) = (BufWriter::new(stdout()), false);
@@ -145,7 +144,7 @@ pub(crate) struct Audit {
 
 impl Audit {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        self.export.iter().try_for_each(|path| check_writable(path))?;
+        self.target.check_output(self.export.as_deref(), [&self.file, &self.receipt])?;
         let client = self.target.client_beside(&self.reader.data)?;
         let file = client.file();
         let mut receipt = self.receipt.as_deref().map(|path| Receipt::read(path, file)).transpose()?;
@@ -191,13 +190,15 @@ impl Audit {
         if global.json {
             return print_json(&audited);
         }
-        let quorate_group::Audited { entries, calls, alarms, changes, hash, module, members, .. } = audited;
+        let quorate_group::Audited { entries, calls, alarms, changes, hash, module, limits, members, .. } =
+            audited;
         print(&format!(
             "valid: each entry has the same outcome when it is executed again\n\
              log      entries: {entries}, calls and votes: {calls}, alarms: {alarms}, changes: {changes}\n\
-             hash     {}\nmodule   {}\nmembers  {}",
+             hash     {}\nmodule   {}\n{}\nmembers  {}",
             hex::encode(&hash),
             hex::encode(&module),
+            limits_line(limits),
             members.join(", ")
         ))
     }

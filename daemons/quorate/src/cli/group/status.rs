@@ -1,6 +1,6 @@
 //! `quorate group status`: what the group has signed about itself, and what each member says.
 
-use super::Target;
+use super::{Target, limits_line};
 use crate::cli::{
     failure::Failure,
     options::GlobalOptions,
@@ -141,10 +141,13 @@ fn claimed(text: &str) -> String {
 impl Shown {
     fn text(&self) -> String {
         let mut text = format!("group    {}\n", self.fingerprint);
-        if let Some(Agreed { module, state_entries, state_bytes, log_length, changes, .. }) = &self.agreed {
+        if let Some(Agreed { module, limits, state_entries, state_bytes, log_length, changes, .. }) =
+            &self.agreed
+        {
+            let limits = limits_line(*limits);
             let _ = write!(
                 text,
-                "module   {module}\nstate    entries: {state_entries}, bytes: {state_bytes}\n\
+                "module   {module}\n{limits}\nstate    entries: {state_entries}, bytes: {state_bytes}\n\
                  log      entries: {log_length}, changes by vote: {changes}\n"
             );
         }
@@ -186,7 +189,8 @@ impl Shown {
 impl Member {
     fn row(&self) -> [String; 6] {
         let state = match &self.report {
-            _ if self.arrived == Some(false) => "joining".into(),
+            Some(_) if self.arrived == Some(false) => "joining".into(),
+            None if self.arrived == Some(false) => "not arrived, unreachable".into(),
             None => "unreachable".into(),
             Some(report) if report.clock_ahead_s.unsigned_abs() > CLOCK_ERROR_S_MAX => {
                 format!("{}, clock {:+} s", claimed(&report.condition), report.clock_ahead_s)
