@@ -138,9 +138,9 @@ async fn a_group_grows_to_seven_and_shrinks_again_while_it_is_called() {
     parties.approve(&THREE, &["--add", "gus.card", "erg.card", "fox.card"]).await;
     deposit_until(&parties, 2).await;
     assert_eq!(settled(&parties, 7, 2).await["votes_needed"], 5);
-    assert!(
-        parties.data.answer(&["verify", "r.json", "--group", Parties::GROUP]).await.contains("5 members")
-    );
+    // A receipt also has the signatures that arrive while its client waits for the result.
+    let verified = parties.data.answer(&["verify", "r.json", "--group", Parties::GROUP]).await;
+    assert!((5..=7).any(|count| verified.starts_with(&format!("valid: {count} members"))), "{verified}");
     parties.approve(&["acme", "bolt", "erg", "fox", "gus"], &["--remove", "erg", "fox", "gus"]).await;
     deposit_until(&parties, 4).await;
     for name in newcomers {
