@@ -284,16 +284,17 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
         ),
         (
             vec!["group", "audit", Parties::GROUP, "--export", "./test.group"],
-            "the command reads ./test.group",
+            "./test.group: the command reads it",
         ),
         (
             vec!["group", "call", Parties::GROUP, "f", "--key", "ada.key", "--signed", "s", "--receipt", "s"],
-            "the command reads s",
+            "write s: the command reads it",
         ),
         (
             vec!["group", "call", Parties::GROUP, "f", "1", "--key", "ada.key", "--signed", "ada.key"],
             "no signed call",
         ),
+        (vec!["call", "f", "--token-file", "ada.pub", "--receipt", "ada.pub"], "the command reads it"),
         (vec!["group", "call", "acme.card", "f", "--key", "ada.key"], "`quorate group create`"),
     ];
     for (arguments, expected) in cases {

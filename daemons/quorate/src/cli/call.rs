@@ -1,11 +1,11 @@
 //! `quorate call`: calls a deployed function.
 
 use super::{
-    eval::{check_writable, with_receipt},
+    eval::with_receipt,
     failure::Failure,
     input::{piped_input, time},
     options::{GlobalOptions, PlatformOptions},
-    output::{print_bytes, print_json},
+    output::{check_writable, print_bytes, print_json},
     platform::{Platform, progress},
 };
 use clap::Args;
@@ -44,7 +44,7 @@ pub(crate) struct Call {
 
 impl Call {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        self.receipt.iter().try_for_each(|path| check_writable(path))?;
+        check_writable(self.receipt.as_deref(), self.at.files())?;
         let mut platform = Platform::find(&self.at).await?;
         let (client, receipt) = (platform.client(), self.receipt.is_some());
         // The gateway says what is wrong with a name that an expression can't have.

@@ -3,9 +3,9 @@
 use super::{
     explain,
     failure::Failure,
-    input::{read_at_most, text, time},
+    input::{text, time},
     options::{GlobalOptions, PlatformOptions},
-    output::{print, print_json},
+    output::{check_writable, print, print_json},
     platform::{self, Platform},
 };
 use clap::Args;
@@ -21,7 +21,6 @@ use quorate_gateway::{
 use quorate_process::shutdown::asked_to_end;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    fs::File,
     path::{Path, PathBuf},
     pin::pin,
     time::Duration,
@@ -86,7 +85,7 @@ fn each_once(given: Vec<(String, String)>) -> Result<BTreeMap<String, Parameter>
 
 impl Eval {
     pub(super) async fn run(self, global: GlobalOptions) -> Result<(), Failure> {
-        self.receipt.iter().try_for_each(|path| check_writable(path))?;
+        check_writable(self.receipt.as_deref(), self.at.files())?;
         let flags = self.none.then(|| ("--none", "functions.default.replication", "none".to_owned()));
         let loaded = self.at.settings.load(flags.as_slice())?;
         let text = text(&self.expression, loaded.config.limits.expression_bytes)?;
@@ -141,23 +140,6 @@ impl Eval {
         }
         print(&answer.result.or(answer.result_hex).unwrap_or_default())
     }
-}
-
-/// Refuses a file for a result before the request has an effect. A key is never overwritten, because nothing could bring it back.
-pub(super) fn check_writable(path: &Path) -> Result<(), Failure> {
-    let checked = match path.metadata() {
-        // Opening a pipe would be noticed by its reader.
-        Ok(about) if !about.is_file() && !about.is_dir() => Ok(()),
-        Ok(_)
-            if read_at_most(path, 100)
-                .is_ok_and(|head| String::from_utf8_lossy(&head).contains("PRIVATE KEY")) =>
-        {
-            Err(std::io::Error::other("it has a private key; name another file"))
-        }
-        Ok(_) => File::options().append(true).open(path).map(drop),
-        Err(_) => tempfile::tempfile_in(path.with_file_name(".")).map(drop),
-    };
-    checked.map_err(|source| Failure::Write { path: path.to_owned(), source })
 }
 
 /// Writes the receipt of a request to a file, if one is named, and returns its answer. `text` is its expression.

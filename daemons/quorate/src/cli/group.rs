@@ -9,7 +9,6 @@ mod trial;
 pub(super) use call::verify;
 
 use super::{
-    eval::check_writable,
     failure::Failure,
     input::{read_module, size, time},
     member::FOLDER,
@@ -98,20 +97,6 @@ impl Target {
         let client = Client::open(&self.group)?.via(self.via.clone());
         client.recall(&Folder::at(folder).directory(client.file()));
         Ok(self.timeout.into_iter().fold(client, Client::timeout))
-    }
-
-    /// Refuses a file for a result before anything has happened, also if it is the group file or another one that the command reads.
-    fn check_output(&self, output: Option<&Path>, inputs: [&Option<PathBuf>; 2]) -> Result<(), Failure> {
-        let Some(output) = output else { return Ok(()) };
-        let place = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
-        if inputs.into_iter().flatten().chain([&self.group]).any(|input| place(input) == place(output)) {
-            let output = output.display();
-            return Err(Error::Invalid(format!(
-                "the command reads {output}; name another file for its result"
-            ))
-            .into());
-        }
-        check_writable(output)
     }
 }
 

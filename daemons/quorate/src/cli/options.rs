@@ -107,6 +107,11 @@ impl PlatformOptions {
         given(&self.ca)
     }
 
+    /// The files that these options name.
+    pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.ca, &self.token_file, &self.settings.config].into_iter().flatten()
+    }
+
     /// The access token. It can't be given as an argument, because every user of a machine sees the arguments
     /// of its processes.
     pub(super) fn token(&self) -> Result<Option<Zeroizing<String>>, Failure> {

@@ -5,7 +5,7 @@ use crate::cli::{
     failure::{Exit, Failure},
     input::{piped_input, read_at_most, read_module},
     options::GlobalOptions,
-    output::{print, print_bytes, print_json},
+    output::{check_writable, print, print_bytes, print_json},
     platform::progress,
 };
 use bytes::Bytes;
@@ -58,7 +58,10 @@ pub(crate) struct Call {
 
 impl Call {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        self.target.check_output(self.receipt.as_deref(), [&self.signed, &self.module])?;
+        check_writable(
+            self.receipt.as_deref(),
+            self.signed.iter().chain(&self.module).chain([&self.target.group]),
+        )?;
         let client = self.target.client()?;
         let key = self.key.as_deref().map_or_else(|| Ok(Key::generate()), Key::read)?;
         let mut request = Request::new(&self.function, self.input()?);

@@ -5,7 +5,7 @@ use crate::cli::{
     failure::Failure,
     member::FOLDER,
     options::GlobalOptions,
-    output::{print, print_json},
+    output::{check_writable, print, print_json},
 };
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -83,7 +83,7 @@ pub(crate) struct Log {
 
 impl Log {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        self.target.check_output(self.receipt.as_deref(), [&None; 2])?;
+        check_writable(self.receipt.as_deref(), [&self.target.group])?;
         let (client, key, mut from) =
             (self.target.client_beside(&self.reader.data)?, self.reader.key()?, self.from);
         let (mut out, mut has_begun) = (BufWriter::new(stdout()), false);
@@ -144,7 +144,10 @@ pub(crate) struct Audit {
 
 impl Audit {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        self.target.check_output(self.export.as_deref(), [&self.file, &self.receipt])?;
+        check_writable(
+            self.export.as_deref(),
+            self.file.iter().chain(&self.receipt).chain([&self.target.group]),
+        )?;
         let client = self.target.client_beside(&self.reader.data)?;
         let file = client.file();
         let mut receipt = self.receipt.as_deref().map(|path| Receipt::read(path, file)).transpose()?;
