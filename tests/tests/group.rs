@@ -255,7 +255,7 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
     let data = &parties.data;
     let card = fs::read_to_string(parties.path("dyn.card")).expect("written");
     data.file("moved.card", &card.replace(":7506", ":7600"));
-    data.file("empty.card", "");
+    std::os::unix::fs::symlink(data.file("empty.card", ""), parties.path("link")).expect("made");
     let create = |last: &'static str| {
         vec!["group", "create", "first.wasm", "acme.card", "bolt.card", "cora.card", last]
     };
@@ -292,6 +292,10 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
         ),
         (
             vec!["group", "call", Parties::GROUP, "f", "1", "--key", "ada.key", "--signed", "ada.key"],
+            "no signed call",
+        ),
+        (
+            vec!["group", "call", Parties::GROUP, "f", "1", "--key", "ada.key", "--signed", "link"],
             "no signed call",
         ),
         (vec!["call", "f", "--token-file", "ada.pub", "--receipt", "ada.pub"], "the command reads it"),

@@ -14,6 +14,7 @@ use quorate_formats::{hex, text::utf8};
 use quorate_group::{Client, Error, GroupFile, INPUT_BYTES_MAX, Key, Receipt, Request};
 use quorate_process::shutdown::asked_to_end;
 use quorate_records::deployed::sha256;
+use quorate_transport::write_durably;
 use std::{
     io::{self, Write},
     path::{Path, PathBuf},
@@ -128,7 +129,8 @@ fn kept(
     key: &Key,
     request: &Request,
 ) -> Result<Option<quorate_group::Call>, Failure> {
-    if !path.metadata().is_ok_and(|about| about.len() > 0) {
+    // A new call replaces the file, which must not happen to a link or a device.
+    if !path.symlink_metadata().is_ok_and(|about| about.len() > 0 || !about.is_file()) {
         return Ok(None);
     }
     let text = read_at_most(path, 2 * u64::from(INPUT_BYTES_MAX))?;
@@ -145,9 +147,8 @@ fn kept(
 
 /// Writes a call to a file durably, before it is sent.
 fn keep(path: &Path, call: quorate_group::Call) -> Result<quorate_group::Call, Failure> {
-    write(path, &call.signed)?;
-    let synced = std::fs::File::open(path).and_then(|file| file.sync_all());
-    synced.map(|()| call).map_err(|source| Failure::Write { path: path.to_owned(), source })
+    let written = write_durably(path, &call.signed, true);
+    written.map(|()| call).map_err(|source| Failure::Write { path: path.to_owned(), source })
 }
 
 /// Writes a call to a temporary file that stays.
