@@ -4,7 +4,11 @@ use quorate_tests::{Data, Http, NONE, PATIENCE, Parties, Platform, eventually, l
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    net::TcpListener,
+    time::timeout,
+};
 
 const REGISTRY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/functions/state/registry.wasm");
 const THREE: [&str; 3] = ["acme", "bolt", "cora"];
@@ -190,6 +194,22 @@ async fn a_call_without_an_answer_is_sent_again_and_outlives_a_crash_of_all_memb
         undelivered.code == Some(4) && undelivered.stderr.contains("The call was executed"),
         "{undelivered:?}"
     );
+}
+
+#[tokio::test]
+async fn an_interrupted_vote_has_an_unknown_outcome() {
+    let parties = Parties::found(MODULE, &[]).await;
+    let card: Value =
+        serde_json::from_slice(&fs::read(parties.path("acme.card")).expect("written")).expect("JSON");
+    let silent = TcpListener::bind(card["address"].as_str().expect("it has one")).await.expect("it is free");
+    let vote = ["group", "approve", Parties::GROUP, "--withdraw", "--key", "acme.key", "--json"];
+    let voting = parties.data.command(&vote).spawn().expect("it starts");
+    let _asked = timeout(PATIENCE, silent.accept()).await.expect("the command asks");
+    process::signal(voting.id().expect("it runs"), Signal::INT);
+    let ended = voting.wait_with_output().await.expect("it ends");
+    let error: Value = serde_json::from_slice(&ended.stderr).expect("JSON");
+    assert_eq!((ended.status.code(), &error["kind"]), (Some(4), &"outcome-unknown".into()));
+    assert!(error["detail"].as_str().expect("a text").contains("safe to vote again"), "{error}");
 }
 
 #[tokio::test]

@@ -157,6 +157,10 @@ pub(crate) enum Failure {
         None => "the group's log has its outcome".to_owned(),
     })]
     Undecided { cause: Box<Self>, fate: &'static str, path: Option<PathBuf> },
+    #[error(
+        "interrupted. The vote may count; `quorate group status` shows that, and it is safe to vote again"
+    )]
+    InterruptedVote,
     #[error("interrupted")]
     Interrupted,
     #[error("can't start: {0}")]
@@ -244,7 +248,8 @@ impl Failure {
             Self::Group(GroupError::Unproven(_) | GroupError::Expired { .. }) => Exit::Expression,
             Self::Group(GroupError::File { .. } | GroupError::Invalid(_)) => Exit::Usage,
             Self::Group(GroupError::TimedOut { .. } | GroupError::Untimely { .. })
-            | Self::Undecided { .. } => Exit::TimedOut,
+            | Self::Undecided { .. }
+            | Self::InterruptedVote => Exit::TimedOut,
             Self::Group(_) | Self::Stopped { .. } | Self::Incomplete { .. } => Exit::Unavailable,
             Self::NotSwitched(_)
             | Self::LargeFile { .. }
@@ -320,7 +325,8 @@ impl Failure {
             Self::Group(GroupError::Unproven(_)) => "unproven",
             Self::Group(GroupError::Expired { .. }) => "expired",
             Self::Group(GroupError::Untimely { .. } | GroupError::TimedOut { call: Some(_), .. })
-            | Self::Undecided { .. } => "outcome-unknown",
+            | Self::Undecided { .. }
+            | Self::InterruptedVote => "outcome-unknown",
             Self::LargeFile { error, .. } => error.as_str(),
             Self::NotSwitched(_) => "not-deployable",
             Self::NotBuilt { .. } => "not-webassembly",

@@ -60,12 +60,7 @@ impl Approve {
         let ended = asked_to_end();
         tokio::select! {
             voted = self.vote(global) => voted,
-            _ = ended => {
-                if !global.json {
-                    eprintln!("the vote may count; `quorate group status` shows that, and it is safe to vote again");
-                }
-                Err(Failure::Interrupted)
-            }
+            _ = ended => Err(Failure::InterruptedVote),
         }
     }
 
