@@ -3,7 +3,11 @@
 use super::Moment;
 use crate::{Card, Entry, Event, Head, Limits, Outcome, Seats, Status, text::sha256};
 use bytes::Bytes;
-use quorate_formats::{encoded, encoding::Encoded, state::Code};
+use quorate_formats::{
+    encoded,
+    encoding::Encoded,
+    state::{Code, Release},
+};
 use quorate_pbft::{SortedMap, State};
 use quorate_pods::state::Bare;
 
@@ -100,17 +104,18 @@ pub(super) fn was_seated(card: &Card, state: &State) -> bool {
     [&card.replica, &card.relay].iter().any(|key| MEMBERS.get(state, &sha256(key)).is_some())
 }
 
-fn code(state: &State) -> Code {
-    Bare::status(state).release.expect("a state begins with its module").code
+fn code(release: Option<Release>) -> Code {
+    release.expect("a state begins with its module").code
 }
 
 /// The SHA-256 of the current module.
 pub(super) fn module(state: &State) -> [u8; 32] {
-    code(state).module
+    code(Bare::status(state).release).module
 }
 
 pub(crate) fn status(state: &State) -> Status {
-    let (function, code) = (Bare::status(state), code(state));
+    let function = Bare::status(state);
+    let code = code(function.release);
     let limits = Limits { fuel: code.limits.fuel, memory: code.limits.memory };
     Status {
         seats: seats(state),

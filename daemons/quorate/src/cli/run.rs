@@ -102,7 +102,7 @@ impl Run {
             return self.call(
                 &module,
                 ALARM,
-                Input::Bytes(self.standard_input()?.trim_ascii_end()),
+                Input::Bytes(standard_input(self.input.into())?.trim_ascii_end()),
                 &limits,
                 global,
             );
@@ -134,7 +134,8 @@ impl Run {
                 Err(wrong_operands("and reads them from standard input".to_owned()))
             }
             Signature::Bytes if self.request.is_given() => {
-                let body = if self.request.has_body() { self.standard_input()? } else { Vec::new() };
+                let body =
+                    if self.request.has_body() { standard_input(self.input.into())? } else { Vec::new() };
                 let lines = self.request.variables(&self.module, &variables, &self.caller, body.len())?;
                 self.call(
                     &module,
@@ -144,14 +145,14 @@ impl Run {
                     global,
                 )
             }
-            Signature::Bytes | Signature::Measure { .. } => {
-                self.call(&module, function, Input::Bytes(&self.standard_input()?), &limits, global)
-            }
+            Signature::Bytes | Signature::Measure { .. } => self.call(
+                &module,
+                function,
+                Input::Bytes(&standard_input(self.input.into())?),
+                &limits,
+                global,
+            ),
         }
-    }
-
-    fn standard_input(&self) -> Result<Vec<u8>, Failure> {
-        standard_input(self.input.into())
     }
 
     fn call(
