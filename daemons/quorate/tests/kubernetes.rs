@@ -359,7 +359,7 @@ async fn keys_are_stored_in_the_cluster_by_any_backend() {
         assert_eq!(public(&made[0]), public(&made[1]));
         // The folders must not contain private keys.
         for folder in &folders {
-            let left = std::fs::read_dir(folder.path().join("identities")).unwrap().count();
+            let left = std::fs::read_dir(folder.path()).unwrap().count();
             assert_eq!(left, 0);
         }
         // If a set is created again with more replicas, its existing members keep their keys.

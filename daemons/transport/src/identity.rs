@@ -7,7 +7,7 @@
 //!
 //! A set that is created again has its former keys, even after a restart of the platform. Missing keys are
 //! generated in parallel. Because this takes a good part of a second and sets should start at once, a few
-//! spare keys are kept in `spare/`.
+//! spare keys are kept in memory. On disk, a copy of the folder would contain the keys of future members.
 //!
 //! Of the sets of a removed function, only the public keys stay, so that receipts can still be verified.
 
@@ -17,22 +17,24 @@ use quorate_pbft::{
     crypto::{Identity, InvalidIdentity, InvalidPublicKey, PublicKey, SeedRng},
     membership::{Reconfigure, ReconfigureRefused, Roster},
 };
-#[cfg(feature = "kubernetes")]
-use std::sync::Mutex;
 use std::{
     fmt, fs, io,
     num::NonZeroUsize,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
     thread,
 };
 use zeroize::Zeroizing;
 
-/// The keys in a data folder.
+/// The keys in a data folder. Clones share their spare keys.
 #[derive(Clone, Debug)]
 pub struct Identities {
     folder: PathBuf,
+    spares: Arc<Mutex<Vec<Identity>>>,
 }
 
 /// A member's public key, and the file with its private key.
@@ -179,7 +181,7 @@ impl Identities {
     /// The keys under `data`. The folder is created when it is first needed.
     #[must_use]
     pub fn at(data: &Path) -> Self {
-        Self { folder: data.join("identities") }
+        Self { folder: data.join("identities"), spares: Arc::default() }
     }
 
     /// The keys of a set with this many replicas. Creates missing ones.
@@ -236,8 +238,7 @@ impl Identities {
         for path in &missing {
             create_private_folder(path.parent().unwrap_or(&self.folder))?;
         }
-        let unstocked: Vec<_> = missing.into_iter().filter(|path| !self.take_spare(path)).collect();
-        in_parallel(&unstocked, |path| install(path, &generate()?))?;
+        in_parallel(&missing, |path| install(path, &self.unused()?))?;
         paths.into_iter().map(load_public).collect()
     }
 
@@ -254,47 +255,29 @@ impl Identities {
         }
     }
 
-    /// This many new key pairs, which the caller has to store. Takes spare ones first and creates the others.
-    /// This blocks.
+    /// This many new key pairs, which the caller has to store. This blocks.
     ///
     /// # Errors
-    /// When keys can't be created, or a spare one can't be read.
+    /// When keys can't be created.
     #[cfg(feature = "kubernetes")]
     pub fn fresh(&self, count: usize) -> Result<Vec<NewKeyPair>, IdentityError> {
-        static UNIQUE: AtomicUsize = AtomicUsize::new(0);
         let made = Mutex::new(Vec::with_capacity(count));
-        let keep = |identity: &Identity| {
-            let public = identity.public_key().clone();
-            let fresh = NewKeyPair { private: identity.to_pkcs8(), public };
+        let keep = |identity: Identity| {
+            let fresh = NewKeyPair { private: identity.to_pkcs8(), public: identity.public_key().clone() };
             made.lock().expect("nothing panics while it is held").push(fresh);
         };
-        create_private_folder(&self.folder)?;
-        // Callers that create sets at the same time must not take the same key.
-        let unique = UNIQUE.fetch_add(1, Ordering::Relaxed);
-        let taken = self.folder.join(format!("taken-{}-{unique}.der", std::process::id()));
-        let mut missing = count;
-        while missing > 0 && self.take_spare(&taken) {
-            let identity = load(&taken);
-            let _ = fs::remove_file(taken.with_extension("pub"));
-            fs::remove_file(&taken).map_err(file(&taken))?;
-            keep(&identity?);
-            missing -= 1;
-        }
-        in_parallel(&vec![(); missing], |()| generate().map(|identity| keep(&identity)))?;
+        in_parallel(&vec![(); count], |()| self.unused().map(keep))?;
         Ok(made.into_inner().expect("nothing panicked while it was held"))
     }
 
     /// Creates spare key pairs until there are `stock` of them. This blocks.
     ///
     /// # Errors
-    /// When files can't be written.
+    /// When keys can't be created.
     pub fn stock(&self, stock: usize) -> Result<(), IdentityError> {
-        let folder = self.folder.join("spare");
-        create_private_folder(&folder)?;
-        while spares(&folder).len() < stock {
+        while self.spares().len() < stock {
             let identity = generate()?;
-            let path = folder.join(format!("{}.der", identity.public_key().fingerprint()));
-            install(&path, &identity)?;
+            self.spares().push(identity);
         }
         Ok(())
     }
@@ -362,20 +345,14 @@ impl Identities {
         former.try_for_each(|path| fs::remove_file(&path).map_err(file(&path)))
     }
 
-    /// Moves a spare key to `path`; returns false if there is none.
-    fn take_spare(&self, path: &Path) -> bool {
-        spares(&self.folder.join("spare")).into_iter().any(|spare| {
-            // Renaming claims the key, because only one of several processes succeeds. Linking then refuses
-            // to replace a key that another process has stored meanwhile.
-            let claimed = path.with_extension(format!("{}.claimed", std::process::id()));
-            let public = spare.with_extension("pub");
-            let taken = fs::rename(&spare, &claimed).is_ok() && fs::hard_link(&claimed, path).is_ok();
-            if taken {
-                let _ = fs::rename(public, path.with_extension("pub"));
-            }
-            let _ = fs::remove_file(&claimed);
-            taken
-        })
+    /// A spare key, or else a new one.
+    fn unused(&self) -> Result<Identity, IdentityError> {
+        let spare = self.spares().pop();
+        spare.map_or_else(generate, Ok)
+    }
+
+    fn spares(&self) -> MutexGuard<'_, Vec<Identity>> {
+        self.spares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -465,14 +442,6 @@ fn create_private_folder(path: &Path) -> Result<(), IdentityError> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(file(path))
 }
 
-fn spares(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten();
-    entries
-        .filter_map(|entry| Some(entry.ok()?.path()))
-        .filter(|path| path.extension().is_some_and(|e| e == "der") && path.with_extension("pub").exists())
-        .collect()
-}
-
 fn file(path: &Path) -> impl FnOnce(io::Error) -> IdentityError + '_ {
     |source| IdentityError::File { path: path.into(), source }
 }
@@ -547,16 +516,16 @@ mod tests {
     }
 
     #[test]
-    fn a_spare_key_is_used_once() {
+    fn a_spare_key_is_used_once_and_is_not_on_disk_before() {
         let data = tempfile::tempdir().unwrap();
         let identities = Identities::at(data.path());
         identities.stock(1).unwrap();
-        let spare = spares(&data.path().join("identities/spare")).pop().unwrap();
-        let spare = load_public(spare).unwrap().public;
-        let set = identities.obtain("mul-0", 1).unwrap();
+        assert_eq!(fs::read_dir(data.path()).unwrap().count(), 0);
+        let spare = identities.spares()[0].public_key().clone();
+        let set = identities.clone().obtain("mul-0", 1).unwrap();
         let keys = [&set.worker.public, &set.replicas[0].public, &set.operator];
         assert_eq!(keys.iter().filter(|key| ***key == spare).count(), 1);
-        assert!(spares(&data.path().join("identities/spare")).is_empty());
+        assert!(identities.spares().is_empty());
     }
 
     #[test]
@@ -579,17 +548,13 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let identities = Identities::at(data.path());
         identities.stock(1).unwrap();
-        let folder = data.path().join("identities/spare");
-        let spare = load_public(spares(&folder).pop().unwrap()).unwrap().public;
+        let spare = identities.spares()[0].public_key().clone();
         let fresh = identities.fresh(2).unwrap();
         assert_eq!(fresh.iter().filter(|identity| identity.public == spare).count(), 1);
         for identity in &fresh {
             assert_eq!(Identity::from_pkcs8(&identity.private).unwrap().public_key(), &identity.public);
         }
-        let left = |folder: &Path| {
-            fs::read_dir(folder).unwrap().filter(|e| e.as_ref().unwrap().path().is_file()).count()
-        };
-        assert_eq!((left(&folder), left(&data.path().join("identities"))), (0, 0));
+        assert_eq!(fs::read_dir(data.path()).unwrap().count(), 0);
     }
 
     #[test]
