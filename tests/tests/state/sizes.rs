@@ -9,7 +9,7 @@ use rustix::{
     fs::{CWD, Mode, mkfifoat},
     process::Signal,
 };
-use std::cell::Cell;
+use std::{cell::Cell, path::Path};
 
 const SEVEN: &str = "[functions.counter]\nreplication = { f = 2 }";
 
@@ -121,7 +121,13 @@ async fn replicas_are_renewed_in_turn_without_a_failed_call_or_a_growing_chain()
     platform.data.answer(&["functions", "restore", "counter", &saved]).await;
     // The worker, the first four replicas, the current four, and perhaps the next one have two files each.
     let key_files =
-        || std::fs::read_dir(platform.data.path().join("identities/counter-s1-0")).map(Iterator::count);
-    eventually("that former keys are deleted", async || (key_files().ok()? <= 2 * 10).then_some(())).await;
+        |data: &Path| std::fs::read_dir(data.join("identities/counter-s1-0")).map(Iterator::count).ok();
+    eventually("that former keys are deleted", async || {
+        (key_files(platform.data.path())? <= 2 * 10).then_some(())
+    })
+    .await;
+    let backup = platform.data.place("backup");
+    platform.data.answer(&["backup", &backup]).await;
+    assert_eq!(key_files(backup.as_ref()), Some(2 * 5), "a backup has no key of a renewed replica");
     platform.stop().await;
 }

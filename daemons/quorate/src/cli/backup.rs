@@ -20,7 +20,7 @@ use quorate_records::{
     set::{Journal, Member, SetRecord},
     states::{self, Checkpoint, States},
 };
-use quorate_transport::{network::Network, tls::ControlTls};
+use quorate_transport::{identity, network::Network, tls::ControlTls};
 use serde_json::json;
 use std::{
     collections::BTreeMap,
@@ -44,8 +44,8 @@ Examples:
   quorate backup /backups/monday
   quorate up --data /backups/monday            can run at the same time as the original
 
-The backup has no journals of replicas. A platform that starts from it creates new worker sets with
-new keys. Earlier receipts stay valid, because the backup includes the former keys.";
+The backup has no journals of replicas. A platform that starts from it creates new worker sets, and
+those with state get new keys. Earlier receipts stay valid, because the backup has the former keys.";
 
 /// How often a backup begins again because something has changed or failed meanwhile.
 const ATTEMPTS: usize = 5;
@@ -232,7 +232,8 @@ async fn receive(parts: impl Stream<Item = Result<bytes::Bytes, Status>>, path: 
     Ok(backup::read(path).is_ok())
 }
 
-/// Copies a file or a folder with its content. Files that disappear meanwhile were temporary.
+/// Copies a file or a folder with its content. Files that disappear meanwhile were temporary. The keys of replicas that have
+/// joined a running group are left out, because a restored platform begins new groups.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let about = match from.metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -246,8 +247,10 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     }
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
-        let name = entry?.file_name();
-        copy(&from.join(&name), &to.join(&name))?;
+        let name = PathBuf::from(entry?.file_name());
+        if name.file_stem().and_then(|stem| identity::joined(stem.to_str()?)).is_none() {
+            copy(&from.join(&name), &to.join(&name))?;
+        }
     }
     Ok(())
 }
