@@ -34,17 +34,29 @@ pub(super) fn describe() {
 
 /// The metrics of one pod. They are removed when this is dropped, because the pod has ended or another admin
 /// probes it.
-pub(super) struct PodMetrics<'a>(pub(super) &'a str);
+pub(super) struct PodMetrics(pub(super) String);
 
-impl PodMetrics<'_> {
+impl PodMetrics {
     pub(super) fn probed(&self, is_alive: bool) {
         self.set("quorate_pod_alive", flag(is_alive));
     }
 
-    pub(super) fn replica(&self, status: &ReplicaStatusResponse, joined_ms: u64) {
+    /// The pod is down or starting, so there is nothing to probe. `joined_ms` is `None` for a worker.
+    pub(super) fn absent(&self, joined_ms: Option<u64>) {
+        self.probed(false);
+        if let Some(joined_ms) = joined_ms {
+            self.member(joined_ms, false);
+        }
+    }
+
+    fn member(&self, joined_ms: u64, is_ready: bool) {
         self.set("quorate_replica_joined_timestamp_seconds", number(joined_ms / 1000));
+        self.set("quorate_replica_ready", flag(is_ready));
+    }
+
+    pub(super) fn replica(&self, status: &ReplicaStatusResponse, joined_ms: u64) {
+        self.member(joined_ms, status.readiness == "ready");
         self.set("quorate_replica_learns", flag(status.readiness.starts_with("learning")));
-        self.set("quorate_replica_ready", flag(status.readiness == "ready"));
         self.set("quorate_replica_leads", flag(status.leads));
         self.set("quorate_replica_view", number(status.view));
         self.set("quorate_replica_executed", number(status.last_executed));
@@ -55,19 +67,19 @@ impl PodMetrics<'_> {
             self.set("quorate_replica_state_bytes", number(bytes));
         }
         for (kind, count) in &status.refused {
-            let labels = [(POD, self.0.to_owned()), ("kind", kind.clone())];
+            let labels = [(POD, self.0.clone()), ("kind", kind.clone())];
             metrics::counter!("quorate_replica_refused_total", &labels).absolute(*count);
         }
     }
 
     fn set(&self, name: &'static str, value: f64) {
-        metrics::gauge!(name, POD => self.0.to_owned()).set(value);
+        metrics::gauge!(name, POD => self.0.clone()).set(value);
     }
 }
 
-impl Drop for PodMetrics<'_> {
+impl Drop for PodMetrics {
     fn drop(&mut self) {
-        telemetry::metrics().forget(POD, self.0);
+        telemetry::metrics().forget(POD, &self.0);
     }
 }
 

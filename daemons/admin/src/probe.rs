@@ -2,7 +2,7 @@
 
 use super::pod_metrics::PodMetrics;
 use quorate_config::Timeouts;
-use quorate_records::set::{MemberState, SetRecord};
+use quorate_records::set::{MemberState, SetRecord, SetState};
 use quorate_transport::{
     network::Network,
     proto::{ReplicaStatusRequest, replica_client::ReplicaClient},
@@ -42,6 +42,8 @@ pub(super) struct Probes {
     missed: mpsc::Sender<MissedProbes>,
     network: Network,
     running: HashMap<String, (u64, String, JoinHandle<()>)>,
+    /// The metrics of the other members, so that an alert can tell a missing pod from one that was removed.
+    absent: HashMap<String, PodMetrics>,
     leaders: Primaries,
 }
 
@@ -64,6 +66,7 @@ impl Probes {
             missed,
             network,
             running: HashMap::new(),
+            absent: HashMap::new(),
             leaders: Primaries::default(),
         }
     }
@@ -78,13 +81,22 @@ impl Probes {
         self.leaders.pods().retain(|pod| sets.clone().any(|set| set.member(pod).is_some()));
         let members = sets.flat_map(|set| set.members().map(move |member| (set, member)));
         let mut wanted: HashMap<&str, (u64, &str)> = HashMap::new();
-        let mut replicas = HashMap::new();
-        for (set, member) in members.filter(|(_, member)| member.state == MemberState::Ready) {
-            let Some(address) = member.address.as_deref() else { continue };
-            wanted.insert(&member.pod, (member.incarnation, address));
+        let (mut replicas, mut absent) = (HashMap::new(), HashSet::new());
+        for (set, member) in members {
             if set.index_of(&member.pod).is_some() {
                 replicas.insert(&*member.pod, set.joined_ms(member));
             }
+            match member.address.as_deref().filter(|_| member.state == MemberState::Ready) {
+                Some(address) => _ = wanted.insert(&member.pod, (member.incarnation, address)),
+                None if set.state == SetState::Draining => {}
+                None => _ = absent.insert(&*member.pod),
+            }
+        }
+        self.absent.retain(|pod, _| absent.contains(pod.as_str()));
+        // They are set each time, because the pod's last probe may remove them when it ends.
+        for pod in absent {
+            let metrics = self.absent.entry(pod.into()).or_insert_with(|| PodMetrics(pod.into()));
+            metrics.absent(replicas.get(pod).copied());
         }
         self.running.retain(|pod, (incarnation, address, task)| {
             let same = wanted.get(pod.as_str()) == Some(&(*incarnation, address.as_str()));
@@ -133,7 +145,7 @@ async fn probe(
     let mut health = HealthClient::new(channel.clone());
     let mut replica =
         of_replica.map(|(leaders, joined_ms)| (ReplicaClient::new(channel), leaders, joined_ms));
-    let (pod_metrics, mut misses) = (PodMetrics(&pod), 0);
+    let (pod_metrics, mut misses) = (PodMetrics(pod.clone()), 0);
     // The probes are spread over time by a phase that depends on the pod's name.
     let phase = pod.bytes().fold(0u64, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())) % 100;
     tokio::time::sleep(every * u32::try_from(phase).unwrap_or(0) / 100).await;

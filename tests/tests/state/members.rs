@@ -74,6 +74,10 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
         stopped(&platform).await.contains("3 of the 4 replicas").then_some(())
     })
     .await;
+    for name in ["quorate_pod_alive", "quorate_replica_ready"] {
+        let line = format!("{name}{{pod=\"counter-s1-0-replica-3\"}} 0\n");
+        eventually(&line, async || platform.get("/metrics").await.text.contains(&line).then_some(())).await;
+    }
     // The gateway learns it from the function's record, which follows that of the set.
     eventually("that calls are refused", || async {
         let answer = platform.post("/v1/functions/counter.value?wait=0", "[0]").await;
