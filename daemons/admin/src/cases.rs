@@ -131,6 +131,7 @@ fn open(set: &SetRecord, configuration: &Configuration, culprit: &Member, report
             convicted: false,
         }),
         replaced_ms: None,
+        repair: None,
     }
 }
 

@@ -26,7 +26,7 @@ use quorate_process::{
     shutdown::{self, Running, Shutdown},
 };
 use quorate_records::{
-    fault::{FailureMode, Fault, keep},
+    fault::{FailureMode, Fault, Repair, keep},
     set::{LOST, Member, MemberState, SETS, SetRecord, SetState},
 };
 use quorate_transport::network::Network;
@@ -96,8 +96,16 @@ struct Admin {
     cases: Option<Cases>,
     /// Faults of pods that are still down, and when they were last published.
     published: HashMap<(String, u64), (Instant, Fault)>,
-    /// Faults that are not repaired yet, with the time of their detection; at most one for each existing pod.
-    open: Vec<(Instant, Fault)>,
+    /// At most one for each existing pod.
+    open: Vec<OpenFault>,
+}
+
+/// A fault that is not repaired yet.
+struct OpenFault {
+    fault: Fault,
+    /// When it was detected, and the number of its set's configuration at that time.
+    since: Instant,
+    configuration: u64,
 }
 
 impl Admin {
@@ -203,7 +211,7 @@ impl Admin {
 
     /// Handles an accusation against a replica.
     async fn on_testimony(&mut self, report: WitnessReport) -> Result<(), AdminError> {
-        let set = self.sets.values().find(|set| set.name == report.set);
+        let set = self.set(&report.set);
         let Some(set) = set.filter(|set| set.group().as_ref() == Some(&report.group)).cloned() else {
             return Ok(());
         };
@@ -230,33 +238,35 @@ impl Admin {
             cases.update(&fault);
         }
         if outcome.convicts {
-            self.open.push((Instant::now(), fault.clone()));
+            self.open.push(OpenFault {
+                fault: fault.clone(),
+                since: Instant::now(),
+                configuration: set.number(),
+            });
             self.send(fault).await?;
         }
         Ok(())
     }
 
-    /// Closes the faults whose pods were replaced, and records how long this took.
+    fn set(&self, name: &str) -> Option<&SetRecord> {
+        self.sets.values().find(|set| set.name == name)
+    }
+
+    /// Closes the faults that were repaired, and records how, and how long this took.
     async fn close(&mut self) -> Result<(), AdminError> {
-        let (mut replaced, mut still) = (Vec::new(), Vec::new());
-        for (since, fault) in std::mem::take(&mut self.open) {
-            let outcome = match self.outcome(&fault) {
-                // A replica that lost its journal is not restarted. Its whole set is replaced.
-                None if fault.how != FailureMode::Lying => self.is_replaced_whole(&fault.set).await,
-                outcome => outcome,
-            };
-            match outcome {
-                Some(true) => replaced.push((since, fault)),
-                Some(false) => still.push((since, fault)),
-                None => {}
+        let mut repaired = Vec::new();
+        for open in std::mem::take(&mut self.open) {
+            match self.repair(&open).await {
+                Some(repair) => repaired.push((open, repair)),
+                None => self.open.push(open),
             }
         }
-        self.open = still;
-        for (since, fault) in replaced {
-            let replaced_ms = u64::try_from(since.elapsed().as_millis()).ok();
+        for (OpenFault { fault, since, .. }, repair) in repaired {
+            let replaced_ms =
+                u64::try_from(since.elapsed().as_millis()).ok().filter(|_| repair != Repair::Removed);
             // There may have been more accusations meanwhile.
             let known = self.cases.as_ref().and_then(|cases| cases.get(&fault)).unwrap_or(&fault).clone();
-            let fault = Fault { replaced_ms, ..known };
+            let fault = Fault { replaced_ms, repair: Some(repair), ..known };
             keep(&self.engine, &fault).await?;
             if let Some(cases) = &mut self.cases {
                 cases.update(&fault);
@@ -265,35 +275,33 @@ impl Admin {
         Ok(())
     }
 
-    /// Whether a whole set was replaced because a replica lost its journal: `None` if not, `Some(false)` if
-    /// the store can't tell now.
-    async fn is_replaced_whole(&self, set: &str) -> Option<bool> {
-        match self.engine.store().get(&format!("{LOST}{set}")).await {
-            Ok(lost) => lost.map(|_| true),
-            // Checked again later.
-            Err(_) => Some(false),
-        }
-    }
-
-    /// Whether the failed pod was replaced; `None` if it was removed without a replacement.
-    fn outcome(&self, fault: &Fault) -> Option<bool> {
-        let set = self.sets.values().find(|set| set.name == fault.set);
-        if let Some((set, lie)) = set.zip(fault.lie.as_ref()).filter(|(set, _)| set.function.keeps_state()) {
-            let successor = set.member(&fault.pod)?;
-            let is_replaced = !set.still_has(&fault.pod, lie.configuration);
-            return Some(is_replaced && successor.state == MemberState::Ready);
-        }
-        if let (FailureMode::Lying, Some(group)) = (fault.how, fault.lie.as_ref().map(|lie| &lie.group)) {
-            let function = fault.set.rsplit_once('-')?.0;
-            let successors = self.sets.values().filter(|set| {
-                set.function.name() == function
+    /// What has become of a faulty pod; `None` while its repair goes on, or the store can't tell.
+    async fn repair(&self, OpenFault { fault, configuration, .. }: &OpenFault) -> Option<Repair> {
+        let set = self.set(&fault.set);
+        if let Some(lie) = fault.lie.as_ref().filter(|_| set.is_none_or(|set| !set.function.keeps_state())) {
+            let function = fault.set.rsplit_once('-').map(|(function, _)| function);
+            let is_successor = |set: &SetRecord| {
+                Some(set.function.name()) == function
                     && set.state == SetState::Ready
-                    && set.group().as_ref() != Some(group)
-            });
-            return Some(successors.count() > 0).filter(|replaced| *replaced || set.is_some());
+                    && set.group().as_ref() != Some(&lie.group)
+            };
+            if self.sets.values().any(is_successor) {
+                return Some(Repair::ReplacedWhole);
+            }
+            return set.is_none().then_some(Repair::Removed);
         }
-        let member = set.filter(|set| set.state != SetState::Draining)?.member(&fault.pod)?;
-        Some(member.incarnation > fault.incarnation && member.state == MemberState::Ready)
+        let staying = set.filter(|set| set.state != SetState::Draining);
+        let Some((set, member)) = staying.and_then(|set| Some((set, set.member(&fault.pod)?))) else {
+            let lost = self.engine.store().get(&format!("{LOST}{}", fault.set)).await.ok()?;
+            return Some(if lost.is_some() { Repair::ReplacedWhole } else { Repair::Removed });
+        };
+        if member.state != MemberState::Ready {
+            None
+        } else if set.index_of(&fault.pod).is_some() && !set.still_has(&fault.pod, *configuration) {
+            Some(Repair::ReplacedAlone)
+        } else {
+            (fault.lie.is_none() && member.incarnation > fault.incarnation).then_some(Repair::Restarted)
+        }
     }
 
     /// Handles missed probes. The pod counts as down, even if its process still runs.
@@ -357,6 +365,7 @@ impl Admin {
                 how,
                 lie: None,
                 replaced_ms: None,
+                repair: None,
             },
         };
         let first = !self.published.contains_key(&key);
@@ -365,7 +374,8 @@ impl Admin {
         if first {
             tracing::warn!(%set, pod = %fault.pod, kind = fault.kind, %seen, "fault");
             keep(&self.engine, &fault).await?;
-            self.open.push((Instant::now(), fault));
+            let configuration = self.set(set).map_or(0, SetRecord::number);
+            self.open.push(OpenFault { fault, since: Instant::now(), configuration });
         }
         Ok(())
     }
@@ -381,7 +391,7 @@ impl Admin {
     /// The kind of fault: 1 for the worker, 2 for the primary, 3 for a backup. A replica counts as the
     /// primary if it said so in its last answer or if the other replicas still say so.
     async fn classify(&self, set: &str, member: &Member) -> u8 {
-        let Some(set) = self.sets.values().find(|known| known.name == set) else { return 3 };
+        let Some(set) = self.set(set) else { return 3 };
         let Some(index) = set.index_of(&member.pod) else { return 1 };
         if self.probes.led(&member.pod) {
             return 2;

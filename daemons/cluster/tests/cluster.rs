@@ -193,6 +193,7 @@ impl Service {
             how: FailureMode::Killed,
             lie: None,
             replaced_ms: None,
+            repair: None,
         };
         let bus = self.engine.queue(&QueueName::events()).await.unwrap();
         bus.send(vec![serde_json::to_vec(&fault).unwrap().into()]).await.unwrap();

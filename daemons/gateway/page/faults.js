@@ -22,6 +22,7 @@ function evidence(fault) {
 /** What was done about a fault, in words. */
 export function repair({ type, done, alone, replaced_ms: ms }) {
   if (done === "noted") return "Nothing was done, because one accusation is not enough.";
+  if (done === "removed") return "It was removed, because it was no longer needed.";
   const took = ms == null ? (type === 4 ? "" : ", not ready yet") : ` in ${span(ms)}`;
   if (alone) return `Another replica took its place${took}.`;
   return done === "replaced" ? `Its whole worker set was replaced${took}.` : `It was restarted${took}.`;

@@ -304,9 +304,9 @@ pub struct FaultStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven_by: Option<String>,
     /// The repair. `restarted`: the pod was restarted; `replaced`: it was replaced, with its whole worker set unless `alone`;
-    /// `noted`: nothing was done, because the evidence is not sufficient.
+    /// `removed`: it was no longer needed; `noted`: nothing was done, because the evidence is not sufficient.
     pub done: String,
-    /// Whether a liar is replaced within its group, because its set keeps state.
+    /// Whether a replica with another key takes its place in the same group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub alone: bool,
     /// Time until the replacement was ready; absent before.

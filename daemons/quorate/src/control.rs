@@ -357,6 +357,7 @@ async fn start(
             how: FailureMode::Killed,
             lie: None,
             replaced_ms: None,
+            repair: None,
         };
         fault::keep(&engine, &fault).await?;
     }

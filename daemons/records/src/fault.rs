@@ -50,6 +50,23 @@ pub struct Fault {
     /// The time until the replacement was ready, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_ms: Option<u64>,
+    /// What has become of the pod; `None` until the admin has seen that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repair: Option<Repair>,
+}
+
+/// What has become of a faulty pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Repair {
+    /// It runs again with its keys.
+    Restarted,
+    /// A replica with another key has taken its place.
+    ReplacedAlone,
+    /// Another worker set takes the place of its own.
+    ReplacedWhole,
+    /// It was no longer needed, because its group has shrunk or its set has ended.
+    Removed,
 }
 
 /// In what way a pod fails.

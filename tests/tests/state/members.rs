@@ -29,6 +29,13 @@ async fn stopped(platform: &Platform) -> String {
     .await
 }
 
+/// Waits until `quorate faults` lists this repair for one of the counter's replicas.
+pub(super) async fn repaired(platform: &Platform, index: usize, repair: &str) {
+    let is_it = |line: &str| line.contains(&format!("counter-s1-0-replica-{index}")) && line.contains(repair);
+    eventually(repair, async || platform.data.answer(&["faults"]).await.lines().any(is_it).then_some(()))
+        .await;
+}
+
 #[tokio::test]
 async fn a_lost_and_a_damaged_journal_are_replaced() {
     let mut platform = counter::up(BYZANTINE, &["counter"]).await;
@@ -52,6 +59,7 @@ async fn a_lost_and_a_damaged_journal_are_replaced() {
         })
         .await;
         platform.replicas("counter-s1").await;
+        repaired(&platform, index, "replica replaced in").await;
     }
     platform.stop().await;
 }
@@ -87,6 +95,7 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
     let said = platform.data.answer(&["functions", "recover", "counter", &old]).await;
     assert!(said.contains("a surviving replica") && said.contains("is lost"), "{said}");
     assert_eq!(platform.result("counter.add(0)").await, "3");
+    repaired(&platform, 3, "set replaced in").await;
 
     // A second `recover` that began while the function was stopped comes to this.
     let late = platform

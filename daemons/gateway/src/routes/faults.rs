@@ -14,7 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use quorate_formats::group::keeps_state;
-use quorate_records::fault::{FAULTS, FailureMode, Fault, PROOFS};
+use quorate_records::fault::{FAULTS, FailureMode, Fault, PROOFS, Repair};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -56,20 +56,28 @@ pub(super) async fn proof(
 }
 
 fn status(fault: Fault) -> FaultStatus {
-    let Fault { id, kind, set, pod, seen, how, lie, replaced_ms, .. } = fault;
+    let Fault { id, kind, set, pod, seen, how, lie, replaced_ms, repair, .. } = fault;
     let (seconds, nanos) = id.get_timestamp().map_or((0, 0), |time| time.to_unix());
     let convicted = lie.as_ref().is_some_and(|lie| lie.convicted);
-    let (how, done) = match how {
-        FailureMode::Killed => ("killed", "restarted"),
-        FailureMode::Stopped => ("stopped", "restarted"),
-        FailureMode::Lying if convicted => ("lying", "replaced"),
-        FailureMode::Lying => ("lying", "noted"),
+    // Until the repair is known, this is the one that the platform tries.
+    let (done, alone) = match (repair, how) {
+        (Some(Repair::ReplacedAlone), _) => ("replaced", true),
+        (Some(Repair::ReplacedWhole), _) => ("replaced", false),
+        (Some(Repair::Removed), _) => ("removed", false),
+        (None, FailureMode::Lying) if convicted => ("replaced", keeps_state(&set)),
+        (None, FailureMode::Lying) => ("noted", false),
+        (Some(Repair::Restarted) | None, _) => ("restarted", false),
+    };
+    let how = match how {
+        FailureMode::Killed => "killed",
+        FailureMode::Stopped => "stopped",
+        FailureMode::Lying => "lying",
     };
     let needed = lie.as_ref().map(|lie| lie.needed);
     let (kinds, accusers, proven_by) =
         lie.map(|lie| (lie.kinds, lie.accusers, lie.proven_by)).unwrap_or_default();
     FaultStatus {
-        alone: convicted && keeps_state(&set),
+        alone,
         id,
         at_ms: seconds * 1000 + u64::from(nanos / 1_000_000),
         kind,
