@@ -223,6 +223,13 @@ pub(super) fn function_key(variable: &str) -> Option<String> {
         .map(|(name, key)| format!("functions.{name}.{key}"))
 }
 
+/// The variables of each deployed function whose name an unknown variable may begin with.
+pub(super) fn variables_of_function(unknown: &str) -> Vec<String> {
+    let rest = unknown.strip_prefix("QUORATE_FUNCTIONS_").unwrap_or_default().to_lowercase();
+    let functions = rest.match_indices('_').map(|(end, _)| &rest[..end]).filter(|name| is_free_name(name));
+    names(functions).map(|(key, _)| variable(&key)).collect()
+}
+
 /// A value as the user wrote it.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum RawValue {

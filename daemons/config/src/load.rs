@@ -258,9 +258,10 @@ impl Loader {
                 settings.push(Setting { key, given: RawValue::Word(bare(value).to_owned()), place });
             } else if OTHER_VARIABLES.contains(&name.as_str()) || is_service_link(name) {
             } else if is_meant_as_setting(name, names()) {
+                let own = keys::variables_of_function(name);
                 let fault = ConfigErrorKind::UnknownVariable {
                     name: name.clone(),
-                    suggestion: super::nearest(name, names()),
+                    suggestion: super::nearest(name, names().chain(own.iter().map(String::as_str))),
                 };
                 self.errors.push(ConfigError { place, fault });
             } else {

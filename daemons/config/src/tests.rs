@@ -322,6 +322,12 @@ fn errors_of_the_environment_and_of_flags_name_them() {
         "QUORATE_LIMIT_NODES: unknown variable QUORATE_LIMIT_NODES; did you mean `QUORATE_LIMITS_NODES`?",
     );
     check(
+        &[("QUORATE_FUNCTIONS_MY_SHOP_RENWE", "1h")],
+        &[],
+        "QUORATE_FUNCTIONS_MY_SHOP_RENWE: unknown variable QUORATE_FUNCTIONS_MY_SHOP_RENWE; \
+         did you mean `QUORATE_FUNCTIONS_MY_SHOP_RENEW`?",
+    );
+    check(
         &[("QUORATE_LIMITS_NODES", "five")],
         &[],
         "QUORATE_LIMITS_NODES: `limits.nodes` has to be a whole number, not `five`",
