@@ -110,14 +110,15 @@ async fn send(mut to: WriteHalf<Stream>, (mut messages, mut module): Messages) {
     }
 }
 
-/// Sends a module in parts that fit into lines.
+/// Sends a module in parts that fit into lines. After each, it asks whether the pod is alive. Otherwise a transfer that takes
+/// longer than [`SILENCE`] would lose its connection, and begin again for ever.
 async fn send_module(to: &mut WriteHalf<Stream>, path: &Path) -> std::io::Result<()> {
     const PART: usize = 24 << 10;
     let module = tokio::fs::read(path).await?;
     for (number, part) in module.chunks(PART).enumerate() {
         let message = ToPod::Module { at: number * PART, part: hex::encode(part) };
-        let line = serde_json::to_string(&message).expect("plain strings serialise") + "\n";
-        to.write_all(line.as_bytes()).await?;
+        let lines = serde_json::to_string(&message).expect("plain strings serialise") + "\n\n";
+        to.write_all(lines.as_bytes()).await?;
         // Several pods may need a large module at once. The service has to go on with its other work.
         tokio::task::yield_now().await;
     }
@@ -249,6 +250,8 @@ mod tests {
             let Ok(ToPod::Module { at, part }) = serde_json::from_str(&line) else { panic!("{line}") };
             assert_eq!(at, received.len());
             received.extend(hex::decode(&part).unwrap());
+            let next = lines.next_line().await.unwrap();
+            assert!(next.is_some_and(|line| line.is_empty()), "the pod is asked during a transfer, too");
         }
         assert_eq!(received, module);
         connection.abort();
