@@ -250,7 +250,11 @@ fn take_away_the_one_before() {
 impl Drop for Deployed {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for what in [&["get", "pods", "-o", "wide"][..], &["get", "events", "--sort-by=.lastTimestamp"]] {
+            let logs =
+                ["logs", "-l", "app.kubernetes.io/component", "--prefix", "--tail=20", "--ignore-errors"];
+            for what in
+                [&["get", "pods", "-o", "wide"][..], &["get", "events", "--sort-by=.lastTimestamp"], &logs]
+            {
                 let _ = Command::new("kubectl").args(["-n", "quorate"]).args(what).status();
             }
         }
