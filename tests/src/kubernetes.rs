@@ -123,8 +123,8 @@ impl Deployed {
         let rendered = rendered(config);
         assert!(rendered.contains(&of_pods), "the base says which image pods have");
         let manifests = rendered
-            .replace(":2379", &format!(":{}", store.port))
-            .replace(":4566", &format!(":{}", aws.port))
+            .replace(":2379\n", &format!(":{}\n", store.port))
+            .replace(":4566\n", &format!(":{}\n", aws.port))
             .replace(&of_pods, &format!("value: {image}"));
         let http = Http::new(ANSWER);
         let deployed = Self { http, _servers: (moto, etcd, aws, store), folder, _locks: [alone, users] };
