@@ -239,6 +239,9 @@ struct Run {
 /// The first name of additional operations of a run, which is above those in the schedule.
 const OWN_NAMES: u64 = 1 << 32;
 
+/// How much longer a run waits for its end for each order that is left. With distant members, one takes about half of that.
+const TICKS_PER_ORDER: u64 = 60;
+
 impl Run {
     fn new(course: &Course) -> Self {
         let Course { terms, events } = course;
@@ -288,12 +291,13 @@ impl Run {
             }
         }
         self.heal();
-        for tenth in 1..=600 {
+        // Orders take effect one after another, and a long run may leave dozens of them.
+        for tenth in 1..=600 + TICKS_PER_ORDER * self.operator.waiting() {
             self.upgrade();
             self.submit_all();
             self.cluster.run_for(self.tick());
             self.collect()?;
-            if self.open() == 0 && self.operator.is_idle() && self.is_converged() {
+            if self.open() == 0 && self.operator.waiting() == 0 && self.is_converged() {
                 return self.finish();
             }
             // If f replicas are down, a replica that is behind may have to wait for the next request, because
@@ -308,7 +312,7 @@ impl Run {
         Err(Reason::Stuck { open: self.open(), places: places.collect() })
     }
 
-    /// The step in which a run waits for its end, 600 times at most.
+    /// The step in which a run waits for its end.
     fn tick(&self) -> Duration {
         let work = self.cluster.work.map_or(Duration::ZERO, |(_, most)| most);
         Duration::from_millis(100) + 2 * self.cluster.network.distance.0 + work / 8

@@ -62,9 +62,9 @@ impl Operator {
         }
     }
 
-    /// Whether nothing is left to do.
-    pub(super) fn is_idle(&self) -> bool {
-        self.wanted.is_empty()
+    /// The number of orders that have not taken effect yet.
+    pub(super) fn waiting(&self) -> u64 {
+        self.wanted.len() as u64
     }
 
     /// Forgets the current order, because its client has restarted. It may still take effect.
