@@ -28,6 +28,7 @@ fn agree_and_lose_nothing_under_faults(seeds: std::ops::Range<u64>) {
     let all = [
         "backups",
         "calm periods",
+        "changes of size",
         "changes of the weather",
         "clients that withhold operations",
         "clients with wrong MACs",
@@ -42,6 +43,7 @@ fn agree_and_lose_nothing_under_faults(seeds: std::ops::Range<u64>) {
         "other builds",
         "pauses",
         "refreshed keys",
+        "renewed replicas",
         "replaced clients",
         "replaced replicas",
         "replicas that stay away",
