@@ -245,10 +245,14 @@ test("a call says that a replica lied and was outvoted, and the liar is not gree
   await post(own, "/v1/functions/account.open?wait=30", "bob");
   const page = await open(own);
   await page.getByRole("row", { name: "bob 100" }).waitFor();
+  let [reads, quietLooks] = [new Set(), 0];
+  page.on("request", (sent) => /\/(state|alarms)\b/.test(sent.url()) && reads.add(sent));
+  page.on("requestfinished", (sent) => reads.delete(sent) && (quietLooks = 0));
   await call(page, "account.open", "ada");
   await page.getByRole("row", { name: "ada 100" }).waitFor();
   await figure(page, "requests ended", 2).waitFor();
-  await page.waitForResponse("**/v1/requests");
+  // If the page still had to read the state, that would expose the liar before the call does.
+  for (quietLooks = 0; quietLooks < 2; quietLooks = reads.size ? 0 : quietLooks + 1) await page.waitForResponse("**/v1/requests");
   // As `quorate inject` does it, so the page has to ask who lies.
   await post(own, "/v1/inject", '{"how": "lie", "target": "account-s1-0-replica-0"}');
   const color = (name) => pod(page, "account", name).locator(".dot").evaluate((dot) => getComputedStyle(dot).backgroundColor);
