@@ -7,13 +7,13 @@ use std::{
     sync::OnceLock,
 };
 
-/// The up-to-date `quorate` binary.
+/// The `quorate` binary that the variable `QUORATE` names, or else an up-to-date one.
 ///
 /// # Panics
 /// When it can't be built.
 pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(build)
+    BINARY.get_or_init(|| env::var_os("QUORATE").map_or_else(build, PathBuf::from))
 }
 
 /// The target folder, and the name of the profile's folder in it.
@@ -41,7 +41,11 @@ fn build() -> PathBuf {
         .args(["build", "--quiet", "--package", "quorate", "--profile", profile])
         .args(if cfg!(feature = "engines") { &["--features", "engines"][..] } else { &[] })
         // The optimised program is the one that people install.
-        .args(if folder == "release" { &["--features", "compiler"][..] } else { &[] })
+        .args(if cfg!(feature = "compiler") || folder == "release" {
+            &["--features", "compiler"][..]
+        } else {
+            &[]
+        })
         .arg("--target-dir")
         .arg(&target)
         // Only this package is built, as users do. Otherwise, cargo would add features that the tests enable

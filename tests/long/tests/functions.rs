@@ -1,15 +1,12 @@
 //! The functions in the folders `crates`, `go`, `javascript` and `state` of `examples/functions/`, which
 //! `tests/functions` compiles.
 
-#![cfg(feature = "functions")]
-
 use quorate_tests::{BYZANTINE, NONE, Platform};
 use std::time::UNIX_EPOCH;
 
-const MODULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/functions/wasm32-wasip1/release");
+const MODULES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/../functions/wasm32-wasip1/release");
 
-const WITH_STATE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/functions/wasm32-unknown-unknown/release");
+const WITH_STATE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/../functions/wasm32-unknown-unknown/release");
 
 /// A black image of 256 × 256 pixels.
 const PNG: &[u8] = b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\0\0\x01\0\0\0\x01\0\x01\0\0\0\0t\t\x95\xcb\
@@ -149,7 +146,7 @@ async fn javascript_sees_the_world_of_its_call_after_the_snapshot() {
 #[tokio::test]
 async fn replicas_agree_on_a_handler_in_go() {
     let platform = Platform::up(BYZANTINE).await;
-    let built = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/functions/go/hello.wasm");
+    let built = concat!(env!("CARGO_TARGET_TMPDIR"), "/../functions/go/hello.wasm");
     platform.data.answer(&["deploy", built, "--env", "SHOP=Ada's"]).await;
     assert_own_world(async || platform.post("/f/hello/ticket", "").await.text).await;
     let answer = platform.get("/f/hello/Ada").await;
