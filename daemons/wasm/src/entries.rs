@@ -23,7 +23,12 @@ pub trait Entries: fmt::Debug + Send + Sync {
     /// The first key after this one, which need not exist.
     fn next(&self, key: &[u8]) -> Option<Cow<'_, [u8]>>;
     /// The last key before this one, which need not exist. For the empty key, it is the last one of all.
-    fn previous(&self, key: &[u8]) -> Option<Cow<'_, [u8]>>;
+    ///
+    /// The default visits all keys before it, so a type with many entries should have its own.
+    fn previous(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
+        let keys = std::iter::successors(self.next(&[]), |last| self.next(last));
+        keys.take_while(|found| key.is_empty() || **found < *key).last()
+    }
     /// The time of an alarm, in milliseconds since 1970.
     fn alarm(&self, _name: &str) -> Option<u64> {
         None

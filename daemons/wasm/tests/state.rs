@@ -210,3 +210,29 @@ fn a_module_with_alarms_has_a_function_that_only_they_call() {
     assert_eq!(module.call("_alarm", Input::Bytes(b""), &limits).outcome, Err(CallError::UnknownFunction));
     assert!(module.ring(&World::default(), "a long name", &limits, Surroundings::default()).outcome.is_ok());
 }
+
+#[test]
+fn entries_that_only_go_forwards_find_previous_keys() {
+    use quorate_wasm::Entries;
+    use std::{borrow::Cow, collections::BTreeMap};
+
+    #[derive(Debug)]
+    struct Forwards(BTreeMap<Vec<u8>, Vec<u8>>);
+
+    impl Entries for Forwards {
+        fn get(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
+            Entries::get(&self.0, key)
+        }
+
+        fn next(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
+            Entries::next(&self.0, key)
+        }
+    }
+
+    let entries = Forwards(["b", "d"].map(|key| (key.into(), Vec::new())).into());
+    let cases =
+        [("", Some("d")), ("a", None), ("b", None), ("c", Some("b")), ("d", Some("b")), ("e", Some("d"))];
+    for (key, previous) in cases {
+        assert_eq!(entries.previous(key.as_bytes()).as_deref(), previous.map(str::as_bytes), "{key}");
+    }
+}
