@@ -264,8 +264,8 @@ proptest! {
         let again = Expression::parse(&displayed).expect("it was displayed");
         prop_assert_eq!(&again.to_string(), &displayed);
         prop_assert_eq!(again.plan().len(), expression.plan().len());
-        let value = again.evaluate(&parameters());
-        prop_assert_eq!(value.ok(), expression.evaluate(&parameters()).ok());
+        let value = |of: &Expression| of.evaluate(&parameters()).map_err(|error| error.kind.as_str());
+        prop_assert_eq!(value(&again), value(&expression));
     }
 
     #[test]

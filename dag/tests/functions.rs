@@ -2,7 +2,6 @@
 #![cfg(feature = "arithmetic")]
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use quorate_dag::{
     BuiltIn, Expression, ExpressionError, FunctionId, Functions, Limits, Parameters, Plan, Value,
@@ -63,12 +62,11 @@ fn exponents_must_be_integers() {
 
 #[test]
 fn a_power_with_too_many_digits_is_rejected_before_its_computation() {
-    let started = Instant::now();
-    for text in ["9^9^9", "2^1e18", "(1/3)^1e9", "7^-1e30", "10^10000"] {
-        check(text, "overflow at ^");
-    }
     // The result of the first one would have 369,693,100 digits.
-    assert!(started.elapsed().as_secs() < 5);
+    for text in ["9^9^9", "2^1e18", "(1/3)^1e9", "7^-1e30", "10^10000"] {
+        let allocated = allocation_counter::measure(|| check(text, "overflow at ^")).bytes_total;
+        assert!(allocated < 1 << 20, "{text}: {allocated} bytes");
+    }
     check("10^9999 / 10^9998", "10");
     check("2^33219 / 2^33218", "2");
 }

@@ -111,8 +111,8 @@ fn a_test_sets_caller_time_and_variables() {
 #[test]
 fn the_clock_stands_still_and_each_call_has_its_own_request() {
     let time = || format!("{:?}", now());
-    assert_eq!(call(time, ""), call(time, ""));
-    assert_ne!(call(request, ""), call(request, ""));
+    assert_eq!(call(time, "").unwrap(), call(time, "").unwrap());
+    assert_ne!(call(request, "").unwrap(), call(request, "").unwrap());
 }
 
 #[test]

@@ -233,7 +233,8 @@ fn equal_seeds_have_equal_hashes_with_each_adversary() {
     for kind in Adversary::ALL {
         let hash = || {
             let mut run = Run::new(1, &[kind], 7);
-            run.whole().map(|()| run.cluster.hash())
+            run.whole().expect("the run succeeds");
+            run.cluster.hash()
         };
         assert_eq!(hash(), hash(), "{kind}");
     }

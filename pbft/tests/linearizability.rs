@@ -40,7 +40,8 @@ fn histories_of_the_store_are_linearizable_2() {
 #[test]
 fn equal_seeds_have_equal_hashes() {
     for seed in 0..5 {
-        assert_eq!(run::seed(seed, 100), run::seed(seed, 100));
+        let run = || run::seed(seed, 100).expect("the run succeeds");
+        assert_eq!(run(), run());
     }
 }
 

@@ -175,7 +175,8 @@ fn members_can_be_replaced_with_real_keys() {
 fn equal_seeds_have_equal_hashes() {
     for scheme in [Scheme::Faults, Scheme::ByzzFuzz] {
         for seed in 0..5 {
-            assert_eq!(run::under(scheme, seed, 25), run::under(scheme, seed, 25));
+            let run = || run::under(scheme, seed, 25).expect("the run succeeds");
+            assert_eq!(run(), run());
         }
     }
 }
@@ -185,7 +186,10 @@ fn a_parsed_schedule_has_the_same_run_as_its_seed() {
     for seed in 0..20 {
         let text = Course::draw(Scheme::Faults, seed, 25).to_string();
         let course: Course = text.parse().expect("it is a course");
-        assert_eq!(course.run().ok(), run::seed(seed, 25).ok());
+        assert_eq!(
+            course.run().expect("the schedule succeeds"),
+            run::seed(seed, 25).expect("the seed succeeds")
+        );
     }
 }
 

@@ -4,7 +4,6 @@ use quorate_core::tls::Role;
 use quorate_tests::{BYZANTINE, Load, Mix, NONE, PATIENCE, Platform, Status, process};
 use rustix::process::Signal;
 use serde_json::json;
-use std::time::Duration;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
@@ -176,22 +175,22 @@ async fn probes_detect_a_stopped_worker_which_is_replaced() {
 
 #[tokio::test]
 async fn a_fault_of_one_function_does_not_affect_others() {
-    let platform = warm(BYZANTINE).await;
+    // Without probes and further sets, nothing replaces a worker that hangs.
+    let platform = warm(&format!("{BYZANTINE}sets_max = 1\n[timeouts]\nprobe_every = \"1h\"\n")).await;
     let worker = platform.worker("mul").await;
     let mut others = Load::start(&platform, Mix::Only("add"), 4);
     let mut struck = Load::start(&platform, Mix::Only("mul"), 4);
     others.answered(AROUND).await;
     struck.answered(AROUND).await;
+    process::signal(worker.process(), Signal::STOP);
+    others.answered(AROUND).await;
+    assert_eq!(platform.worker("mul").await.pid, worker.pid, "the fault has lasted");
     process::signal(worker.process(), Signal::KILL);
     platform.replaced(&worker).await;
     struck.answered(AROUND).await;
     others.answered(AROUND).await;
     struck.finish().await.assert_flawless();
-    let others = others.finish().await;
-    others.assert_flawless();
-    // Much longer than a consensus round on a busy machine, and much shorter than the replacement of a
-    // worker.
-    assert!(others.slowest() < Duration::from_secs(2), "the slowest took {:?}", others.slowest());
+    others.finish().await.assert_flawless();
     platform.stop().await;
 }
 

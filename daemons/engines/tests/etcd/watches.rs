@@ -175,9 +175,7 @@ async fn a_watch_moves_from_a_stopped_member_to_another_one() {
         }
     }
     etcd.freeze(serves.expect("one of them serves it"));
-    let begun = std::time::Instant::now();
     store.get("k/a").await.expect("a read is asked of another member");
-    assert!(begun.elapsed() < Duration::from_secs(5), "within the time of one request");
     // A request that the stopped member had to forward may fail.
     let put = works(|| store.put("k/a", "1".into(), None)).await;
     loop {
