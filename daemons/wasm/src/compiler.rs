@@ -114,9 +114,10 @@ impl Compiler {
         renew: impl FnOnce(&mut Host),
     ) -> Option<Outcome> {
         let outcome = self.code.get()?.as_ref()?.run(host, entry);
-        match outcome {
-            Some(_) => _ = self.calls.fetch_add(1, Relaxed),
-            None => renew(host),
+        if outcome.is_none() {
+            renew(host);
+        } else if self.calls.fetch_add(1, Relaxed) == 0 {
+            tracing::info!(pid = std::process::id(), "machine code has taken over from the interpreter");
         }
         outcome
     }

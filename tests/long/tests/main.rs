@@ -1,6 +1,7 @@
 //! The long end-to-end tests: one program with a module per subject, which links faster than several
 //! programs.
 
+mod compiled;
 mod engine_faults;
 mod engines;
 mod examples;

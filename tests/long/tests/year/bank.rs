@@ -46,7 +46,7 @@ pub(super) fn module(edition: u64, migration: Migration) -> Vec<u8> {
             (import "quorate" "set" (func $set (param i32 i32 i32 i32)))
             (import "quorate" "set_alarm" (func $set_alarm (param i32 i32 i64)))
             (import "wasi_snapshot_preview1" "clock_time_get" (func $clock (param i32 i64 i32) (result i32)))
-            (memory (export "memory") 1)
+            (memory (export "memory") 1 1)
             (data (i32.const 0) "{BOUNCED}") (data (i32.const 16) "paid before")
             (data (i32.const 32) "{FORMAT}") (data (i32.const 48) "{edition:08}") (data (i32.const 127) "{RUNG}")
             ;; The count is one digit at 64, and the key begins at 128.
@@ -71,7 +71,9 @@ pub(super) fn module(edition: u64, migration: Migration) -> Vec<u8> {
             (func $spin (param $left i32)
                 (loop $more (br_if $more (local.tee $left (i32.sub (local.get $left) (i32.const 1))))))
             (func (export "dawdle") (result i64) (call $spin (i32.const 300000)) (call $pay))
-            (func (export "crawl") (result i64) (call $spin (i32.const 8000000)) (call $pay))
+            ;; Machine code leaves a call whose memory can't grow to the interpreter, so this stays slow.
+            (func (export "crawl") (result i64)
+                (drop (memory.grow (i32.const 1))) (call $spin (i32.const 8000000)) (call $pay))
             (func (export "bounce") (result i64) (call $pay) {bounce})
             (func (export "unpaid") (result i64)
                 (if (call $count) (then (call $fail (i32.const 16) (i32.const 11))))
