@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # The image for all daemons and pods. It contains only one static program and CA certificates.
 #
-#   docker build -f daemons/deploy/Dockerfile -t quorate .
+#   docker build -f daemons/deploy/Dockerfile --build-arg SOURCE_COMMIT="$(git rev-parse HEAD)" -t quorate .
 #
 # It needs BuildKit, for Dockerfile.dockerignore and for the caches. Not tested: this file, and the program
 # linked with musl and its allocator. The tests use an image of the same structure with the program linked
@@ -14,6 +14,8 @@ FROM rust:1.95-alpine AS build
 RUN apk add --no-cache build-base ca-certificates protobuf protobuf-dev
 WORKDIR /src
 COPY . .
+# The commit for `quorate --version`. The build context has no .git.
+ARG SOURCE_COMMIT
 # The target is musl, which is linked statically.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \

@@ -166,6 +166,43 @@ async fn version_and_help_are_printed_on_standard_output() {
 }
 
 #[tokio::test]
+async fn version_status_and_metrics_name_the_build_of_each_process() {
+    let platform = Platform::up(BYZANTINE).await;
+    assert_eq!(platform.result("1+1").await, "2");
+    let builds: Vec<Value> = quorate_tests::eventually("the build of each process", || async {
+        let all = platform.get("/v1/status").await.json();
+        all.as_array()?.iter().map(|process| process.get("build").cloned()).collect()
+    })
+    .await;
+    assert!(builds.len() >= 10 && builds.iter().all(|build| *build == builds[0]), "{builds:?}");
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), builds[0]["commit"].as_str().expect("it is a text"));
+    if crate::house::root().join(".git").exists() {
+        let known = std::process::Command::new("git").args(["cat-file", "-e", commit]).status();
+        assert!(known.expect("Git is installed").success(), "{commit} is no commit");
+    }
+    let features: Vec<String> =
+        serde_json::from_value(builds[0]["features"].clone()).expect("they are texts");
+    assert!(!cfg!(feature = "compiler") || features.contains(&"compiler".into()), "{features:?}");
+
+    let listed = if features.is_empty() { "none".into() } else { features.join(", ") };
+    let text = format!("{version} (commit {commit}, features: {listed})");
+    assert_eq!(platform.data.answer(&["--version"]).await, format!("quorate {text}"));
+    let status = platform.data.answer(&["status"]).await;
+    assert!(status.contains(&format!("version {text}: all")), "{status}");
+
+    let labels = format!(r#"version="{version}",commit="{commit}",features="{}""#, features.join(","));
+    for series in [
+        format!("quorate_build_info{{{labels}}} 1"),
+        format!(r#"quorate_pod_build_info{{pod="add-0-worker",{labels}}} 1"#),
+        format!(r#"quorate_pod_build_info{{pod="add-0-replica-3",{labels}}} 1"#),
+    ] {
+        let is_exported = || async { platform.get("/metrics").await.text.contains(&series).then_some(()) };
+        quorate_tests::eventually(&series, is_exported).await;
+    }
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn a_function_can_be_scaled_by_hand() {
     let platform = Platform::up(NONE).await;
     platform.data.answer(&["scale", "add", "2"]).await;

@@ -2,7 +2,7 @@
 //! their ports change with each incarnation and a scraper could not find them.
 
 use metrics::{describe_counter, describe_gauge};
-use quorate_process::telemetry;
+use quorate_process::{build_info::BuildInfo, telemetry};
 use quorate_transport::proto::ReplicaStatusResponse;
 
 /// The label with the pod's name.
@@ -10,6 +10,10 @@ const POD: &str = "pod";
 
 pub(super) fn describe() {
     describe_gauge!("quorate_pod_alive", "1 if the worker or replica answered its last probe, 0 otherwise");
+    describe_gauge!(
+        "quorate_pod_build_info",
+        "Always 1; the labels describe the build of the worker or replica"
+    );
     describe_gauge!("quorate_replica_ready", "1 if the replica takes part in its group, 0 otherwise");
     describe_gauge!(
         "quorate_replica_learns",
@@ -39,6 +43,12 @@ pub(super) struct PodMetrics(pub(super) String);
 impl PodMetrics {
     pub(super) fn probed(&self, is_alive: bool) {
         self.set("quorate_pod_alive", flag(is_alive));
+    }
+
+    pub(super) fn build(&self, build: &BuildInfo) {
+        let mut labels = build.labels();
+        labels.insert(0, (POD, self.0.clone()));
+        metrics::gauge!("quorate_pod_build_info", &labels).set(1);
     }
 
     /// The pod is down or starting, so there is nothing to probe. `joined_ms` is `None` for a worker.

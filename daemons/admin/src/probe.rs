@@ -4,6 +4,7 @@ use super::pod_metrics::PodMetrics;
 use quorate_config::Timeouts;
 use quorate_records::set::{MemberState, SetRecord, SetState};
 use quorate_transport::{
+    build_info,
     network::Network,
     proto::{ReplicaStatusRequest, replica_client::ReplicaClient},
     tls::Name,
@@ -144,8 +145,8 @@ async fn probe(
     let Some(channel) = channel else { return };
     let mut health = HealthClient::new(channel.clone());
     let mut replica =
-        of_replica.map(|(leaders, joined_ms)| (ReplicaClient::new(channel), leaders, joined_ms));
-    let (pod_metrics, mut misses) = (PodMetrics(pod.clone()), 0);
+        of_replica.map(|(leaders, joined_ms)| (ReplicaClient::new(channel.clone()), leaders, joined_ms));
+    let (pod_metrics, mut misses, mut has_told_build) = (PodMetrics(pod.clone()), 0, false);
     // The probes are spread over time by a phase that depends on the pod's name.
     let phase = pod.bytes().fold(0u64, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())) % 100;
     tokio::time::sleep(every * u32::try_from(phase).unwrap_or(0) / 100).await;
@@ -167,6 +168,13 @@ async fn probe(
         };
         misses = if alive { 0 } else { misses + 1 };
         pod_metrics.probed(alive);
+        if alive
+            && !has_told_build
+            && let Ok(Ok(build)) = tokio::time::timeout(PROBE, build_info::ask(channel.clone())).await
+        {
+            has_told_build = true;
+            build.inspect(|build| pod_metrics.build(build));
+        }
         if misses >= misses_max {
             let _ = missed.send(MissedProbes { pod: pod.clone(), incarnation, probes: misses }).await;
             misses = 0;

@@ -56,7 +56,7 @@ spec:
           port: 2379
 ---
 # The gateway accepts connections from everywhere, including Prometheus. It calls the cluster service to
-# scale, and replicas for their status.
+# scale, and workers and replicas for their status and their state.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -77,8 +77,10 @@ spec:
               app.kubernetes.io/component: cluster
     - to:
         - podSelector:
-            matchLabels:
-              app.kubernetes.io/component: replica
+            matchExpressions:
+              - key: app.kubernetes.io/component
+                operator: In
+                values: [worker, replica]
       ports:
         - protocol: TCP
           port: 7401
@@ -219,7 +221,7 @@ spec:
             matchExpressions:
               - key: app.kubernetes.io/component
                 operator: In
-                values: [scheduler, admin]
+                values: [scheduler, admin, gateway]
       ports:
         - protocol: TCP
           port: 7401

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 pub use quorate_formats::state::{Alarm, StateEntry};
+pub use quorate_process::build_info::BuildInfo;
 pub use quorate_records::{
     deployed::RefusedVersion,
     fault::{InjectedFault, Injection},
@@ -237,6 +238,9 @@ pub struct ProcessStatus {
     /// For the worker of a state, why its replicas can't answer until an operator acts, and what to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
+    /// The build that it runs. Absent if it has not responded yet, or has a version before 0.1.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<BuildInfo>,
 }
 
 /// One queue.

@@ -11,6 +11,7 @@ mod access;
 mod admission;
 pub mod api;
 mod bodies;
+mod builds;
 mod callees;
 pub mod client;
 mod connections;
@@ -40,6 +41,7 @@ pub use routes::{OPENAPI, programs::program_variables};
 use access::Access;
 use admission::Admission;
 use bodies::Bodies;
+use builds::Builds;
 use callees::Callees;
 use gateway::Gateway;
 use history::ScalingHistory;
@@ -141,6 +143,7 @@ async fn prepare(
         scopes,
         states: States::new(network.clone()),
         replicas: Replicas::default(),
+        builds: Builds::default(),
         admission,
         storage: Storage::default(),
         bodies: Bodies::new(config.limits.body_bytes),

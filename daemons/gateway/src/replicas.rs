@@ -13,8 +13,8 @@ use std::{
 };
 use tonic::transport::Channel;
 
-/// Time limit for a replica's status.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// Time limit for a pod's status.
+pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The links to replicas, by pod and address.
 #[derive(Default)]

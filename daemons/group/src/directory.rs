@@ -50,6 +50,11 @@ pub struct Lie {
 pub struct Report {
     /// The version of its program.
     pub version: String,
+    /// The commit of its program; `None` for a version before 0.1.4.
+    pub commit: Option<String>,
+    /// The cargo features of its program.
+    #[serde(default)]
+    pub features: Vec<String>,
     /// `ready`, or why its replica is not.
     pub condition: String,
     /// The number of the configuration that it is in.

@@ -18,7 +18,7 @@ use quorate_pbft::{
 use quorate_process::shutdown::Running;
 use quorate_request::Durability;
 use quorate_transport::{
-    identity,
+    build_info, identity,
     pod::{self, Attachment, FromPod, PodSpec, Predecessor, SpecError},
     proto::{
         BackupPart, BackupRequest, ReplicaStatusRequest, ReplicaStatusResponse,
@@ -207,6 +207,7 @@ async fn serve_as(
     let mut catching_up = size.is_some().then(|| status.clone());
     let status = ReplicaServer::new(StatusOf { index: ReplicaId(index), status, details, size });
     let mut routes = Routes::new(status)
+        .add_service(build_info::server())
         .add_service(witness::server(witness::of_replica(handle.status())))
         .add_service(health);
     if let Some(backups) = backups {

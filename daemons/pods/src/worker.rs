@@ -25,6 +25,7 @@ use invoke::{Executor, Invoke};
 use quorate_formats::group::Replication;
 use quorate_pbft::runtime::Client;
 use quorate_transport::{
+    build_info,
     pod::{self, Attachment, FromPod, PodSpec},
     proto::{MESSAGE_BYTES_MAX, function_server::FunctionServer, states_server::StatesServer},
     tls::Role,
@@ -103,6 +104,7 @@ async fn serve_with(
     let invoke = Invoke::new(program, Arc::clone(&executor), spec.slots, ended.clone());
     send(&FromPod::Listening { address: address.to_string(), transport: None });
     let mut routes = Routes::new(FunctionServer::new(invoke).max_decoding_message_size(MESSAGE_BYTES_MAX))
+        .add_service(build_info::server())
         .add_service(health_server);
     if let Some(witness) = executor.witness() {
         routes = routes.add_service(witness::server(witness));

@@ -24,6 +24,7 @@ pub fn metrics() -> &'static Metrics {
         let metrics = Metrics::default();
         // Only a program that embeds this crate can have set another recorder. It then receives the metrics.
         let _ = metrics::set_global_recorder(metrics.clone());
+        crate::build_info::export();
         metrics
     })
 }

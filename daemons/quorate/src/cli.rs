@@ -58,7 +58,10 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use failure::Failure;
 use options::GlobalOptions;
 use quorate_formats::text::bare;
-use std::{process::ExitCode, time::Duration};
+use quorate_process::build_info::BuildInfo;
+use std::{process::ExitCode, sync::LazyLock, time::Duration};
+
+static VERSION: LazyLock<String> = LazyLock::new(|| BuildInfo::current().to_string());
 
 const AFTER_HELP: &str = "\
 `quorate COMMAND --help` explains a command, with examples.
@@ -74,7 +77,7 @@ Results go to standard output, everything else to standard error. With --json, b
 
 /// Runs functions on replicas that agree on every result, even if one of them lies, and can prove it.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, after_help = AFTER_HELP, max_term_width = 100)]
+#[command(name = "quorate", version = VERSION.as_str(), after_help = AFTER_HELP, max_term_width = 100)]
 #[command(disable_help_subcommand = true, propagate_version = true, arg_required_else_help = true)]
 pub struct Cli {
     #[command(flatten)]
@@ -181,6 +184,8 @@ enum Command {
 /// The binary's `main`.
 #[must_use]
 pub fn main() -> ExitCode {
+    let features: Vec<_> = env!("BUILT_WITH_FEATURES").split_terminator(',').collect();
+    BuildInfo::init(option_env!("BUILT_FROM_COMMIT"), &features);
     open_many_files();
     let parsed =
         help::grouped(Cli::command()).try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));

@@ -16,6 +16,7 @@ use quorate_engines::{
 use quorate_formats::group::{self, Abridged, Replication};
 use quorate_formats::{function::Function, hex};
 use quorate_pbft::{Configuration, ReplicaId, membership::Chain};
+use quorate_process::build_info::BuildInfo;
 use quorate_transport::pod::Switch;
 use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
@@ -368,9 +369,21 @@ impl DaemonRecord {
     /// When the engine can't be reached. [`StoreError::Conflict`] if there is an instance with this name.
     pub async fn announce(&self, engine: &Arc<Engine>, ttl: Duration) -> Result<Announcement, StoreError> {
         let key = format!("{DAEMONS}{}/{}", self.daemon, self.instance);
-        let value = serde_json::to_vec(self).expect("texts and numbers have a JSON form");
+        let announced = AnnouncedDaemon { record: self.clone(), build: Some(BuildInfo::current().clone()) };
+        let value = serde_json::to_vec(&announced).expect("texts and numbers have a JSON form");
         announce(&engine.store, key, value.into(), ttl).await
     }
+}
+
+/// All that [`DaemonRecord::announce`] stores.
+#[derive(Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AnnouncedDaemon {
+    /// The daemon.
+    #[serde(flatten)]
+    pub record: DaemonRecord,
+    /// The build of its process; `None` for a version before 0.1.4.
+    pub build: Option<BuildInfo>,
 }
 
 mod function_name {

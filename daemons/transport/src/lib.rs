@@ -4,6 +4,7 @@
 //! With the feature `kubernetes`, keys can be kept in Secrets.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+pub mod build_info;
 mod file_backed;
 pub mod identity;
 pub mod network;

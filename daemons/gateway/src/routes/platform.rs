@@ -18,7 +18,7 @@ use quorate_engines::queue::{Depth, Queue, QueueName};
 use quorate_formats::function::Function;
 use quorate_records::{
     deployed,
-    set::{DAEMONS, DESIRED, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
+    set::{AnnouncedDaemon, DAEMONS, DESIRED, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
 };
 use quorate_transport::{
     proto::{ReplicaStatusResponse, ScaleRequest, cluster_client::ClusterClient},
@@ -61,20 +61,23 @@ pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
             ProcessStatus { key_age_s, ..of_replica(set, replica, index, view.as_ref()) }
         })
     });
-    let mut replicas = join_all(replicas).await.into_iter();
+    let (replicas, mut builds) = tokio::join!(join_all(replicas), gateway.builds.of(&gateway.network, &sets));
+    let mut replicas = replicas.into_iter();
     for set in &sets {
-        all.push(of_worker(set));
-        all.extend(replicas.by_ref().take(set.replicas.len()));
+        for pod in std::iter::once(of_worker(set)).chain(replicas.by_ref().take(set.replicas.len())) {
+            all.push(ProcessStatus { build: pod.pod.as_ref().and_then(|name| builds.remove(name)), ..pod });
+        }
     }
     Ok(Json(all))
 }
 
-fn of_daemon(daemon: DaemonRecord) -> ProcessStatus {
+fn of_daemon(AnnouncedDaemon { record: daemon, build, .. }: AnnouncedDaemon) -> ProcessStatus {
     ProcessStatus {
         daemon: daemon.daemon,
         pid: Some(daemon.pid),
         address: daemon.address,
         state: "ready".into(),
+        build,
         ..ProcessStatus::default()
     }
 }

@@ -11,7 +11,7 @@ use crate::{
 use hyper::StatusCode;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use quorate_pbft::{Evidence, Readiness};
-use quorate_process::telemetry;
+use quorate_process::{build_info::BuildInfo, telemetry};
 
 impl Member {
     /// The members in the state, or the founders until the replica has shown one.
@@ -54,8 +54,11 @@ impl Member {
         });
         let primary = directory.replica(replica.configuration, replica.primary.index());
         let details = self.details.borrow().clone();
+        let BuildInfo { version, commit, features, .. } = BuildInfo::current().clone();
         Report {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version,
+            commit: Some(commit),
+            features,
             condition: self.hindrance().unwrap_or(details.condition).to_owned(),
             clock_ahead_s: details.clock_offsets_ms.get(&self.index).map_or(0, |ms| ms / 1000),
             configuration: replica.configuration,

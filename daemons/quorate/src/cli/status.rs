@@ -8,7 +8,7 @@ use super::{
     table::{columns, table},
 };
 use clap::Args;
-use quorate_gateway::api::{ProcessStatus, QueueStatus};
+use quorate_gateway::api::{BuildInfo, ProcessStatus, QueueStatus};
 use std::{collections::BTreeMap, time::Duration};
 
 #[derive(Args, Debug)]
@@ -27,10 +27,11 @@ impl Status {
         }
         let queues = client.queues().await?;
         print(&format!(
-            "platform at {}\n\n{}\n{}{}{}",
+            "platform at {}\n\n{}\n{}\n{}{}{}",
             client.url(),
             of_processes(&processes),
             of_queues(&queues),
+            of_builds(&processes),
             of_times(&processes),
             processes
                 .iter()
@@ -78,6 +79,32 @@ fn of_processes(processes: &[ProcessStatus]) -> String {
     // Most platforms have no function that keeps state.
     let shown = if keep_state { header.len() } else { header.len() - 3 };
     columns(&header[..shown], rows.iter().map(|row| &row[..shown]))
+}
+
+/// A line for each build. During an upgrade there are several, and each names its processes.
+fn of_builds(processes: &[ProcessStatus]) -> String {
+    let mut builds = BTreeMap::<_, Vec<_>>::new();
+    for process in processes {
+        builds.entry(process.build.as_ref()).or_default().push(process);
+    }
+    let name = |process: &&ProcessStatus| match (&process.pod, &process.address) {
+        (Some(pod), _) => pod.clone(),
+        (None, Some(address)) => format!("{} at {address}", process.daemon),
+        (None, None) => process.daemon.clone(),
+    };
+    let mut builds: Vec<_> = builds.into_iter().collect();
+    builds.sort_by_key(|(_, processes)| processes.len());
+    let line = |(index, (build, processes)): (usize, &(Option<&BuildInfo>, Vec<_>))| {
+        let which = match builds.len() {
+            1 => "all processes".to_owned(),
+            all if index + 1 == all => "all other processes".to_owned(),
+            _ => processes.iter().map(name).collect::<Vec<_>>().join(", "),
+        };
+        // A faulty replica can report any text.
+        let build = build.map_or("not reported".into(), |build| build.to_string().escape_debug().to_string());
+        format!("version {build}: {which}\n")
+    };
+    builds.iter().enumerate().map(line).collect()
 }
 
 /// A time in the largest unit of which it has at least two.
@@ -128,6 +155,26 @@ fn of_queues(queues: &[QueueStatus]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn processes_that_run_another_build_than_most_are_named() {
+        let pod = |name: &str, commit: Option<&str>| ProcessStatus {
+            pod: Some(name.into()),
+            build: commit
+                .map(|commit| BuildInfo::new("0.1.4".into(), commit.into(), vec!["compiler".into()])),
+            ..ProcessStatus::default()
+        };
+        let pods = [pod("a", Some("1f")), pod("b", Some("1f")), pod("c", None), pod("d", Some("2\ne"))];
+        assert_eq!(of_builds(&pods[..2]), "version 0.1.4 (commit 1f, features: compiler): all processes\n");
+        assert_eq!(
+            of_builds(&pods),
+            "\
+version not reported: c
+version 0.1.4 (commit 2\\ne, features: compiler): d
+version 0.1.4 (commit 1f, features: compiler): all other processes
+"
+        );
+    }
 
     #[test]
     fn processes_are_shown_by_set_with_the_primary_named() {

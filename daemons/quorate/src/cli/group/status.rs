@@ -155,7 +155,10 @@ impl Shown {
         let _ = write!(
             text,
             "\n{}",
-            table(["MEMBER", "ADDRESS", "STATE", "ARCHIVED", "VERSION", "VOTER"], &rows)
+            table(
+                ["MEMBER", "ADDRESS", "STATE", "ARCHIVED", "VERSION", "VOTER", "COMMIT", "FEATURES"],
+                &rows
+            )
         );
         if let Some(Agreed { proposals, votes_needed, .. }) = &self.agreed {
             for Proposal { id, change, voters } in proposals {
@@ -187,7 +190,7 @@ impl Shown {
 }
 
 impl Member {
-    fn row(&self) -> [String; 6] {
+    fn row(&self) -> [String; 8] {
         let state = match &self.report {
             Some(_) if self.arrived == Some(false) => "joining".into(),
             None if self.arrived == Some(false) => "not arrived, unreachable".into(),
@@ -199,6 +202,12 @@ impl Member {
         };
         let archived = self.archived.map_or("-".into(), |entries| entries.to_string());
         let version = self.report.as_ref().map_or("-".into(), |report| claimed(&report.version));
-        [self.name.clone(), self.address.clone(), state, archived, version, format!("{:.8}…", self.voter)]
+        let commit =
+            self.report.as_ref().and_then(|report| report.commit.as_deref()).map_or("-".into(), claimed);
+        let features =
+            self.report.as_ref().map(|report| &report.features).filter(|features| !features.is_empty());
+        let features = features.map_or("-".into(), |features| claimed(&features.join(",")));
+        let voter = format!("{:.8}…", self.voter);
+        [self.name.clone(), self.address.clone(), state, archived, version, voter, commit, features]
     }
 }
