@@ -34,17 +34,17 @@ keys! {
     KEYS in Config {
         "data" => Path(data), "folder for the database, journals, keys and certificates; `XDG_STATE_HOME` changes where it is";
         "listen" => Address(listen), "the gateway's address; port 0 takes a free port";
-        "durability" => Choice(durability), "`disk`: acknowledged requests survive a power cut. `process`: they survive the end of any process, and each write is faster";
-        "advertise" => Host(advertise), "the IP address at which other machines reach a daemon that runs by itself";
-        "monitor" => Port(monitor), "address for health and metrics (plain HTTP) of a daemon that runs by itself";
+        "durability" => Choice(durability), "`disk`: acknowledged requests survive a power failure (fsync). `process`: they survive the crash of any process, and writes are faster";
+        "advertise" => Host(advertise), "the IP address at which other machines reach a standalone daemon";
+        "monitor" => Port(monitor), "address at which a standalone daemon serves health checks and metrics (plain HTTP)";
         "backend" => Choice(backend), "where workers and replicas run: `process` (on this machine) or `kubernetes`";
-        "gateway.access" => Choice(gateway.access), "`auto`: ask for a [token](security.md#authentication) as soon as one exists. `tokens`: always ask. `open`: never ask";
+        "gateway.access" => Choice(gateway.access), "`auto`: require a [token](security.md#authentication) as soon as one exists. `tokens`: always require one. `open`: never require one";
         "gateway.tokens" => File(gateway.tokens), "the file with the tokens; by default `tokens.json` in the data folder";
         "gateway.tls_cert" => File(gateway.tls_cert), "PEM file with the gateway's certificate and any intermediate ones; turns on [HTTPS](security.md#https)";
         "gateway.tls_key" => File(gateway.tls_key), "PEM file with that certificate's key";
-        "gateway.origins" => Origins(gateway.origins), "origins of [web pages](security.md#web-pages) that may use the gateway, separated by commas";
-        "gateway.domain" => Optional(gateway.domain, DOMAIN), "a domain for programs, so that `shop` has [the host](programs.md#a-host-of-its-own) `shop.` before it";
-        "gateway.linger" => Time(gateway.linger, from_ms(0, HOUR)), "how long a gateway that runs by itself goes on serving after SIGTERM, until load balancers stop sending requests to it; meanwhile `/readyz` is 503";
+        "gateway.origins" => Origins(gateway.origins), "origins of [web pages](security.md#cross-origin-requests-cors) that may use the gateway (CORS), separated by commas";
+        "gateway.domain" => Optional(gateway.domain, DOMAIN), "base domain for programs: the program `shop` gets [the host name](programs.md#a-host-of-its-own) `shop.DOMAIN`";
+        "gateway.linger" => Time(gateway.linger, from_ms(0, HOUR)), "how long a standalone gateway keeps serving after SIGTERM, so that load balancers can stop sending requests to it; meanwhile `/readyz` returns 503";
         "tls.inside" => Choice(tls.inside), "mutual TLS between the platform's processes: `on` or `off`";
         "tls.ca" => File(tls.ca), "PEM file with the CA's certificate; by default the platform creates its own CA";
         "tls.ca_key" => File(tls.ca_key), "PEM file with the CA's key; only the cluster service needs it";
@@ -55,15 +55,15 @@ keys! {
         "limits.nodes" => Size(limits.nodes, 1..=10_000_000), "operators in one expression";
         "limits.nesting" => Size(limits.nesting, 1..=10_000_000), "nested parentheses";
         "limits.digits" => Count(limits.digits, 1..=1_000_000), "digits in any value";
-        "limits.accepted" => Size(limits.accepted, 1..=10_000_000), "requests that are accepted and not answered yet; further ones are refused with status 503. Each function and each caller gets [a share](http.md#fair-shares)";
-        "limits.requests_per_second" => Count(limits.requests_per_second, 1..=1_000_000), "requests per second of one token, and of one address without a token at a public program; further ones are refused with status 429";
-        "limits.database_bytes" => Size(limits.database_bytes, MIB..=usize::MAX >> 1), "what the embedded database may contain; [requests are refused](data.md#when-it-is-full) as it fills up";
-        "timeouts.request" => Time(timeouts.request, from_ms(1, DAY)), "from accepting a request to its answer; after that, the request has failed";
+        "limits.accepted" => Size(limits.accepted, 1..=10_000_000), "concurrent requests (accepted and not finished); further ones get status 503. Each function and each caller has a [fair-share quota](http.md#concurrency-quotas-and-rate-limits)";
+        "limits.requests_per_second" => Count(limits.requests_per_second, 1..=1_000_000), "rate limit of each token, and of each anonymous IP address at each public program; further requests get status 429";
+        "limits.database_bytes" => Size(limits.database_bytes, MIB..=usize::MAX >> 1), "size of the data in the embedded database in bytes; the gateway [rejects requests](data.md#when-the-database-is-full) as it fills up";
+        "timeouts.request" => Time(timeouts.request, from_ms(1, DAY)), "deadline of a request, counted from its acceptance; an unfinished request then fails, unless the outcome of a stateful call is still unknown";
         "timeouts.wait" => Time(timeouts.wait, from_ms(1, HOUR)), "the longest time that `?wait=` can ask for; [proxies](http.md#behind-a-proxy) have to wait longer";
-        "timeouts.keep" => Time(timeouts.keep, seconds(1, 365 * DAY)), "how long results and the logs of functions can be read";
+        "timeouts.keep" => Time(timeouts.keep, seconds(1, 365 * DAY)), "retention period of results and function logs";
         "timeouts.lease" => Time(timeouts.lease, from_ms(100, 12 * HOUR)), "after a scheduler crashes, another one takes over its requests when this time has passed; `10s` with SQS";
-        "timeouts.operation" => Time(timeouts.operation, from_ms(10, HOUR)), "how long one worker may take for an operation of a built-in function before another one gets it; a deployed function may take as long as the request";
-        "timeouts.probe_every" => Time(timeouts.probe_every, from_ms(10, HOUR)), "time between health probes of a worker or replica that has missed the last one; one that answers is probed once a second at most. `1s` in Kubernetes";
+        "timeouts.operation" => Time(timeouts.operation, from_ms(10, HOUR)), "how long a worker may take for an operation of a built-in function before it is retried on another worker; a deployed function may run until the request's deadline";
+        "timeouts.probe_every" => Time(timeouts.probe_every, from_ms(10, HOUR)), "interval between health probes of a worker or replica that missed the last probe; one that responds is probed at most once a second. `1s` in Kubernetes";
         "timeouts.probes_missed" => Count(timeouts.probes_missed, 1..=100), "missed probes in a row after which a worker or replica counts as failed";
         "timeouts.fault_pause" => Time(timeouts.fault_pause, seconds(0, HOUR)), "how long a failed worker may take to come back before its worker set is replaced";
         "timeouts.pod_start" => Time(timeouts.pod_start, from_ms(100, HOUR)), "how long a worker or replica may take to start; `2m` in Kubernetes";
@@ -75,16 +75,16 @@ keys! {
         "kubernetes.prefix" => Text(kubernetes.prefix, OBJECT), "prefix of the names of Kubernetes objects";
         "kubernetes.spread" => Choice(kubernetes.spread), "`hard`: replicas of a set never share a node. `soft`: they share one if there are too few";
         "kubernetes.cpu" => Text(kubernetes.cpu, QUANTITY), "CPU request of each pod";
-        "kubernetes.memory" => Text(kubernetes.memory, QUANTITY), "memory request of each pod; its limit is 1 GiB or this value, whichever is more, and the memory of a call";
-        "kubernetes.state_memory" => Text(kubernetes.state_memory, QUANTITY), "memory request of each replica that [keeps state](state.md), if it is more than `kubernetes.memory`; twice this value, and at least 4 GiB, is added to the limit of its set's pods";
-        "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "largest size of a replica's journal, and size of its volume if it [keeps state](state.md); smaller volumes are expanded";
+        "kubernetes.memory" => Text(kubernetes.memory, QUANTITY), "memory request of each pod; the pod's limit is the larger of 1 GiB and this value, plus the memory limit of one call";
+        "kubernetes.state_memory" => Text(kubernetes.state_memory, QUANTITY), "memory request of each [stateful](state.md) replica, if it exceeds `kubernetes.memory`; the limit of each pod in its worker set grows by twice this value, and by at least 4 GiB";
+        "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "largest size of a replica's journal, and volume size of a [stateful](state.md) replica; smaller volumes are expanded";
         "kubernetes.storage_class" => Optional(kubernetes.storage_class, TextRule::WORD), "storage class of the volumes for state; by default that of the Kubernetes cluster";
         "kubernetes.replace_after" => Time(kubernetes.replace_after, from_ms(1000, DAY)), "how long a replica may wait for a node with its volume until another replica replaces it";
     }
 
     /// The keys of `[limits]` for calls of all deployed functions. The section of a deployed function has them, too.
     CALL_KEYS in FunctionLimits {
-        "fuel" => Count(fuel, 1..=MOST.fuel), "fuel for one call of a deployed function; most instructions take one unit";
+        "fuel" => Count(fuel, 1..=MOST.fuel), "fuel (instruction budget) for one call of a deployed function; most instructions take one unit";
         "memory_bytes" => Count(memory, 1..=MOST.memory), "memory of one call of a deployed function in bytes";
         "input_bytes" => Count(input, 1..=MOST.input), "input of one call of a deployed function in bytes";
         "output_bytes" => Count(output, 1..=MOST.output), "output of one call of a deployed function in bytes";
@@ -93,17 +93,17 @@ keys! {
     /// The keys of each `[functions.NAME]`.
     FUNCTION_KEYS in FunctionConfig {
         "replication" => Replication(replication), "`{ f = N }`: 3N + 1 replicas agree on every result, and N of them may be faulty. `\"none\"`: the worker computes alone";
-        "renew" => Time(renew, seconds(0, 365 * DAY)), "within this time, each replica of a function with state is [replaced by one with a new key](fault-tolerance.md#renew-the-replicas); `0s` renews none";
+        "renew" => Time(renew, seconds(0, 365 * DAY)), "proactive recovery: within this period, each replica of a stateful function is [replaced by one with a new key](fault-tolerance.md#renew-the-replicas); `0s` turns it off";
         "sets_min" => Count(sets_min, 0..=1000), "smallest number of worker sets; with 0, the first one starts when a request needs it";
         "sets_max" => Count(sets_max, 1..=1000), "largest number of worker sets";
-        "slots" => Count(slots, 1..=65_536), "operations that one worker processes at the same time";
+        "slots" => Count(slots, 1..=65_536), "concurrency of one worker: how many operations it processes at the same time";
         "policy" => Choice(policy), "the [scaling policy](scaling.md#choose-a-policy), such as `balanced`, `lean` or `strict`; `quorate simulate` compares them";
-        "wait" => Time(wait, from_ms(1, HOUR)), "how long an operation may wait for a worker; `lean`, `balanced` and `strict` aim at it";
-        "step_up" => Count(step_up, 0..=1000), "most worker sets that one decision adds; 0 means no limit";
-        "step_down" => Count(step_down, 0..=1000), "most worker sets that one decision removes; 0 means no limit";
-        "changes_per_minute" => Count(changes_per_minute, 0..=600), "most changes per minute; 0 means no limit";
+        "wait" => Time(wait, from_ms(1, HOUR)), "target for how long an operation waits for a worker; the policies `lean`, `balanced` and `strict` use it";
+        "step_up" => Count(step_up, 0..=1000), "largest number of worker sets that one scaling decision adds; 0 means no limit";
+        "step_down" => Count(step_down, 0..=1000), "largest number of worker sets that one scaling decision removes; 0 means no limit";
+        "changes_per_minute" => Count(changes_per_minute, 0..=600), "largest number of scaling changes per minute; 0 means no limit";
         "threshold" => Count(threshold, 1..=1_000_000), "for the policy `threshold>4` only: add a worker set when more operations than this wait";
-        "keep_alive" => Time(keep_alive, seconds(0, 7 * DAY)), "how long the last worker set stays without any work, if `sets_min` is 0";
+        "keep_alive" => Time(keep_alive, seconds(0, 7 * DAY)), "how long the last worker set may be idle before the function scales to zero, if `sets_min` is 0";
         "fallback" => Count(fallback, 0..=1000), "smallest number of worker sets while the load cannot be measured; 0 keeps the present number";
         "scaling" => Choice(scaling), "`paused` keeps the number of worker sets until `quorate scale` changes it";
     }

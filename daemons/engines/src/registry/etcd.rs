@@ -20,7 +20,7 @@ pub(super) const ETCD: Registration = Registration {
             "etcd.history",
             "5m",
             HISTORY,
-            "how long etcd keeps former values of all its keys, also of other programs, before the platform compacts them; `all` leaves compaction to etcd",
+            "how long etcd keeps old revisions of all its keys, including those of other applications, before the platform compacts them; `all` leaves compaction to etcd",
         ),
         Setting::file(
             "etcd.ca",
