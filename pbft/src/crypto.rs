@@ -13,6 +13,9 @@
 //!   covers the configuration.
 //! * [`Authenticator`], [`Tag`]: HMAC-SHA-256 with these keys, truncated to 128 bits.
 //!
+//! Digests of the state and the history are bound to the group and not to its configuration, so they stay
+//! valid when a member is replaced. Tags, votes and signatures name their configuration.
+//!
 //! This module has no source of randomness. The caller provides a generator for identities, and 32 random
 //! bytes for each ephemeral key.
 //!

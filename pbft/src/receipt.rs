@@ -8,6 +8,9 @@
 //! replicas, f+1 signatures would be enough for a correct result. With 2f+1, any two receipts have at least
 //! f+1 signers in common. So if two receipts contradict each other, their signatures prove which replicas
 //! lied.
+//!
+//! Replicas seal the history (sign its root) only when a client asks for a receipt. A seal costs each replica
+//! an RSA signature, and nobody would store a root that no client asked for.
 
 mod signers;
 

@@ -8,6 +8,9 @@
 //! The admin can't detect Byzantine replicas itself. Other pods accuse them ([`quorate_transport::witness`]), and
 //! the admin decides whether the evidence suffices (`cases`). A convicted replica is published as a fault,
 //! too, and its set is replaced.
+//!
+//! The cluster service's backend sees a pod end before a probe could. The admin still classifies and publishes that
+//! fault, so that every fault takes the same path.
 
 mod cases;
 mod pod_metrics;

@@ -1,4 +1,6 @@
 //! Shows the line of a text that has an error, with a caret under the wrong part.
+//!
+//! It draws the line itself, because crates for diagnostics bring their own error model.
 
 use std::{borrow::Cow, fmt, ops::Range};
 use unicode_width::UnicodeWidthChar;

@@ -1,5 +1,7 @@
 //! Combines the sources of the configuration. Each one overrides those before it: defaults, file,
 //! environment, flags.
+//!
+//! It uses `toml` alone, without a layering framework, so that errors can name the line.
 
 use super::{
     Config, ConfigError, ConfigErrorKind, ConfigErrors, Engines, FunctionConfig, PodBackend, Replication,

@@ -1,4 +1,7 @@
 // What one module keeps: its entries, by prefix and in pages, and its alarms.
+//
+// The page reads a state only when it may have changed. Otherwise its own reads would expose a Byzantine
+// replica before the visitor's call does.
 
 import { call } from "./api.js";
 import { bytes, count, el, list, setText, table, time } from "./dom.js";

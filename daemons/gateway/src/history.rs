@@ -1,7 +1,8 @@
 //! What the autoscaler saw and decided in the last hour.
 //!
 //! The autoscaler serves no requests. It publishes each change in the store, where every gateway hears it, so
-//! each gateway keeps the last hour in memory.
+//! each gateway keeps the last hour in memory. Persisting an hour for each function would cost more than that
+//! history is worth after a restart.
 
 use crate::{api::ScalingStatus, entries::parsed};
 use quorate_engines::{

@@ -1,6 +1,9 @@
 //! A signed call: a compact JWS (RFC 7515) whose payload is the input.
 //!
 //! Replicas have to agree on which calls are valid, so what this file accepts must never change within a version of the rules.
+//!
+//! Calls are JWS because their signed bytes live on in logs and receipts, and because a browser creates one in a few
+//! lines. Signatures over HTTP messages would put HTTP parsing into the replicated code.
 
 use crate::{
     Key, PublicKey,

@@ -13,6 +13,9 @@
 //!
 //! Anything that changes a verdict, an entry or a page needs a new version in [`ENGINES`], and the old code has to stay for
 //! audits.
+//!
+//! Reads are ordered, too, because only ordered operations have receipts, and a client has no other reason to trust a
+//! member's response.
 
 mod books;
 mod outcomes;

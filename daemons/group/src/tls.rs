@@ -1,6 +1,8 @@
 //! TLS 1.3 without certificates: a member shows its replica's key (RFC 7250), and the other side knows it from the directory.
 //!
 //! It keeps calls and the log from the eyes of others. No answer is believed because of it.
+//!
+//! Without certificates, nothing expires, and a joining member needs only the vote for its card.
 
 use crate::Directory;
 use quorate_pbft::{

@@ -1,4 +1,7 @@
 //! A replica that lies on demand.
+//!
+//! A replica obeys only if its supervisor started it for that (`quorate up --play`). The commands are Unix
+//! signals, so they exist neither in the pods' protocol nor for a pod in Kubernetes.
 
 use bytes::Bytes;
 use quorate_pbft::{Context, NotReadOnly, Service, State};

@@ -2,6 +2,10 @@
 //!
 //! A turn is a name among Linux's abstract sockets. Only one process can listen at a name, the kernel frees it when the process
 //! ends, and those who have connected to it learn that. Each pod in Kubernetes has names of its own, as it has processors.
+//!
+//! Turns protect other functions from a flooded one. A low priority would not: on Linux, a process that wakes up waits
+//! longer for each runnable thread, whatever that thread's weight. Ordered calls of stateful functions take no turns,
+//! because a state has only one worker set, and its replicas judge their primary by how fast they themselves execute.
 
 use std::{
     io::{self, ErrorKind, Read},

@@ -1,4 +1,8 @@
 //! The inbound queue: receives requests, reads their records, plans them and passes them to the event loop.
+//!
+//! The scheduler takes messages off the queue before it has room to run them. A queue delivers in order, so a
+//! flood at its head would otherwise block all callers. Separate queues for each caller and function would
+//! have to be created, polled and removed.
 
 mod conclusion;
 mod settlement;

@@ -14,7 +14,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-/// The interval for storing the progress of a run, and the delay before the first time.
+/// The interval for storing the progress of a run, and the delay before the first time. A write for every
+/// operation would cost more than most operations do.
 pub(super) const EVERY: Duration = Duration::from_secs(1);
 /// The largest stored state. etcd allows requests of up to 1.5 MiB.
 const BYTES_MAX: usize = 1 << 20;

@@ -8,6 +8,9 @@
 //!
 //! The platform creates its own CA if none is configured ([`Authority`]). [`crate::network`] uses this module
 //! for every connection.
+//!
+//! The platform does not revoke certificates. The certificate of a convicted replica opens only the PBFT
+//! transport, where no peer accepts that replica's keys any more.
 
 mod authority;
 mod credentials;

@@ -3,6 +3,8 @@
 //! Outcomes don't depend on it, so each process decides for itself. It compiles a module when the interpreter has spent about
 //! half as long on it as compiling will take. Nothing can interrupt the compiler, so it gets only modules whose size bounds its
 //! time and memory, and one at a time.
+//!
+//! Processes do not share machine code, because loading code that another process has written needs `unsafe`.
 
 mod code;
 

@@ -2,6 +2,10 @@
 //!
 //! Two exported global variables hold what is left of each. If one becomes negative, the code traps, and its value tells that
 //! trap from the module's own. No index changes, so all other instructions are copied as they are.
+//!
+//! The module counts for itself because the engines' own counts differ between engines and between their versions. The
+//! library for this purpose, `finite-wasm`, calls an import for each count; our code keeps the count in a local
+//! variable.
 
 mod function;
 

@@ -1,5 +1,6 @@
 //! The page store: the last copy of the state, in files beside the journal. A copy writes only the pages that differ
-//! from the copy before.
+//! from the copy before. If the pages were in the journal, the operations that fill it would force the replica to write
+//! unchanged pages again.
 //!
 //! A file is named by the position at which its copy begins in the journal, and by a serial number. It appears as a
 //! whole, and never changes:

@@ -1,4 +1,7 @@
 //! All members that a group shall have, and the orders that lead there.
+//!
+//! Both steps of a change of size are a `Reconfigure`, because released messages and journal records carry
+//! that type.
 
 use super::{
     CLIENTS_PER_ORDER_MAX, REPLICAS_PER_ORDER_MAX, Reconfigure, ReconfigureRefused, SETS_F, SETS_MEMBERS,

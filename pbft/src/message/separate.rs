@@ -4,6 +4,9 @@
 //! include them: the client's MACs and signatures, VOUCHes, batches and their digests. The client sends the
 //! operations to all replicas. A replica that lacks them asks another one for the whole batch. Each operation
 //! is hashed only once, when it arrives: its digest authenticates it and is part of the history's leaf.
+//!
+//! Each client chooses the size above which it sends operations separately
+//! (`ClientSettings::inline_bytes_max`). Replicas accept both forms.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Takes checkpoints, decides when they are stable, and discards older data (TOCS 4.4).
+//!
+//! CHECKPOINTs carry an RSA signature, so 2f+1 of them form a certificate. Only a certificate moves the low
+//! watermark, and a VIEW-CHANGE uses one to prove where it begins.
 
 use std::collections::{BTreeMap, VecDeque};
 

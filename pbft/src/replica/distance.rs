@@ -12,6 +12,9 @@
 //! Time-outs follow from the round trip to the nearest 2f other replicas, which f faulty ones can't make longer than
 //! that to a correct one. Until it is known, the replica assumes the longest one. A primary that is much farther away
 //! than these looks like one that delays its batches, and may be replaced by a nearer one.
+//!
+//! High latency to the primary does not extend the time-outs. If it did, a Byzantine primary could pretend to be far
+//! away and delay every batch.
 
 use std::time::Duration;
 

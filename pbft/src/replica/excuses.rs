@@ -1,7 +1,7 @@
 //! When a correct primary may be unable to propose, because operations take long. That time is not counted against it.
 //!
-//! A backup never asks the primary whether it is busy. It concludes that from its own work, and assumes that the
-//! primary may need three times as long for the same. The primary is excused:
+//! A backup never asks the primary whether it is busy, because it could not verify the response. It concludes that from
+//! its own work, and assumes that the primary may need three times as long for the same. The primary is excused:
 //!
 //! * *while all sequence numbers up to this replica's high watermark are committed*: nobody can order more until 2f+1
 //!   replicas have executed up to a checkpoint.

@@ -11,6 +11,9 @@
 //! The primary can neither check nor change the answers of others. If it withholds them, or one of them is wrong, the
 //! client asks all replicas, and does without gathering for a minute (`client/repliers`). If it delays them, the client
 //! notices that like a delayed request (`client/shown`).
+//!
+//! The primary gathers because it writes to these clients anyway. All backups send it their answers, so one slow backup
+//! delays no client.
 
 use std::collections::BTreeMap;
 

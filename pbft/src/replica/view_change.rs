@@ -22,7 +22,8 @@
 //! # Where this differs from the paper
 //!
 //! * VIEW-CHANGE and NEW-VIEW are signed. So they need no acknowledgements, and anyone may forward them. A
-//!   NEW-VIEW contains the VIEW-CHANGEs that justify it, so that no replica has to ask for them.
+//!   NEW-VIEW contains the VIEW-CHANGEs that justify it, so that no replica has to ask for them. The maximum
+//!   size of a frame therefore limits the window L.
 //! * The NEW-VIEW does not list the adopted batches, because every replica computes them from the
 //!   VIEW-CHANGEs.
 //! * Requests that few replicas can check do not start the view timer. For all other requests the primary is

@@ -219,7 +219,7 @@ impl Queue for SqsQueue {
     async fn depth(&self) -> Result<Depth, QueueError> {
         let counts = tokio::try_join!(self.count(&self.url), self.count(&self.dead_url));
         let ((waiting, in_flight), (dead, looked_at)) = counts.map_err(|error| self.unavailable(error))?;
-        // The age of the oldest message is available only from CloudWatch.
+        // The age of the oldest message is available only from CloudWatch. The autoscaler works without it.
         Ok(Depth { waiting, in_flight, oldest: None, dead: dead + looked_at })
     }
 

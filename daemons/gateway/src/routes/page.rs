@@ -2,6 +2,9 @@
 //!
 //! Its files are a part of the program, and need no token: they contain nothing but markup and code. The page
 //! reads the same routes as the commands, with the token that its visitor gives it.
+//!
+//! It has no framework and no build step: `daemons/gateway/page/` holds a few modules of plain JavaScript.
+//! Everything that it shows is also available without it.
 
 use crate::{gateway::Gateway, problem};
 use axum::{

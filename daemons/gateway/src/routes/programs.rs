@@ -2,6 +2,9 @@
 //!
 //! A request is one like any other. Its expression calls the program with two texts: the environment variables that
 //! describe the request, and the body. A *stranger* is who calls a public program without a token.
+//!
+//! The gateway stores such an anonymous request, too. Unless it has an `Idempotency-Key`, the gateway removes it with
+//! the response: only then does it know that the response is not a 202, for which the record has to stay.
 
 mod address;
 mod answer;

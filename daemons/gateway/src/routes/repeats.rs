@@ -3,6 +3,10 @@
 //! Only what the client asked for counts. A record also has what the gateway added, and that may differ in a repeat: the
 //! versions of its functions change with a deployment, and the records of earlier releases have no caller. A token is
 //! the same anyway, because a request's id is derived from it. Callers without one have to show that they are the same.
+//!
+//! An anonymous retry without `Authorization` is deduplicated only if it comes from the same IP address. The address is
+//! not part of the request's id, so a retry from another address finds the record and is refused. With the address in
+//! the id, that retry would run a second time.
 
 use quorate_dag::{Limits, Value};
 use quorate_formats::hex;

@@ -2,6 +2,8 @@
 //!
 //! Only the hash of the last entry is signed. So pages are fetched backwards, each is checked before the next one is asked for,
 //! and they wait in a temporary file until the first one has come.
+//!
+//! If the client fetched forwards, a Byzantine member could send any amount of data before the client detected it.
 
 use super::{
     Client, PATIENCE,

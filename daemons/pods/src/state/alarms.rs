@@ -2,6 +2,8 @@
 //!
 //! One operation removes an alarm and calls the module with it, so both happen or neither does. The order names no alarm, and the
 //! agreed time decides, so it can be sent too early and too often.
+//!
+//! A failed alarm is not retried. Functions are deterministic, so it would usually fail again and delay later alarms.
 
 use super::{
     StateModule,

@@ -1,4 +1,7 @@
 //! `quorate dev`: runs a platform for a project, and deploys the project again after each change.
+//!
+//! That platform has its own data folder, so that it can't replace a function of another platform on the same
+//! machine.
 
 mod watch;
 

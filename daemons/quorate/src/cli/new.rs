@@ -1,4 +1,6 @@
 //! `quorate new`: makes a project from a template. `templates/README.md` describes their files.
+//!
+//! The project gets a copy of its language's bindings, so that it builds without a registry that has them.
 
 use super::{
     failure::Failure,

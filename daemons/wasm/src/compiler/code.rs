@@ -3,6 +3,9 @@
 //! This engine has limits of its own: the thread's stack, and a pool of instances. A call that reaches one is left to the
 //! interpreter, which runs it again from its beginning. So is one whose memory or table can't grow, because the specification
 //! lets engines differ there.
+//!
+//! Running a call again is safe, because it changes nothing before it ends. So no limit of this engine can change an
+//! outcome.
 
 use crate::{
     call::{Entry, INITIALIZE, Outcome},

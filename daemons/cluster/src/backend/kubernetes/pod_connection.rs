@@ -1,4 +1,7 @@
 //! Connections to running pods: the cluster service's side of [`quorate_transport::pod::attach`].
+//!
+//! A pod receives its function's module over this connection. A `ConfigMap` holds at most 1 MiB, and the
+//! cluster service would have to remove it with the last pod.
 
 use quorate_formats::hex;
 use quorate_transport::{

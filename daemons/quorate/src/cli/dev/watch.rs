@@ -1,4 +1,7 @@
 //! Notices that the files of a project have changed.
+//!
+//! It polls their modification times, because file system notifications get lost on mounted folders and are
+//! limited in number.
 
 use super::ENV;
 use crate::cli::project::{FILE, Project, ProjectError};
