@@ -1,8 +1,9 @@
 //! Embedded Byzantine fault-tolerant consensus (PBFT) as a state machine without I/O.
 //!
-//! A group of `3f + 1` replicas runs a [`Service`]. Its results are correct while up to `f` replicas crash,
-//! lie or collude, and while the network loses, delays, repeats and reorders messages. The protocol is Castro
-//! and Liskov's (*Practical Byzantine Fault Tolerance and Proactive Recovery*, TOCS 20(4), 2002).
+//! A group of `3f + 1` replicas runs a [`Service`]. Its results are correct while up to `f` replicas are
+//! Byzantine (they crash, lie or collude), and while the network loses, delays, duplicates and reorders
+//! messages. The protocol is Castro and Liskov's (*Practical Byzantine Fault Tolerance and Proactive
+//! Recovery*, TOCS 20(4), 2002).
 //!
 //! The core uses no runtime, clock, socket, disk, thread or source of randomness. The caller passes messages
 //! and the time to a [`Replica`] or a [`Client`], and carries out the [`Action`]s or [`ClientAction`]s that
@@ -39,14 +40,15 @@
 //! | write a service | [`Service`], [`State`] |
 //! | keep a sorted map in the state | [`SortedMap`] |
 //! | run a group over TCP with tokio | `runtime` (feature `runtime`, on by default) |
-//! | run slow operations and reads side by side | `runtime::start_parallel`, [`Task`] |
+//! | run slow operations and reads concurrently | `runtime::start_parallel`, [`Task`] |
 //! | drive the state machines yourself | [`Replica`], [`Client`], [`Action`] |
 //! | describe a group | [`Configuration`], [`Limits`] |
 //! | replace a member whose disk is lost | [`membership`] |
-//! | change a service that runs | [`Service::versions`] |
-//! | back up a state, or begin another group with it | [`Backup`] |
-//! | check a receipt offline | [`receipt`] |
-//! | show others that a replica lied | [`evidence`] |
+//! | resize a group, or run proactive recovery | [`membership::Roster`] |
+//! | upgrade a running service | [`Service::versions`] |
+//! | back up a state, or start another group from it | [`Backup`] |
+//! | verify a receipt offline | [`receipt`] |
+//! | prove to others that a replica is Byzantine | [`evidence`] |
 //! | test a service under faults | `sim` (feature `sim`) |
 //!
 //! # Features
@@ -55,35 +57,36 @@
 //! | --- | --- | --- |
 //! | `runtime` | a driver on tokio: sockets, threads for the journal and the service, and client handles | yes |
 //! | `file-journal` | journals in files, with the standard library alone | with `runtime` |
-//! | `sim` | whole clusters in one thread on virtual time, from a seed | no |
+//! | `sim` | deterministic simulation of whole clusters in one thread, on virtual time and from a seed | no |
 //!
-//! # What it promises
+//! # Guarantees
 //!
 //! * **Safety** never depends on time: correct replicas execute the same operations in the same order, each
 //!   exactly once, and only operations that a registered client sent.
-//! * **Durability**: with a journal, a replica sends a promise only after its record is durable
-//!   ([`Action::Append`]). So every result that a client received survives a crash of all replicas at once. A
-//!   replica that has lost its disk must not come back; the operator replaces it by one with another key
-//!   ([`membership`]).
+//! * **Durability**: a replica with a journal (a write-ahead log) syncs each vote to it before sending the
+//!   vote ([`Action::Append`]). So every result that a client received survives a crash of all replicas at
+//!   once. A replica that has lost its disk must not rejoin; the operator replaces it with one that has
+//!   another key ([`membership`]).
 //! * **Liveness**: the group makes progress while 2f+1 correct replicas are running and the network delivers
 //!   messages in time. The other replicas replace a primary that crashes, hangs, lies, ignores a client or
-//!   delays its batches, and the next primary continues with all committed and prepared batches. A silent
-//!   primary is replaced after [`Settings::view_timeout`] (250 ms), and after twice as long for each view without
-//!   progress, up to [`Settings::view_timeout_max`] (8 s). The time-out is longer if the round trips between replicas
-//!   or their disks need it, and the time that operations take does not count. A primary that delays its batches or gives them a wrong time is replaced after some seconds.
-//!   A faulty client whose requests only some replicas can authenticate causes at most one view change. A replica
-//!   that was paused or disconnected takes part again as soon as it receives messages. Clocks may be wrong, and may
-//!   be set at any time.
-//! * **Bounds**: the [`Limits`] bound memory, whatever peers and clients send. After a restart, a replica
-//!   executes again the operations since the last copy of the state: about 5 s of work with `runtime`, and more if
-//!   operations are slow and replicas far apart.
-//! * **Upgrades**: the operator can upgrade one replica after the other while the group is running. All
-//!   replicas switch to a new version of the service at the same batch ([`Service::versions`]).
+//!   delays its batches (a view change), and the next primary continues with all committed and prepared
+//!   batches. They replace a silent primary after [`Settings::view_timeout`] (250 ms). This timeout doubles
+//!   with each view without progress, up to [`Settings::view_timeout_max`] (8 s). It is longer if network or
+//!   disk latency requires it, and the execution time of operations does not count towards it. A primary that
+//!   delays its batches or gives them a wrong timestamp is replaced after some seconds. A faulty client whose
+//!   requests only some replicas can authenticate causes at most one view change. A replica that was paused
+//!   or disconnected takes part again as soon as it receives messages. Clocks may be wrong, and may be set at
+//!   any time.
+//! * **Bounded resources**: the [`Limits`] bound memory, whatever peers and clients send. After a restart, a
+//!   replica replays the operations since its last state snapshot. With `runtime`, that is about 5 s of work,
+//!   and more if operations are slow and replicas are far apart.
+//! * **Rolling upgrades**: the operator can upgrade one replica after the other while the group is running.
+//!   All replicas switch to a new version of the service at the same batch ([`Service::versions`]).
 //!
-//! # What it does not do yet
+//! # Limitations
 //!
-//! Limitations: a slow primary that hurries exactly the requests that all replicas receive is not replaced, and can
-//! make others take twice as long. The number of replicas in a group cannot change.
+//! Backups judge the primary's speed by the requests that clients send to all replicas. A primary that orders
+//! exactly those promptly is not replaced, and can double the latency of the other requests.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 

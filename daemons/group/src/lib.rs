@@ -1,9 +1,10 @@
-//! One WebAssembly function with several owners, of whom nobody has to be trusted alone.
+//! One WebAssembly function with several owners, none of whom has to be trusted alone.
 //!
-//! A *group* is one module with state, run by 3f + 1 *members*. Users sign their calls, every replica checks them, and clients
-//! check every answer against the [`GroupFile`]. Code and members change when 2f + 1 members vote for it. Up to f members, with
-//! all their keys and machines, cannot act as a user, change the code or the members, fake an answer, rewrite the history, or
-//! stop the service. They can read everything, and influence the order.
+//! A *group* is one stateful module that 3f + 1 *members* run, each with one PBFT replica. Users sign their calls,
+//! every replica verifies the signatures, and clients verify every response against the [`GroupFile`]. The code and the
+//! membership change when 2f + 1 members vote for the change. Up to f Byzantine members, with all their keys and
+//! machines, cannot impersonate a user, change the code or the membership, forge a response, rewrite the history, or
+//! stop the service. They can read all data, and influence the order of calls.
 //!
 //! ```no_run
 //! use quorate_group::{Client, Key};

@@ -1,5 +1,5 @@
-//! User functions: WebAssembly modules that are checked and loaded once, and come to the same result on every
-//! replica.
+//! A deterministic runtime for user functions. It validates and loads a WebAssembly module once, and each call has the
+//! same result on every replica.
 //!
 //! ```
 //! use quorate_wasm::{CallLimits, Input, Module, Output};
@@ -24,10 +24,11 @@
 //! | `output(from: i32, length: i32)` | appends bytes to the output |
 //! | `fail(from: i32, length: i32)` | ends the call with a message |
 //!
-//! A function without parameters that returns a number, in a module that imports `input`, is one from bytes to a number.
+//! If a module imports `input`, each of its functions that has no parameters and returns a number is a function from
+//! bytes to a number.
 //!
-//! A module can keep state between calls, a sorted map of bytes ([`Entries`]). These imports copy at most `capacity`
-//! bytes, too, and return the whole length, or −1 if there is no such entry:
+//! A stateful module persists a sorted key-value map of bytes between calls ([`Entries`]). The imports that copy data
+//! also copy at most `capacity` bytes. They return the whole length, or −1 if there is no such entry:
 //!
 //! | import | what it does |
 //! | --- | --- |
@@ -36,28 +37,31 @@
 //! | `delete(key: i32, length: i32) -> i32` | removes an entry; returns whether there was one |
 //! | `next(key: i32, length: i32, to: i32, capacity: i32) -> i32` | copies the first key after another one |
 //! | `previous(key: i32, length: i32, to: i32, capacity: i32) -> i32` | copies the last key before another one |
-//! | `caller(to: i32, capacity: i32) -> i32` | copies the name of who made the request |
+//! | `caller(to: i32, capacity: i32) -> i32` | copies the name of the caller that made the request |
 //! | `request(to: i32, capacity: i32) -> i32` | copies the id of the request |
 //!
-//! It can also set alarms, each of which lets the platform call its export `_alarm` once ([`Module::ring`]):
+//! A module can also set alarms (durable timers). When an alarm fires, the platform calls the module's export `_alarm`
+//! once ([`Module::ring`]):
 //!
 //! | import | what it does |
 //! | --- | --- |
-//! | `set_alarm(name: i32, length: i32, at_ms: i64)` | sets or moves an alarm; a time in the past means now |
+//! | `set_alarm(name: i32, length: i32, at_ms: i64)` | sets or reschedules an alarm; a time in the past means now |
 //! | `get_alarm(name: i32, length: i32, to: i32) -> i32` | copies the eight bytes of its time; returns whether it is set |
 //! | `delete_alarm(name: i32, length: i32) -> i32` | removes an alarm; returns whether there was one |
 //!
-//! Modules can also import `wasi_snapshot_preview1`. A program (a module with `_start`) is a function from bytes to
-//! bytes: it reads standard input and writes standard output. The clock and the random numbers of a call come from its
-//! [`World`]. There are no files and no network. Each call runs in a new instance, or in one that no call can change, so
-//! nothing is left of earlier calls besides state. Fuel, memory and recursion are counted in the same way on every
-//! machine, so a call that reaches a limit does so on all replicas. Only a machine that has no memory left behaves
-//! differently from the others: the process aborts instead of answering.
+//! Modules can also import WASI (`wasi_snapshot_preview1`). A program (a module with `_start`) is a function from bytes
+//! to bytes: it reads standard input and writes standard output. The clock and the random numbers of a call come from
+//! its [`World`]. Functions have no access to files or the network. Each call runs in a new instance, or in one that no
+//! call can change, so only the state carries over from earlier calls. Every machine meters fuel (the work of a call),
+//! memory and recursion in the same way, so a call that reaches a limit does so on all replicas. Only a machine that
+//! runs out of memory behaves differently from the others: its process aborts instead of returning a result.
 //!
-//! A module that exports `_snapshot` is initialised once, when it is loaded, and each call begins where that has ended.
+//! A module that exports `_snapshot` is initialised once, when it is loaded. Each call then starts from a snapshot of
+//! the initialised instance.
 //!
-//! An interpreter answers the first calls. With the feature `compiler`, machine code takes over when a module is used much.
-//! The module [counts its own fuel](Rule::Second), so both have the same outcomes.
+//! An interpreter executes the first calls. With the feature `compiler`, the runtime compiles a heavily used module to
+//! machine code, which then takes over. The module [counts its own fuel](Rule::Second), so both engines produce the
+//! same outcomes.
 //!
 //! # Building
 //!
