@@ -43,7 +43,7 @@ keys! {
         "gateway.tls_cert" => File(gateway.tls_cert), "PEM file with the gateway's certificate and any intermediate ones; turns on [HTTPS](security.md#https)";
         "gateway.tls_key" => File(gateway.tls_key), "PEM file with that certificate's key";
         "gateway.origins" => Origins(gateway.origins), "origins of [web pages](security.md#cross-origin-requests-cors) that may use the gateway (CORS), separated by commas";
-        "gateway.domain" => Optional(gateway.domain, DOMAIN), "base domain for programs: the program `shop` gets [the host name](programs.md#a-host-of-its-own) `shop.DOMAIN`";
+        "gateway.domain" => Optional(gateway.domain, DOMAIN), "base domain for programs: the program `shop` gets [the host name](programs.md#hostnames-and-origin-isolation) `shop.DOMAIN`";
         "gateway.linger" => Time(gateway.linger, from_ms(0, HOUR)), "how long a standalone gateway keeps serving after SIGTERM, so that load balancers can stop sending requests to it; meanwhile `/readyz` returns 503";
         "tls.inside" => Choice(tls.inside), "mutual TLS between the platform's processes: `on` or `off`";
         "tls.ca" => File(tls.ca), "PEM file with the CA's certificate; by default the platform creates its own CA";

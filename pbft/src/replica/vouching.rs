@@ -5,7 +5,7 @@
 //! *Making Byzantine Fault Tolerant Systems Tolerate Byzantine Faults*, NSDI 2009). So replicas vouch for
 //! requests. The rules, as events:
 //!
-//! * **A request is authentic* when it is signed, when this replica's own MAC is valid, or when f+1 replicas
+//! * *A request is authentic* when it is signed, when this replica's own MAC is valid, or when f+1 replicas
 //!   vouch for its bytes. A pre-prepare or a PREPARE vouches for all requests in the batch, a DOUBT for all
 //!   except the doubted ones. Correct replicas vouch only for authentic requests. So the first correct
 //!   replica that vouched for a request must have checked its MAC.
