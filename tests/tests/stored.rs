@@ -1,12 +1,14 @@
 //! Data of earlier versions must stay usable: data folders, backups, tokens, keys and receipts in `tests/compat/`.
 
+mod group;
+
 use quorate_core::hex;
-use quorate_tests::{Data, Method, Platform};
+use quorate_tests::{Data, Method, NONE, Platform, Status, eventually};
 use serde_json::{Value, json};
-use std::{fs, process::Command};
+use std::{fs, process::Command, time::UNIX_EPOCH};
 
 /// A released version, by the name of its folder.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 struct Release(&'static str);
 
 /// It has the four operators.
@@ -15,6 +17,9 @@ const ARITHMETIC: Release = Release("4933eaf");
 const FUNCTIONS: Release = Release("b0e3725");
 /// It has functions with state (`account`, `dice` and `burn`), and the program `env`.
 const STATE: Release = Release("12a21e8");
+/// It has `timer` with an alarm in place of `dice`, the second rule for fuel, and a group. The replicas of `account` were
+/// renewed, and have grown to seven.
+const ALARMS: Release = Release("ab2ec42");
 
 /// How the data of a release reaches this version.
 #[derive(Clone, Copy, PartialEq)]
@@ -40,13 +45,26 @@ impl Release {
         self.text(name).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
     }
 
-    /// Unpacks the data, and starts a platform on it.
-    async fn open(self, way: Way) -> Stored {
-        let archive = if way == Way::Backup { "backup.tar.gz" } else { "data.tar.gz" };
+    /// The lines of `state.jsonl` as of today: an alarm whose time has passed has left an entry instead.
+    fn state(self) -> Vec<Value> {
+        let mut lines = self.lines("state.jsonl");
+        for line in lines.iter_mut().filter(|line| is_due(line)) {
+            *line = json!({ "function": line["function"], "key": line["alarm"], "value": "rang" });
+        }
+        lines
+    }
+
+    fn unpack(self, archive: &str) -> Data {
         let data = Data::empty();
         let mut tar = Command::new("tar");
         tar.arg("-xzf").arg(self.file(archive)).arg("--strip-components=1").arg("-C").arg(data.path());
         assert!(tar.status().expect("tar is there").success());
+        data
+    }
+
+    /// Unpacks the data, and starts a platform on it.
+    async fn open(self, way: Way) -> Stored {
+        let data = self.unpack(if way == Way::Backup { "backup.tar.gz" } else { "data.tar.gz" });
         let place = data.path().join("platform/place");
         if way == Way::Upgrade && place.exists() {
             fs::remove_file(place).expect("the folder is ours");
@@ -113,31 +131,55 @@ impl Stored {
         }
     }
 
-    /// Has the replicas of `add` order an operation after those in their journals, and sign it with their former keys.
-    async fn sign_with_former_keys(&self) {
-        let body = r#"{"expression": "3+5", "receipt": true}"#;
-        let (_, answer) = self.post("signed", "/v1/expressions?wait=60", body).await;
+    /// Has the replicas of a set order an operation after those in their journals, and sign it with their former keys.
+    async fn sign_with_former_keys(&self, set: &str, expression: &str, result: &str) {
+        let body = json!({ "expression": expression, "receipt": true }).to_string();
+        let (_, answer) = self.post(set, "/v1/expressions?wait=60", &body).await;
         let answer: Value = serde_json::from_slice(&answer).expect("JSON");
         let receipt = self.get(&format!("/v1/receipts/{}", answer["id"].as_str().expect("an id"))).await;
         let data = &self.platform.data;
         data.file("receipt.json", &receipt.to_string());
         let said = data.answer(&["verify", "receipt.json", "--keys", &self.release.file("keys.json")]).await;
-        assert!(said.starts_with("3+5 = 8") && said.contains("add-0"), "{said}");
+        assert!(said.starts_with(&format!("{expression} = {result}")) && said.contains(set), "{said}");
     }
 
-    /// The entries of all functions with state, in the form of `state.jsonl`.
-    async fn state(&self) -> Vec<Value> {
-        let mut all = Vec::new();
-        for function in ["account", "dice", "burn"] {
-            let part = self.get(&format!("/v1/functions/{function}/state")).await;
-            let entries = part["entries"].as_array().expect("a list");
-            assert_eq!(part["count"], entries.len());
-            for mut entry in entries.iter().cloned() {
-                entry["function"] = function.into();
-                all.push(entry);
-            }
+    /// The entries and alarms of a function, in the form of `state.jsonl`, once no alarm is due.
+    async fn state(&self, function: &str) -> Vec<Value> {
+        let list = async |route: &str, field: &str| {
+            let part = self.get(&format!("/v1/functions/{function}/{route}")).await;
+            let items = part[field].as_array().expect("a list").clone();
+            assert_eq!(part["count"], items.len());
+            items
+        };
+        let alarms = eventually("due alarms to ring", async || {
+            Some(list("alarms", "alarms").await).filter(|alarms| !alarms.iter().any(is_due))
+        })
+        .await;
+        let mut lines = list("state", "entries").await;
+        lines.extend(alarms.iter().map(|alarm| json!({ "alarm": alarm["name"], "at_ms": alarm["at_ms"] })));
+        lines.iter_mut().for_each(|line| line["function"] = function.into());
+        lines
+    }
+
+    /// Checks that the functions in these lines have no other entries and alarms, and lack none.
+    async fn assert_state(&self, lines: &[Value]) {
+        for lines in lines.chunk_by(|one, next| one["function"] == next["function"]) {
+            let mut expected = lines.to_vec();
+            expected.sort_by_key(|line| (line["alarm"].is_string(), line["key"].as_str().map(str::to_owned)));
+            assert_eq!(self.state(lines[0]["function"].as_str().expect("a name")).await, expected);
         }
-        all
+    }
+
+    /// Waits until `account` has this many replicas, all of which are ready.
+    async fn await_replicas(&self, count: usize) {
+        eventually(&format!("{count} ready replicas of account"), async || {
+            let mut all: Vec<Status> = serde_json::from_value(self.get("/v1/status").await).expect("a list");
+            all.retain(|it| {
+                it.daemon == "replica" && it.set.as_ref().is_some_and(|set| set.starts_with("account-"))
+            });
+            (all.len() == count && all.iter().all(|replica| replica.state == "ready")).then_some(())
+        })
+        .await;
     }
 
     /// Stops the platform, and checks that no replica was taken for a liar. Returns the data and the faults.
@@ -146,6 +188,12 @@ impl Stored {
         assert!(faults.iter().all(|fault| fault["how"] != "lying"), "{faults:?}");
         (self.platform.stop().await, faults)
     }
+}
+
+/// Whether this is an alarm whose time has passed.
+fn is_due(line: &Value) -> bool {
+    let now_ms = UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis();
+    line["at_ms"].as_u64().is_some_and(|at_ms| u128::from(at_ms) <= now_ms)
 }
 
 #[track_caller]
@@ -160,7 +208,7 @@ async fn a_platform_continues_with_the_data_of_an_earlier_version() {
     stored.repeat_orders(&["((3+5)*(4/2))", "1/3+1/6", "2-7", "1/(2-2)", "0.1+0.2", "2*3*4*5*6*7"]).await;
     // All four operators work with the former identities and journals.
     assert_eq!(stored.expression("new", "(7-3)*(9/3)+1/2").await["result"], "12.5");
-    stored.sign_with_former_keys().await;
+    stored.sign_with_former_keys("add-0", "3+5", "8").await;
     assert_killed(&stored.stop().await.1, "01a29496-f7b5-72c8-a29e-9f2c187eed7a", "add-0-replica-0");
 }
 
@@ -187,7 +235,7 @@ async fn continues_with_functions(way: Way) {
     let all = "price(2, 250) + 2^3 * max(1, 2) - round(abs(-10) / 3)";
     assert_eq!(stored.expression("new", all).await["result"], "513");
     if way == Way::Upgrade {
-        stored.sign_with_former_keys().await;
+        stored.sign_with_former_keys("add-0", "3+5", "8").await;
     }
     assert_killed(&stored.stop().await.1, "01a29cfd-d3d3-710e-9ad6-dcc7ae7bd248", "add-0-replica-2");
 }
@@ -196,36 +244,54 @@ async fn continues_with_functions(way: Way) {
 /// counted: one call of `burn` used exactly what it may, and another one ran out.
 #[tokio::test]
 async fn functions_have_the_state_that_an_earlier_version_had_when_it_was_killed() {
-    continues_with_state(Way::Upgrade).await;
+    continues_with_state(STATE, Way::Upgrade).await;
 }
 
 #[tokio::test]
 async fn functions_have_the_state_in_a_copied_folder_of_an_earlier_version() {
-    continues_with_state(Way::Copy).await;
+    continues_with_state(STATE, Way::Copy).await;
 }
 
 #[tokio::test]
 async fn functions_have_the_state_in_a_backup_of_an_earlier_version() {
-    continues_with_state(Way::Backup).await;
+    continues_with_state(STATE, Way::Backup).await;
 }
 
-async fn continues_with_state(way: Way) {
-    let stored = STATE.open(way).await;
-    for call in STATE.lines("calls.jsonl") {
+#[tokio::test]
+async fn alarms_and_a_grown_state_continue_where_an_earlier_version_was_killed() {
+    continues_with_state(ALARMS, Way::Upgrade).await;
+}
+
+#[tokio::test]
+async fn alarms_and_a_grown_state_continue_in_a_copied_folder_of_an_earlier_version() {
+    continues_with_state(ALARMS, Way::Copy).await;
+}
+
+#[tokio::test]
+async fn alarms_and_a_grown_state_continue_in_a_backup_of_an_earlier_version() {
+    continues_with_state(ALARMS, Way::Backup).await;
+}
+
+async fn continues_with_state(release: Release, way: Way) {
+    let (version, replicas) = if release == STATE { (2, 4) } else { (1, 7) };
+    let stored = release.open(way).await;
+    for call in release.lines("calls.jsonl") {
         let [key, path, body] = ["key", "path", "body"].map(|field| call[field].as_str().expect("a text"));
         let (status, answer) = stored.post(key, path, body).await;
         let shown = String::from_utf8_lossy(&answer);
         assert!(call["status"] == status && call["answer_hex"] == hex::encode(&answer), "{key}: {shown}");
     }
     assert_eq!(stored.post("call-11", "/f/env/c", "").await.0, 422, "it was sent to another path");
-    let mut state = STATE.lines("state.jsonl");
-    assert_eq!(stored.state().await, state);
-    assert_eq!(stored.get("/v1/functions/account").await["current"], 2);
+    let mut state = release.state();
+    stored.assert_state(&state).await;
+    assert_eq!(stored.get("/v1/functions/account").await["current"], version);
+    stored.await_replicas(replicas).await;
     // It has one word from a variable, and one from a secret.
     assert_eq!(stored.post("new-request", "/f/env/c", "").await, (200, b"live hunter2 /c\n".into()));
 
     if way == Way::Upgrade {
-        stored.sign_with_former_keys().await;
+        stored.sign_with_former_keys("add-0", "3+5", "8").await;
+        stored.sign_with_former_keys("account-s1-0", r#"account.balance("ada")"#, "75").await;
     }
 
     // What this version adds to the data survives a restart, too.
@@ -233,8 +299,21 @@ async fn continues_with_state(way: Way) {
     let answer = stored.post("new-call", "/v1/functions/account.transfer?wait=60", transfer).await;
     assert_eq!(answer, (200, br#"{"balance":50}"#.into()));
     (state[0]["value"], state[1]["value"]) = ("50".into(), "150".into());
-    let stored = STATE.up_on(stored.stop().await.0).await;
-    assert_eq!(stored.state().await, state);
+    let stored = release.up_on(stored.stop().await.0).await;
+    stored.assert_state(&state).await;
+    stored.stop().await;
+}
+
+#[tokio::test]
+async fn a_state_that_an_earlier_version_saved_is_restored_with_its_alarm() {
+    let platform = Platform::up(NONE).await;
+    platform.data.answer(&["deploy", &ALARMS.file("timer.wasm")]).await;
+    platform.data.answer(&["functions", "restore", "timer", &ALARMS.file("timer.state")]).await;
+    let mut state = ALARMS.state();
+    state.retain(|line| line["function"] == "timer");
+    assert_eq!(state.len(), 2);
+    let stored = Stored { release: ALARMS, platform };
+    stored.assert_state(&state).await;
     stored.stop().await;
 }
 
@@ -244,6 +323,7 @@ async fn receipts_of_an_earlier_version_are_valid() {
         (ARITHMETIC, None, "a*(b+1)+c = 29/3 with a = 2, b = 1/3, c = 7"),
         (FUNCTIONS, Some("price.wasm"), "price(a, 250)+1 = 501 with a = 2"),
         (STATE, Some("account.wasm"), r#"account.balance("ada") + account.balance("bob") = 200"#),
+        (ALARMS, Some("account.wasm"), r#"account.balance("ada") + account.balance("bob") = 200"#),
     ] {
         let said = release.verify(module).await;
         assert!(said.starts_with(proven), "{said}");
