@@ -4,6 +4,7 @@
 use metrics::{describe_counter, describe_gauge};
 use quorate_process::{build_info::BuildInfo, telemetry};
 use quorate_transport::proto::ReplicaStatusResponse;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The label with the pod's name.
 const POD: &str = "pod";
@@ -36,9 +37,31 @@ pub(super) fn describe() {
     describe_counter!("quorate_replica_refused_total", "Messages that the replica refused, by kind");
 }
 
+/// The metrics of one pod, shared with its probe. A probe can outlive its cancellation for a moment, and must not change
+/// the metrics of the next incarnation.
+#[derive(Clone)]
+pub(super) struct SharedMetrics(Arc<Mutex<Option<PodMetrics>>>);
+
+impl SharedMetrics {
+    pub(super) fn new(pod: &str) -> Self {
+        Self(Arc::new(Mutex::new(Some(PodMetrics(pod.into())))))
+    }
+
+    /// Changes the metrics, unless they were removed.
+    pub(super) fn update(&self, change: impl FnOnce(&PodMetrics)) {
+        if let Some(metrics) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            change(metrics);
+        }
+    }
+
+    pub(super) fn remove(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
+}
+
 /// The metrics of one pod. They are removed when this is dropped, because the pod has ended or another admin
 /// probes it.
-pub(super) struct PodMetrics(pub(super) String);
+pub(super) struct PodMetrics(String);
 
 impl PodMetrics {
     pub(super) fn probed(&self, is_alive: bool) {

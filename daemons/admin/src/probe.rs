@@ -1,6 +1,6 @@
 //! Liveness probes. There is one task for each ready pod.
 
-use super::pod_metrics::PodMetrics;
+use super::pod_metrics::SharedMetrics;
 use quorate_config::Timeouts;
 use quorate_records::set::{MemberState, SetRecord, SetState};
 use quorate_transport::{
@@ -42,10 +42,31 @@ pub(super) struct Probes {
     misses_max: u32,
     missed: mpsc::Sender<MissedProbes>,
     network: Network,
-    running: HashMap<String, (u64, String, JoinHandle<()>)>,
-    /// The metrics of the other members, so that an alert can tell a missing pod from one that was removed.
-    absent: HashMap<String, PodMetrics>,
+    members: HashMap<String, Watched>,
     leaders: Primaries,
+}
+
+/// What a member's record says. Its probe and its metrics begin again when this changes.
+#[derive(PartialEq)]
+struct Target {
+    /// The incarnation and the address of a pod that is ready.
+    ready: Option<(u64, String)>,
+    /// When a replica has joined; `None` for a worker.
+    joined_ms: Option<u64>,
+}
+
+/// A member. It has metrics even if it is not ready, so that an alert can tell a missing pod from a removed one.
+struct Watched {
+    target: Target,
+    metrics: SharedMetrics,
+    probe: Option<JoinHandle<()>>,
+}
+
+impl Drop for Watched {
+    fn drop(&mut self) {
+        self.probe.iter().for_each(JoinHandle::abort);
+        self.metrics.remove();
+    }
 }
 
 /// The pods that were the primary of their group in their last answer. Soon after a primary fails, its group
@@ -66,8 +87,7 @@ impl Probes {
             misses_max: timeouts.probes_missed,
             missed,
             network,
-            running: HashMap::new(),
-            absent: HashMap::new(),
+            members: HashMap::new(),
             leaders: Primaries::default(),
         }
     }
@@ -81,55 +101,42 @@ impl Probes {
     pub(super) fn follow<'a>(&mut self, sets: impl Iterator<Item = &'a SetRecord> + Clone) {
         self.leaders.pods().retain(|pod| sets.clone().any(|set| set.member(pod).is_some()));
         let members = sets.flat_map(|set| set.members().map(move |member| (set, member)));
-        let mut wanted: HashMap<&str, (u64, &str)> = HashMap::new();
-        let (mut replicas, mut absent) = (HashMap::new(), HashSet::new());
+        let mut wanted = HashMap::new();
         for (set, member) in members {
-            if set.index_of(&member.pod).is_some() {
-                replicas.insert(&*member.pod, set.joined_ms(member));
-            }
-            match member.address.as_deref().filter(|_| member.state == MemberState::Ready) {
-                Some(address) => _ = wanted.insert(&member.pod, (member.incarnation, address)),
-                None if set.state == SetState::Draining => {}
-                None => _ = absent.insert(&*member.pod),
+            let address = member.address.clone().filter(|_| member.state == MemberState::Ready);
+            if address.is_some() || set.state != SetState::Draining {
+                let ready = address.map(|address| (member.incarnation, address));
+                let joined_ms = set.index_of(&member.pod).map(|_| set.joined_ms(member));
+                wanted.insert(&*member.pod, Target { ready, joined_ms });
             }
         }
-        self.absent.retain(|pod, _| absent.contains(pod.as_str()));
-        // They are set each time, because the pod's last probe may remove them when it ends.
-        for pod in absent {
-            let metrics = self.absent.entry(pod.into()).or_insert_with(|| PodMetrics(pod.into()));
-            metrics.absent(replicas.get(pod).copied());
-        }
-        self.running.retain(|pod, (incarnation, address, task)| {
-            let same = wanted.get(pod.as_str()) == Some(&(*incarnation, address.as_str()));
-            if same {
-                wanted.remove(pod.as_str());
-            } else {
-                task.abort();
+        self.members.retain(|pod, watched| wanted.get(pod.as_str()) == Some(&watched.target));
+        for (pod, target) in wanted {
+            if !self.members.contains_key(pod) {
+                self.members.insert(pod.into(), self.watch(pod, target));
             }
-            same
-        });
-        for (pod, (incarnation, address)) in wanted {
-            // What a former incarnation was says nothing about this one.
-            self.leaders.pods().remove(pod);
-            let task = tokio::spawn(probe(
-                pod.to_string(),
-                incarnation,
-                channel(&self.network, pod, address),
-                self.every,
-                self.misses_max,
-                self.missed.clone(),
-                replicas.get(pod).map(|joined_ms| (self.leaders.clone(), *joined_ms)),
-            ));
-            self.running.insert(pod.into(), (incarnation, address.into(), task));
         }
     }
-}
 
-impl Drop for Probes {
-    fn drop(&mut self) {
-        for (_, _, task) in self.running.values() {
-            task.abort();
-        }
+    fn watch(&self, pod: &str, target: Target) -> Watched {
+        let metrics = SharedMetrics::new(pod);
+        let Some((incarnation, address)) = &target.ready else {
+            metrics.update(|metrics| metrics.absent(target.joined_ms));
+            return Watched { target, metrics, probe: None };
+        };
+        // What a former incarnation was says nothing about this one.
+        self.leaders.pods().remove(pod);
+        let task = tokio::spawn(probe(
+            pod.to_string(),
+            *incarnation,
+            channel(&self.network, pod, address),
+            self.every,
+            self.misses_max,
+            self.missed.clone(),
+            target.joined_ms.map(|joined_ms| (self.leaders.clone(), joined_ms)),
+            metrics.clone(),
+        ));
+        Watched { target, metrics, probe: Some(task) }
     }
 }
 
@@ -141,12 +148,13 @@ async fn probe(
     misses_max: u32,
     missed: mpsc::Sender<MissedProbes>,
     of_replica: Option<(Primaries, u64)>,
+    metrics: SharedMetrics,
 ) {
     let Some(channel) = channel else { return };
     let mut health = HealthClient::new(channel.clone());
     let mut replica =
         of_replica.map(|(leaders, joined_ms)| (ReplicaClient::new(channel.clone()), leaders, joined_ms));
-    let (pod_metrics, mut misses, mut has_told_build) = (PodMetrics(pod.clone()), 0, false);
+    let (mut misses, mut has_told_build) = (0, false);
     // The probes are spread over time by a phase that depends on the pod's name.
     let phase = pod.bytes().fold(0u64, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())) % 100;
     tokio::time::sleep(every * u32::try_from(phase).unwrap_or(0) / 100).await;
@@ -155,7 +163,7 @@ async fn probe(
         let alive = if let Some((client, leaders, joined_ms)) = &mut replica {
             let asked = tokio::time::timeout(PROBE, client.status(ReplicaStatusRequest {})).await;
             if let Ok(Ok(status)) = &asked {
-                pod_metrics.replica(status.get_ref(), *joined_ms);
+                metrics.update(|metrics| metrics.replica(status.get_ref(), *joined_ms));
                 match status.get_ref().leads {
                     true => _ = leaders.pods().insert(pod.clone()),
                     false => _ = leaders.pods().remove(&pod),
@@ -167,13 +175,15 @@ async fn probe(
             matches!(asked, Ok(Ok(status)) if status.get_ref().status() != ServingStatus::Unknown)
         };
         misses = if alive { 0 } else { misses + 1 };
-        pod_metrics.probed(alive);
+        metrics.update(|metrics| metrics.probed(alive));
         if alive
             && !has_told_build
             && let Ok(Ok(build)) = tokio::time::timeout(PROBE, build_info::ask(channel.clone())).await
         {
             has_told_build = true;
-            build.inspect(|build| pod_metrics.build(build));
+            if let Some(build) = build {
+                metrics.update(|metrics| metrics.build(&build));
+            }
         }
         if misses >= misses_max {
             let _ = missed.send(MissedProbes { pod: pod.clone(), incarnation, probes: misses }).await;
@@ -236,7 +246,16 @@ mod tests {
         tokio::spawn(incoming.serve(Routes::new(ReplicaServer::new(Primary(asked))), None));
         let (leaders, every) = (Primaries::default(), Duration::from_millis(1));
         let channel = channel(&network, POD, &address);
-        tokio::spawn(probe(POD.into(), 1, channel, every, 1, missed, Some((leaders.clone(), 0))));
+        tokio::spawn(probe(
+            POD.into(),
+            1,
+            channel,
+            every,
+            1,
+            missed,
+            Some((leaders.clone(), 0)),
+            SharedMetrics::new(POD),
+        ));
         // The second request comes after the answer to the first one was read.
         for _ in 0..2 {
             tokio::select! {
