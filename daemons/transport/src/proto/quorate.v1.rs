@@ -3780,10 +3780,7 @@ pub mod process_client {
         pub async fn build(
             &mut self,
             request: impl tonic::IntoRequest<super::BuildRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BuildResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::BuildResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -3793,9 +3790,7 @@ pub mod process_client {
                     )
                 })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/quorate.v1.Process/Build",
-            );
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.Process/Build");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Process", "Build"));
             self.inner.unary(req, path, codec).await
@@ -3818,10 +3813,7 @@ pub mod process_server {
         async fn build(
             &self,
             request: tonic::Request<super::BuildRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BuildResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::BuildResponse>, tonic::Status>;
     }
     /// The process of a worker or replica.
     #[derive(Debug)]
@@ -3903,9 +3895,7 @@ pub mod process_server {
                 "/quorate.v1.Process/Build" => {
                     #[allow(non_camel_case_types)]
                     struct BuildSvc<T: Process>(pub Arc<T>);
-                    impl<
-                        T: Process,
-                    > tonic::server::UnaryService<super::BuildRequest>
+                    impl<T: Process> tonic::server::UnaryService<super::BuildRequest>
                     for BuildSvc<T> {
                         type Response = super::BuildResponse;
                         type Future = BoxFuture<

@@ -35,6 +35,7 @@ fn process(set: &str, daemon: &str, index: Option<u32>, state: &str) -> ProcessS
         answer_bytes_max: None,
         key_age_s: None,
         stopped: None,
+        build: None,
     }
 }
 
