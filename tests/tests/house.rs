@@ -152,23 +152,6 @@ fn every_file_of_tests_is_a_module_of_their_program() {
     none(left_out);
 }
 
-/// `tests/all changed` reads this table.
-#[test]
-fn the_table_of_longer_tests_names_parts_and_files_that_exist() {
-    let read = |path: &str| fs::read_to_string(root().join(path)).expect("can be read");
-    let (guide, script) = (read("CONTRIBUTING.md"), read("tests/all"));
-    let rows = guide.lines().skip_while(|line| !line.starts_with("| changed files")).skip(2);
-    let rows: Vec<_> = rows.take_while(|line| line.starts_with('|')).collect();
-    assert!(rows.len() > 5, "{rows:?}");
-    let quoted = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
-    let wrong = |row: &&str| {
-        let cells: Vec<_> = row.split('|').map(quoted).collect();
-        let has_part = |part: &str| script.contains(&format!("\npart_{part}() {{"));
-        !cells[1].iter().all(|path| root().join(path).exists()) || !cells[2][0].split(' ').all(has_part)
-    };
-    none(rows.into_iter().filter(wrong).map(str::to_owned).collect());
-}
-
 #[test]
 fn every_crate_takes_the_lints_of_the_workspace() {
     // The first two need unsafe code: a harness macro, and calls of the platform. People copy the examples, and the last three

@@ -8,6 +8,7 @@ mod examples;
 mod faults;
 mod flows;
 mod functions;
+mod installed;
 mod kubernetes;
 mod liars;
 mod roles;

@@ -12,8 +12,9 @@ use quorate_tests::{
 use serde_json::Value;
 use std::{fs, path::Path};
 
-/// Computes for some hundredths of a second.
-const SLOW: &str = r#"(module (func (export "slow") (param f64) (result f64) (local $left i32)
+/// Computes for some hundredths of a second. A module with two tables is never compiled.
+const SLOW: &str = r#"(module (table 0 funcref) (table 0 funcref)
+  (func (export "slow") (param f64) (result f64) (local $left i32)
     (local.set $left (i32.const 1000000))
     (loop $again (br_if $again (local.tee $left (i32.sub (local.get $left) (i32.const 1)))))
     (local.get 0)))"#;
