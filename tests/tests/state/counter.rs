@@ -1,6 +1,6 @@
 //! A small function with state, and how the tests deploy and call it.
 
-use quorate_tests::{Data, Output, Platform};
+use quorate_tests::{Data, Output, Platform, eventually};
 use std::fs;
 
 /// Writes a module that counts in the entry `n`, in one digit. `migrate` is the body of that function, if it has one.
@@ -50,7 +50,14 @@ pub(super) async fn up(config: &str, names: &[&str]) -> Platform {
     for name in names {
         let deployed = deploy(&platform, name, None, &[]).await;
         assert_eq!(deployed.code, Some(0), "{deployed:?}");
-        assert_eq!(platform.result(&format!("{name}.add(0)")).await, "1");
+        // Some tests have a deadline that is shorter than the cold start on a busy machine.
+        let body = format!(r#"{{"expression": "{name}.add(0)"}}"#);
+        let first = eventually("a first call within its deadline", || async {
+            let response = platform.post("/v1/expressions?wait=60", &body).await.json();
+            (response["kind"] != "deadline").then_some(response)
+        })
+        .await;
+        assert_eq!(first["result"], "1", "{first}");
     }
     platform
 }
