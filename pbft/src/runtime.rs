@@ -201,11 +201,33 @@ impl Backoff {
         self.next = self.min;
     }
 
+    /// A peer that accepts every connection and closes it soon has to be dialled as rarely as one that refuses them.
+    fn on_connection_ended(&mut self, lasted: Duration) {
+        if lasted >= self.max {
+            self.reset();
+        }
+    }
+
     /// The pause before the next attempt: a random part between 50% and 100%, so that many peers do not
     /// reconnect at the same time.
     fn wait(&mut self, random: u64) -> Duration {
         let whole = self.next;
         self.next = (whole * 2).min(self.max);
         whole / 2 + whole / 2 * u32::try_from(random % 1024).expect("below 1024") / 1024
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_until_a_connection_has_lasted() {
+        let mut backoff = Backoff::new(&TransportSettings::default());
+        let pauses = [0, 0, 999, 0, 0, 0, 0, 0, 0, 1000, 0].map(|lasted_ms| {
+            backoff.on_connection_ended(Duration::from_millis(lasted_ms));
+            backoff.wait(0).as_millis()
+        });
+        assert_eq!(pauses, [5, 10, 20, 40, 80, 160, 320, 500, 500, 5, 10]);
     }
 }

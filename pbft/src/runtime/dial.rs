@@ -1,6 +1,6 @@
 //! Keeps a connection to a replica.
 
-use std::rc::Rc;
+use std::{rc::Rc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{
@@ -96,9 +96,9 @@ async fn dial<D: Dialler>(
         if let Some(address) = &address
             && let Ok(Ok(stream)) =
                 timeout(dialler.transport().greeting_timeout, TcpStream::connect(address)).await
-            && serve(&*dialler, peer, stream).await
+            && let Some(lasted) = serve(&*dialler, peer, stream).await
         {
-            backoff.reset();
+            backoff.on_connection_ended(lasted);
         }
         let wait = backoff.wait(u64::from_le_bytes(*dialler.seed().first_chunk().expect("32 bytes")));
         let moved = peers.wait_for(|book| book.get(peer) != address.as_deref());
@@ -113,9 +113,8 @@ async fn dial<D: Dialler>(
     }
 }
 
-/// Serves the connection until it ends. Returns whether it was a success: a peer that accepts every connection and
-/// closes it soon has to be dialled as rarely as one that refuses them.
-async fn serve<D: Dialler>(dialler: &D, peer: ReplicaId, stream: TcpStream) -> bool {
+/// Serves the connection until it ends. Returns how long it has lasted, if the peer has greeted.
+async fn serve<D: Dialler>(dialler: &D, peer: ReplicaId, stream: TcpStream) -> Option<Duration> {
     let session = dialler.transport().protection.dial(peer);
     let (outgoing, incoming) = ConnectionWriter::new(stream, session, dialler.transport().queue_bytes_max);
     outgoing.put_bytes(&dialler.hello());
@@ -134,7 +133,7 @@ async fn serve<D: Dialler>(dialler: &D, peer: ReplicaId, stream: TcpStream) -> b
     let greeted = reader.greeted;
     outgoing.close();
     dialler.on_end(peer, &outgoing, ended.refusal());
-    greeted && began.elapsed() >= dialler.transport().redial_max
+    greeted.then(|| began.elapsed())
 }
 
 struct DialledConnection<'a, D> {

@@ -43,7 +43,6 @@ async fn replicas_find_each_other_however_few_connections_they_accept() {
 async fn a_replica_with_another_genesis_is_refused_and_named() {
     let mut cluster = Cluster::new(false, TransportSettings::default());
     let other = Configuration { clients: configuration().clients[..1].to_vec(), ..configuration() };
-    let began = std::time::Instant::now();
     for (index, genesis) in (0..).zip([configuration(), configuration(), configuration(), other]) {
         cluster.genesis = genesis;
         cluster.replicas.push(None);
@@ -58,9 +57,8 @@ async fn a_replica_with_another_genesis_is_refused_and_named() {
         };
         timeout(PATIENCE, others(index).wait_for(all)).await.expect("in time").expect("it runs");
     }
-    // It comes back after 10 ms at first, and later ever more rarely.
+    // It keeps trying.
     cluster.until(0, |status| status.refused.get("genesis") >= Some(&7)).await;
-    assert!(began.elapsed() > Duration::from_millis(300), "{:?}", began.elapsed());
     let client = cluster.client(0);
     assert_eq!(add(&client, 1).await, 1, "the others work");
 
