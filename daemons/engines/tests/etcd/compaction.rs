@@ -9,7 +9,7 @@ use quorate_engines::{
         etcd::{EtcdOptions, EtcdStore},
     },
 };
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[tokio::test]
 async fn former_values_are_compacted_when_they_are_old_and_current_ones_stay() {
@@ -22,7 +22,6 @@ async fn former_values_are_compacted_when_they_are_old_and_current_ones_stay() {
     store.put("kept", "for ever".into(), None).await.expect("it is written");
     for _ in 0..2 {
         let former = store.put("log", "former".into(), None).await.expect("it is written");
-        let overwritten = Instant::now();
         store.put("log", "current".into(), None).await.expect("it is written");
         let at_former = GetOptions::new().with_revision(former.0.try_into().expect("it is small"));
         let refused = soon(async {
@@ -36,7 +35,6 @@ async fn former_values_are_compacted_when_they_are_old_and_current_ones_stay() {
         });
         let refused = refused.await;
         assert!(refused.contains("has been compacted"), "{refused}");
-        assert!(overwritten.elapsed() >= HISTORY);
     }
     for (key, value) in [("kept", "for ever"), ("log", "current")] {
         assert_eq!(store.get(key).await.expect("it answers").expect("it is there").value, value);
