@@ -8,6 +8,9 @@ use crate::proto::{
 use quorate_process::build_info::BuildInfo;
 use tonic::{Code, Request, Response, Status, transport::Channel};
 
+const WORD_CHARS_MAX: usize = 40;
+const FEATURES_MAX: usize = 32;
+
 struct ThisProcess;
 
 #[tonic::async_trait]
@@ -30,12 +33,19 @@ pub fn server() -> ProcessServer<impl Process> {
 /// When the pod can't be reached.
 pub async fn ask(channel: Channel) -> Result<Option<BuildInfo>, Status> {
     match ProcessClient::new(channel).build(BuildRequest {}).await.map(Response::into_inner) {
-        Ok(BuildResponse { version, commit, features }) => {
-            Ok(Some(BuildInfo::new(version, commit, features)))
-        }
+        Ok(response) => Ok(Some(bounded(&response))),
         Err(status) if status.code() == Code::Unimplemented => Ok(None),
         Err(status) => Err(status),
     }
+}
+
+/// A faulty replica may report anything, and its words become labels of metrics and lines in a terminal.
+fn bounded(response: &BuildResponse) -> BuildInfo {
+    let word = |text: &String| {
+        text.chars().take(WORD_CHARS_MAX).map(|one| if one.is_ascii_graphic() { one } else { '?' }).collect()
+    };
+    let features = response.features.iter().take(FEATURES_MAX).map(word).collect();
+    BuildInfo::new(word(&response.version), word(&response.commit), features)
 }
 
 #[cfg(test)]
@@ -51,6 +61,13 @@ mod tests {
         tokio::spawn(network.listen(listener, "worker", &[]).expect("it listens").serve(routes, None));
         let channel = network.channel(&address, Name::of_pod("add-0-worker"), Duration::from_secs(60));
         ask(channel.expect("the address is valid")).await.expect("it responds")
+    }
+
+    #[test]
+    fn a_reported_build_is_short_and_printable() {
+        let (version, commit) = ("1\n\x1b[2J".into(), "c".repeat(1000));
+        let build = bounded(&BuildResponse { version, commit, features: vec!["f".into(); 1000] });
+        assert_eq!((&*build.version, build.commit.len(), build.features.len()), ("1??[2J", 40, 32));
     }
 
     #[tokio::test]
