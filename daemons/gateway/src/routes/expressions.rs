@@ -124,9 +124,7 @@ async fn read_request(
         };
         let (unknown, problem) = match read {
             Ok(request) => return Ok(request),
-            Err(InvalidSubmission { unknown: Some(unknown), problem }) if functions.len() < FUNCTIONS_MAX => {
-                (unknown, problem)
-            }
+            Err(InvalidSubmission { unknown: Some(unknown), problem }) => (unknown, problem),
             Err(refused) => return Err(refused.problem),
         };
         let Some(callee) = identity.callee(gateway, &unknown).await? else {
@@ -135,6 +133,11 @@ async fn read_request(
                 .map(|meant| format!("there is no function `{unknown:.80}`; {meant}"));
             return Err(Problem { detail: advised.unwrap_or(problem.detail), ..problem });
         };
+        if functions.len() == FUNCTIONS_MAX {
+            let detail =
+                format!("an expression can call at most {FUNCTIONS_MAX} different deployed functions");
+            return Err(Problem { detail, ..problem });
+        }
         functions.insert(unknown, callee);
     }
 }
