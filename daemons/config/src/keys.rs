@@ -43,7 +43,7 @@ keys! {
         "gateway.tls_cert" => File(gateway.tls_cert), "PEM file with the gateway's certificate and any intermediate ones; turns on [HTTPS](security.md#https)";
         "gateway.tls_key" => File(gateway.tls_key), "PEM file with that certificate's key";
         "gateway.origins" => Origins(gateway.origins), "origins of [web pages](security.md#cross-origin-requests-cors) that may use the gateway (CORS), separated by commas";
-        "gateway.domain" => Optional(gateway.domain, DOMAIN), "base domain for programs: the program `shop` gets [the host name](programs.md#hostnames-and-origin-isolation) `shop.DOMAIN`";
+        "gateway.domain" => Optional(gateway.domain, DOMAIN), "base domain for programs: the program `shop` gets [the hostname](programs.md#hostnames-and-origin-isolation) `shop.DOMAIN`";
         "gateway.linger" => Time(gateway.linger, from_ms(0, HOUR)), "how long a standalone gateway keeps serving after SIGTERM, so that load balancers can stop sending requests to it; meanwhile `/readyz` returns 503";
         "tls.inside" => Choice(tls.inside), "mutual TLS between the platform's processes: `on` or `off`";
         "tls.ca" => File(tls.ca), "PEM file with the CA's certificate; by default the platform creates its own CA";
@@ -65,7 +65,7 @@ keys! {
         "timeouts.operation" => Time(timeouts.operation, from_ms(10, HOUR)), "how long a worker may take for an operation of a built-in function before it is retried on another worker; a deployed function may run until the request's deadline";
         "timeouts.probe_every" => Time(timeouts.probe_every, from_ms(10, HOUR)), "interval between health probes of a worker or replica that missed the last probe; one that responds is probed at most once a second. `1s` in Kubernetes";
         "timeouts.probes_missed" => Count(timeouts.probes_missed, 1..=100), "missed probes in a row after which a worker or replica counts as failed";
-        "timeouts.fault_pause" => Time(timeouts.fault_pause, seconds(0, HOUR)), "how long a failed worker may take to come back before its worker set is replaced";
+        "timeouts.fault_pause" => Time(timeouts.fault_pause, seconds(0, HOUR)), "how long a failed worker may take to come back before its worker set is replaced, unless the set is stateful";
         "timeouts.pod_start" => Time(timeouts.pod_start, from_ms(100, HOUR)), "how long a worker or replica may take to start; `2m` in Kubernetes";
         "engines.queues" => Engine(engines.queues, Part::Queues), "engine for queues";
         "engines.records" => Engine(engines.records, Part::Records), "engine for requests and results";
