@@ -3,10 +3,7 @@
 
 #![cfg(feature = "compiler")]
 
-#[path = "engines/agreement.rs"]
-mod engines;
-
-use engines::Engines;
+use crate::agreement::Engines;
 use quorate_wasm::{CallError, CallLimits, Input, Module, Output, Rule, Signature, Surroundings, World};
 use std::{collections::BTreeSet, fs, path::PathBuf};
 

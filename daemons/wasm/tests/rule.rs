@@ -1,9 +1,6 @@
 //! The second rule: prices, the stack and sleeping. Replicas replay journals with it, so no number here may change.
 
-#[path = "engines/agreement.rs"]
-mod engines;
-
-use engines::Engines;
+use crate::agreement::Engines;
 use quorate_wasm::{CallError, CallLimits, ENGINE, Input, Module, Output, Surroundings, Trap, World};
 use std::collections::BTreeMap;
 
