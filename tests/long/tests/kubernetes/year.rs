@@ -47,7 +47,7 @@ fn claims(selector: &str) -> Vec<String> {
 impl Site for Cluster {
     const PATIENCE: Duration = PATIENCE;
     /// moto answers some dozens of requests a second, and each client that waits asks for its record.
-    const RUSH: usize = 4;
+    const RUSH: usize = 10;
 
     fn door(&self) -> watch::Receiver<Door> {
         self.door.subscribe()

@@ -73,7 +73,7 @@ pub(super) fn module(edition: u64, migration: Migration) -> Vec<u8> {
             (func (export "dawdle") (result i64) (call $spin (i32.const 300000)) (call $pay))
             ;; Machine code leaves a call whose memory can't grow to the interpreter, so this stays slow.
             (func (export "crawl") (result i64)
-                (drop (memory.grow (i32.const 1))) (call $spin (i32.const 8000000)) (call $pay))
+                (drop (memory.grow (i32.const 1))) (call $spin (i32.const 3000000)) (call $pay))
             (func (export "bounce") (result i64) (call $pay) {bounce})
             (func (export "unpaid") (result i64)
                 (if (call $count) (then (call $fail (i32.const 16) (i32.const 11))))

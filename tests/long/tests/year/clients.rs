@@ -165,10 +165,11 @@ impl Clients {
         self.shared.notes().clone()
     }
 
-    /// Sends this many slow calls at once.
+    /// Sends this many slow calls at once. Most ask for a receipt, so that they are ordered at once. The others are first tried
+    /// as reads, which the replicas finish even after their deadline. Many of those would hold up the reads of later months.
     pub(super) fn rush(&self, bank: usize, count: usize) {
-        for _ in 0..count {
-            let order = Order::call(format!("rush-{}", uuid::Uuid::now_v7()), bank, "crawl", false);
+        for number in 0..count {
+            let order = Order::call(format!("rush-{}", uuid::Uuid::now_v7()), bank, "crawl", number >= 3);
             let shared = Arc::clone(&self.shared);
             self.tasks.lock().expect("nobody panics with it").spawn(async move { shared.make(order).await });
         }

@@ -160,7 +160,8 @@ impl Machine {
 }
 
 impl Site for Machine {
-    const PATIENCE: Duration = PATIENCE;
+    // One wait can include several repairs, while the clients keep all processors busy.
+    const PATIENCE: Duration = PATIENCE.saturating_mul(3);
     const RUSH: usize = 16;
 
     fn door(&self) -> watch::Receiver<Door> {
