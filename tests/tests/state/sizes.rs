@@ -26,13 +26,24 @@ async fn replicas_of_counter(platform: &Platform) -> Vec<Status> {
 }
 
 /// Counts on until the counter has this many replicas, all of which vote. No call may fail meanwhile.
+///
+/// That can take several changes of members, one after the other, so the time limit applies to each of them.
 async fn count_until(platform: &Platform, count: &Cell<i64>, replicas: usize) {
-    eventually(&format!("{replicas} replicas"), async || {
-        count_on(platform, count).await;
-        let all = replicas_of_counter(platform).await;
-        (all.len() == replicas && all.iter().all(|replica| replica.state == "ready")).then_some(())
-    })
-    .await;
+    let (began, mut seen) = (std::time::Instant::now(), Vec::new());
+    loop {
+        let next = eventually(&format!("a step towards {replicas} replicas"), async || {
+            count_on(platform, count).await;
+            let all = replicas_of_counter(platform).await;
+            let states: Vec<_> = all.into_iter().map(|replica| replica.state).collect();
+            (!seen.contains(&states)).then_some(states)
+        })
+        .await;
+        println!("{:.0?}: {next:?}", began.elapsed());
+        if next == vec!["ready"; replicas] {
+            return;
+        }
+        seen.push(next);
+    }
 }
 
 #[tokio::test]
