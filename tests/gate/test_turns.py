@@ -15,6 +15,7 @@ class Schedule(unittest.TestCase):
     def setUp(self) -> None:
         self.records: dict[str, Record] = {}
         self.now = 0.0
+        self.parts = PARTS
 
     def ci(self, concerned: str = "", failing: str = "", offset: int = 0, minutes: int = 70) -> str:
         """Returns the parts that have run."""
@@ -26,7 +27,7 @@ class Schedule(unittest.TestCase):
             return part.name != failing
 
         self.turns = Turns(self.records, "c0ffee", self.now + 60 * minutes, lambda: self.now, run)
-        self.turns.take_all(PARTS, [part for part in PARTS if part.name == concerned], offset)
+        self.turns.take_all(self.parts, [part for part in PARTS if part.name == concerned], offset)
         return " ".join(taken)
 
     def test_successive_runs_cover_all_parts(self) -> None:
@@ -37,6 +38,11 @@ class Schedule(unittest.TestCase):
 
     def test_a_concerned_part_comes_first_but_starves_no_other(self) -> None:
         self.assertEqual([self.ci(concerned="b")[-1] for _ in range(6)], list("bbbacb"))
+
+    def test_a_part_marked_next_precedes_the_turns_if_it_fits(self) -> None:
+        self.parts = [*PARTS, Part("slow", "next", 10, [])]
+        runs = [self.ci(concerned="b"), self.ci(), self.ci(minutes=49)]
+        self.assertEqual(runs, ["year slow b", "year slow a", "year"])
 
     def test_a_failed_part_and_a_mandatory_one_are_never_deferred(self) -> None:
         self.ci(failing="a")

@@ -45,7 +45,7 @@ class Record:
 
 
 def read_parts(guide: str) -> list[Part]:
-    rows = re.findall(r"^\| `([\w-]+)` \| (always|in turns|by hand) \| (\d+) \|(.*)\|$", guide, re.MULTILINE)
+    rows = re.findall(r"^\| `([\w-]+)` \| (always|next|in turns|by hand) \| (\d+) \|(.*)\|$", guide, re.MULTILINE)
     return [Part(name, when, int(minutes), re.findall("`([^`]+)`", paths)) for name, when, minutes, paths in rows]
 
 
@@ -106,9 +106,10 @@ class Turns:
     def take_all(self, parts: list[Part], concerned: list[Part], offset: int) -> None:
         """`offset` rotates the parts that have no records, so that runs without a cache take turns, too."""
 
-        def urgency(part: Part) -> tuple[bool, float, int]:
+        def urgency(part: Part) -> tuple[bool, bool, float, int]:
             is_due = part in concerned or self.record(part).deferrals >= DEFERRALS_MAX
-            return not is_due, self.record(part).at, (waiting.index(part) - offset) % len(waiting)
+            turn = (waiting.index(part) - offset) % len(waiting)
+            return part.when != "next", not is_due, self.record(part).at, turn
 
         waiting: list[Part] = []
         for part in parts:

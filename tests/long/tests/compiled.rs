@@ -41,6 +41,7 @@ fn stirred(number: i64) -> i64 {
 async fn up(lacking: u64) -> Platform {
     let platform = Platform::up_logging(BYZANTINE, "warn,quorate_wasm=info").await;
     let data = &platform.data;
+    assert!(data.answer(&["--version"]).await.contains("features: compiler"));
     fs::write(data.place("stir.wasm"), module()).expect("the folder is ours");
     // The first call of a process is always interpreted.
     let run =
