@@ -148,6 +148,12 @@ fn build(copy: &Path, target: &Path) -> Result<String> {
         "json-render-diagnostics",
         "--quiet",
     ]);
+    // With these variables of `cargo run`, the build script of `ring` would run again, which outdates most other builds.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            cargo.env_remove(name);
+        }
+    }
     let built = cargo.current_dir(copy).arg("--target-dir").arg(target).stderr(Stdio::inherit()).output()?;
     if !built.status.success() {
         return Err("the copy with the mistakes does not compile".into());
