@@ -13,7 +13,7 @@ const { gzipSync } = require("node:zlib");
 const { LOGIN, PROGRAMS, up } = require("./platform.cjs");
 
 const NAMES = ["probe", "echo", "login", "pages"];
-const PAGE = fs.readFileSync(path.join(__dirname, "../../docs/programs.md"), "utf8").split("## Differences to Apache")[1];
+const PAGE = fs.readFileSync(path.join(__dirname, "../../docs/programs.md"), "utf8").split("## Differences from Apache")[1];
 
 /** Variables and headers about the server, its files or the connection. */
 const OF_SERVERS = [
@@ -67,14 +67,14 @@ const SAME = [
 
 /** Each request with what the page says about it, and the names of what differs. */
 const DIFFERENT = [
-  ["`PATH_INFO` is empty", ["PATH_INFO"], "GET /f/probe"],
+  ["`PATH_INFO` to an empty string", ["PATH_INFO"], "GET /f/probe"],
   ["`//`, `.` and `..`", ["PATH_INFO"], "GET /f/probe/a//b/../c"],
   ["control characters", ["status"], "GET /f/probe/a%09b"],
-  ["that `Connection` names", ["HTTP_X_HOP"], "GET /f/probe/", { connection: "x-hop", "x-hop": 1 }],
+  ["listed in `Connection`", ["HTTP_X_HOP"], "GET /f/probe/", { connection: "x-hop", "x-hop": 1 }],
   ["`Proxy-Authorization`", ["HTTP_PROXY_AUTHORIZATION"], "GET /f/probe/", { "proxy-authorization": "Basic YQ==" }],
-  ["in chunks", ["CONTENT_LENGTH", "HTTP_TRANSFER_ENCODING"], "POST /f/probe/", { "transfer-encoding": "chunked" }, "a"],
+  ["chunked", ["CONTENT_LENGTH", "HTTP_TRANSFER_ENCODING"], "POST /f/probe/", { "transfer-encoding": "chunked" }, "a"],
   ["`Location` without `Status`", ["status"], `GET ${say("Location: /f/probe/\n\n")}`],
-  ["malformed answer", ["status"], `GET ${say("no header\n\n")}`],
+  ["malformed response", ["status"], `GET ${say("no header\n\n")}`],
   ["conditional request", ["status"], `GET ${say('Content-Type: a/b\nETag: "1"\n\ntea')}`, { "if-none-match": '"1"' }],
 ];
 
