@@ -11,7 +11,8 @@
 //!   different times, although it had changed in between.
 //! * *while nobody is late*: let one backup stay silent, except for requests that go to all replicas (`repliers`).
 //! * *when answers are late*: send the identical bundle with new MACs to all replicas; wait twice as long,
-//!   with jitter. The first time-out follows from how long the group needs (`latency`).
+//!   with jitter. The first time-out follows from how long the group needs (`latency`). A large request is not
+//!   late while it may still be in transit (`uploads`).
 //! * *when a read gets no matching answers*: submit it as an ordered operation, unless it is merely slow (`reads`).
 //! * *upon an answer after the outcome*: report its sender if it contradicts the outcome (`decided`).
 //! * *upon BUSY*: from the primary or from f+1 replicas (fewer could all be faulty), wait longer than for an
@@ -42,8 +43,8 @@ use crate::group::{
 };
 use crate::membership::{Reconfigure, Succession};
 use crate::message::{
-    Answer, Busy, Content, Ending, Message, Proof, Reply, Request, Unverified, operation_digest,
-    outcome_digest, wire,
+    Answer, Content, Ending, Message, Proof, Reply, Request, Unverified, operation_digest, outcome_digest,
+    wire,
 };
 use crate::receipt::Receipt;
 use crate::time::Instant;
@@ -53,11 +54,13 @@ mod decided;
 mod latency;
 mod reads;
 mod repliers;
+mod retries;
 mod seals;
 mod settings;
 mod shown;
 mod succession;
 mod tally;
+mod uploads;
 
 pub use settings::ClientSettings;
 
@@ -67,6 +70,7 @@ use reads::Read;
 use repliers::Repliers;
 use shown::Shown;
 use tally::{Sealed, Tally, Verdict};
+use uploads::Uploads;
 
 /// Options for an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -197,6 +201,7 @@ pub struct Client {
     bundles: BTreeMap<Timestamp, Box<Bundle>>,
     /// The times at which to send bundles again.
     due: BTreeSet<(Instant, Timestamp)>,
+    uploads: Uploads,
 
     /// The times at which to look at reads again.
     reads_due: BTreeSet<(Instant, Timestamp)>,
@@ -303,6 +308,7 @@ impl Client {
             unsent: VecDeque::new(),
             bundles: BTreeMap::new(),
             due: BTreeSet::new(),
+            uploads: Uploads::default(),
             actions: VecDeque::new(),
             now: Instant::default(),
             ignored: 0,
@@ -578,6 +584,7 @@ impl Client {
         } else {
             Proof::Authenticator(self.keychain.authenticator(domain, &bytes))
         };
+        self.uploads.send(self.now, first, bundle.request.beside_bytes());
         let named = !bundle.request.named.is_empty();
         let body = Message::Request(bundle.request.clone());
         let message = Unverified { sender: Principal::Client(self.me), body, bytes, proof };
@@ -591,46 +598,6 @@ impl Client {
     /// Whether f+1 replicas require signatures, of which one is correct.
     fn has_to_sign(&self) -> bool {
         self.unconvinced.count() >= self.group.weak_quorum()
-    }
-
-    /// A random duration between 75% and 125% of the given one.
-    fn jittered(&mut self, duration: Duration) -> Duration {
-        let dice = u32::try_from(crate::group::splitmix(&mut self.jitter) % 512).expect("below 512");
-        duration * (768 + dice) / 1024
-    }
-
-    fn on_late(&mut self, first: Timestamp) {
-        self.blame(first);
-        let Some(bundle) = self.bundles.get_mut(&first) else { return };
-
-        bundle.attempts += 1;
-        (bundle.busy, bundle.put_off) = (Voters::default(), false);
-        let (attempt, quorum) = (bundle.attempts, self.group.quorum());
-        self.reschedule(first, attempt);
-        for timestamp in self.bundles[&first].request.timestamps() {
-            if let Some(operation) = self.operation_mut(timestamp) {
-                operation.tally.ask_again(quorum);
-            }
-            self.settle(timestamp); // without a missing result or receipt
-        }
-        if self.bundles.contains_key(&first) {
-            self.transmit(first, true);
-        }
-    }
-
-    /// Time limit for the attempt with this number: twice the one before.
-    fn backoff(&self, attempt: u32) -> Duration {
-        let first = self.settings.retry_after.max(self.ordered_latency.patience().unwrap_or_default());
-        let doubled = first.saturating_mul(1 << attempt.saturating_sub(1).min(16));
-        doubled.min(self.settings.retry_max.max(self.settings.retry_after))
-    }
-
-    fn reschedule(&mut self, first: Timestamp, attempt: u32) {
-        let due = self.now + self.jittered(self.backoff(attempt));
-        let Some(bundle) = self.bundles.get_mut(&first) else { return };
-        self.due.remove(&(bundle.due, first));
-        bundle.due = due;
-        self.due.insert((due, first));
     }
 
     fn on_reply(&mut self, from: ReplicaId, reply: Reply) {
@@ -669,6 +636,9 @@ impl Client {
             Content::Digest(digest) => (digest, None),
         };
         operation.tally.record(now, from, Verdict { sequence, position, ending, digest }, result, quorum);
+        if let Some(first) = operation.bundle.filter(|_| operation.tally.winner(quorum).is_some()) {
+            self.acknowledge(first);
+        }
         self.compare(from, timestamp);
         self.settle(timestamp);
     }
@@ -743,42 +713,6 @@ impl Client {
         while self.operations.front().is_some_and(Option::is_none) {
             self.operations.pop_front();
             self.floor = self.floor.plus(1);
-        }
-    }
-
-    /// A replica refuses a request for now: retry later, or with a signature.
-    fn on_busy(&mut self, from: ReplicaId, busy: &Busy) {
-        if busy.incarnation != self.incarnation || !self.bundles.contains_key(&busy.first) {
-            self.ignored += 1;
-        } else if busy.sign {
-            self.on_unconvinced(from);
-        } else {
-            self.on_full(from, busy.first);
-        }
-    }
-
-    /// Delays the next attempt if the primary or f+1 replicas have no room.
-    fn on_full(&mut self, from: ReplicaId, first: Timestamp) {
-        let (primary, needed) = (self.primary(), self.group.weak_quorum());
-        let Some(bundle) = self.bundles.get_mut(&first) else { return };
-        bundle.busy.insert(from);
-        let counts = from == primary || bundle.busy.count() >= needed;
-        if !counts || bundle.put_off {
-            self.ignored += 1;
-            return;
-        }
-        bundle.put_off = true;
-        let attempt = bundle.attempts + 1;
-        self.reschedule(first, attempt);
-    }
-
-    /// A replica requires signatures. Once f+1 do, sends all unfinished bundles again with signatures.
-    fn on_unconvinced(&mut self, from: ReplicaId) {
-        let signed_before = self.has_to_sign();
-        self.unconvinced.insert(from);
-        if !signed_before && self.has_to_sign() {
-            let waiting: Vec<_> = self.bundles.keys().copied().collect();
-            waiting.into_iter().for_each(|first| self.transmit(first, true));
         }
     }
 

@@ -92,6 +92,7 @@
 
 // From the ground up: a module uses only those of earlier groups.
 
+mod bandwidth;
 mod ids;
 mod time;
 

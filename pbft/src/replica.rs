@@ -87,6 +87,7 @@ mod succession;
 mod table;
 mod task;
 mod transfer;
+mod transit;
 mod turns;
 mod versions;
 mod view_change;
@@ -124,6 +125,7 @@ use status::Retransmission;
 use succession::SuccessionState;
 use task::Ticket;
 use transfer::Transfer;
+use transit::Transit;
 use versions::{FailedSteps, PeerVersions};
 use view_change::Views;
 use vouching::Vouching;
@@ -178,6 +180,8 @@ pub struct Replica<S> {
     distances: Distances,
     /// When the primary may have waited for slow operations.
     excuses: Excuses,
+    /// Large operations that may occupy the links.
+    transit: Transit,
     log: Log,
     /// Up to this batch, a backup expects the primary to leave it out.
     left_out: Sequence,
@@ -271,6 +275,7 @@ impl<S: Service> Replica<S> {
             clocks: Clocks::new(&group, me, settings.unix_at_zero),
             distances: Distances::new(&group),
             excuses: Excuses::default(),
+            transit: Transit::default(),
             left_out: Sequence(0),
             succeeding: SuccessionState::default(),
             log: Log::new(&configuration),
@@ -478,7 +483,7 @@ impl<S: Service> Replica<S> {
                         self.on_new_view(from, Unverified { sender, body, bytes, proof });
                     }
                     Message::Want(message) => self.on_want(from, message),
-                    Message::Body(message) => self.on_body(message),
+                    Message::Body(message) => self.on_body(from, message),
                     Message::Committed(message) => self.on_committed(from, message),
                     Message::Versions(message) => {
                         self.on_versions(from, message, wire::added::reached_in_versions(&bytes));

@@ -339,31 +339,6 @@ impl<S: Service + Clone> Cluster<S> {
         self.sent.replace(Vec::new()).unwrap_or_default()
     }
 
-    /// Changes the network's delays and losses.
-    pub fn set_weather(&mut self, weather: Weather) {
-        self.network.weather = weather;
-    }
-
-    /// Adds a lasting delay to every link: between half and all of this one, depending on the seed and the link's ends.
-    pub fn set_distance(&mut self, delay: Duration) {
-        self.network.distance = (delay, self.setup.seed);
-    }
-
-    /// Cuts the link from one principal to another.
-    pub fn cut(&mut self, from: Principal, to: Principal) {
-        self.network.cut(from, to);
-    }
-
-    /// Adds a delay to the link from one principal to another.
-    pub fn slow(&mut self, from: Principal, to: Principal, longer: Duration) {
-        self.network.slow(from, to, longer);
-    }
-
-    /// Restores all cut and slow links.
-    pub fn mend(&mut self) {
-        self.network.mend();
-    }
-
     /// Submits an operation of a client.
     ///
     /// # Errors
@@ -746,7 +721,8 @@ impl<S: Service + Clone> Cluster<S> {
             sent.push(Sent { at: self.now, from, to, cut, message: message.body.clone(), signed });
         }
         let [first, second] = self.network.fate(&mut self.random, from, to);
-        let now = self.now + held_back;
+        let bytes = message.bytes.len() + message.body.beside_bytes();
+        let now = self.network.enqueue(self.now + held_back, from, to, bytes);
         self.counts.lost += u64::from(first.is_none());
         if let Some(delay) = second {
             self.counts.duplicated += 1;

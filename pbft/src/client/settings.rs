@@ -6,7 +6,8 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientSettings {
     /// Time to wait for answers before the client sends the request to all replicas. It is at least twice as long
-    /// as the quickest recent operations took. Default: 150 ms.
+    /// as the quickest recent operations took. A request with large operations also gets the time that their bytes above
+    /// 64 KiB take at 512 KiB/s. Default: 150 ms.
     pub retry_after: Duration,
     /// The longest time between two attempts. It doubles with each attempt, with jitter. Default: 2 s.
     pub retry_max: Duration,

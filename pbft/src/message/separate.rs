@@ -60,7 +60,7 @@ impl Request {
     }
 
     /// Their size in bytes.
-    pub(super) fn beside_bytes(&self) -> usize {
+    pub(crate) fn beside_bytes(&self) -> usize {
         self.beside().iter().map(|operation| operation.len() + OPERATION_FRAMING).sum()
     }
 
@@ -104,8 +104,12 @@ impl Batch {
 
     /// Its size in bytes, with the available operations next to it.
     pub(crate) fn weight(&self) -> usize {
-        let beside: usize = self.requests.iter().map(|request| request.body.beside_bytes()).sum();
-        self.bytes.len() + beside
+        self.bytes.len() + self.beside_bytes()
+    }
+
+    /// The size of those operations alone.
+    pub(crate) fn beside_bytes(&self) -> usize {
+        self.requests.iter().map(|request| request.body.beside_bytes()).sum()
     }
 
     /// Whether no operations are missing and all match their digests.

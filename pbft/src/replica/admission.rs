@@ -13,6 +13,7 @@ use super::turns::{Since, Turns, order_of};
 use super::{Ignored, Replica, Settings};
 use bytes::Bytes;
 
+use crate::bandwidth::transit_time;
 use crate::crypto::{Digest, Principal};
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Timestamp};
 use crate::message::{Answer, Batch, Busy, LeafPath, Message, Request, Seal, Unverified};
@@ -74,6 +75,8 @@ struct Waiting {
     unvouched: Option<Digest>,
     /// Since when every correct primary can order it.
     since: Instant,
+    /// Until when a copy of its operations may be in transit to the primary.
+    arrival: Instant,
 }
 
 /// How many new requests of a client a backup relays in a status period. A client that floods all replicas would
@@ -195,7 +198,9 @@ impl Admission {
         }
         let order = order_of(&request.body);
         let before = lane.waiting.partition_point(|one| order_of(&one.request.body) <= order);
-        lane.waiting.insert(before, Waiting { request, unvouched, since: now });
+        // A request that starts the view timer has to be relayed at once.
+        let arrival = unvouched.map_or(now, |_| now + transit_time(request.body.beside_bytes()));
+        lane.waiting.insert(before, Waiting { request, unvouched, since: now, arrival });
         true
     }
 
@@ -296,6 +301,12 @@ impl Admission {
     /// Whether a request has arrived here and is waiting. If it names its operations, they have arrived, too.
     pub(super) fn has(&self, request: &Unverified<Request>) -> bool {
         self.find(request).is_some()
+    }
+
+    /// Until when a copy of a waiting request may be in transit to the primary.
+    pub(super) fn arrival_at_primary(&mut self, request: &Unverified<Request>) -> Option<&mut Instant> {
+        let waiting = &mut self.clients[request.body.client.index()].waiting;
+        waiting.iter_mut().find(|one| one.request.bytes == request.bytes).map(|one| &mut one.arrival)
     }
 
     fn find(&self, request: &Unverified<Request>) -> Option<&Waiting> {
@@ -608,11 +619,17 @@ impl<S: Service> Replica<S> {
 
     /// Relays a client's request to the primary, and vouches for it unless it is signed.
     pub(super) fn relay(&mut self, request: Unverified<Request>) {
+        let is_due = self.begin_relay(&request);
+        if !is_due && self.now < self.primary_silent_from() {
+            return; // VOUCHes would start the view timers before the primary can have it
+        }
         if !request.is_signed() {
             let digest = self.request_digest(&request);
             self.vouch(request.body.client, digest);
         }
-        self.pass_on(request);
+        if is_due {
+            self.pass_on(request);
+        }
     }
 
     /// Relays a client's request to the primary unchanged. The client's authenticator includes a MAC for the

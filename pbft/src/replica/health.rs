@@ -140,6 +140,11 @@ impl Health {
         self.heard[from.index()].0 = Some(now);
     }
 
+    /// When the last message of a replica arrived.
+    pub(super) fn last_heard(&self, from: ReplicaId) -> Option<Instant> {
+        self.heard[from.index()].0
+    }
+
     /// Notes the progress of a replica.
     pub(super) fn hear_progress(&mut self, from: ReplicaId, executed: Sequence) {
         self.heard[from.index()].1 = Some(executed);

@@ -187,6 +187,7 @@ table! {
     clocks:         stays,            of_members,                 stays,                lost;
     distances:      stays,            of_members,                 stays,                lost;
     excuses:        stays,            stays,                      stays,                lost;
+    transit:        forgotten,        forgotten,                  stays,                lost;
     left_out:       forgotten,        forgotten,                  stays,                lost;
     log:            Log::clear_votes, Log::renew,                 Log::follow,          kept;
     admission:      stays,            Admission::keep_seals,      stays,                lost;

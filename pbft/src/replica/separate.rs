@@ -14,7 +14,7 @@
 //!
 //! A faulty client that sends its operations only to the primary causes occasional delays. If it sends them
 //! to nobody, they are not ordered. A primary that orders operations that nobody has is replaced like one
-//! that orders nothing.
+//! that orders nothing. `transit` allows for the time that the operations take on a link.
 
 use std::collections::BTreeMap;
 
@@ -149,6 +149,7 @@ impl<S: Service> Replica<S> {
             return self.broadcast(want);
         }
         let primary = self.group.primary(kept.pre_prepare.view);
+        self.transit.ask(sequence);
         self.send(Principal::Replica(primary), want);
     }
 }

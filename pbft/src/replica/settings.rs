@@ -29,9 +29,10 @@ pub struct Settings {
     pub status_idle: Duration,
     /// How long a backup waits for a request, while nothing is committed, before it wants another primary. This is
     /// the shortest time. It is at least five round trips between replicas, doubles with each view that is left, and falls
-    /// again only as far as the usual agreement takes at most a quarter of it. Default: 250 ms.
+    /// again only as far as the usual agreement takes at most a quarter of it. While large operations are in transit, a backup
+    /// also waits for the time that their bytes above 64 KiB take at 512 KiB/s. Default: 250 ms.
     pub view_timeout: Duration,
-    /// The largest value of this time-out. Default: 8 s.
+    /// The largest value of this time-out, without the time for large operations. Default: 8 s.
     pub view_timeout_max: Duration,
     /// How long to wait for an answer to a FETCH before asking another replica. It grows while nobody answers
     /// in time. Default: 500 ms.

@@ -144,6 +144,7 @@ impl<S: Service> Replica<S> {
     /// Whether the primary has repeatedly served others, but not one of the clients.
     pub(super) fn passes_somebody_over(&self, patience: Duration) -> bool {
         let rounds = self.settings.batches_in_flight.saturating_add(ROUNDS);
+        let patience = patience + self.transit.longest(self.now);
         !self.is_primary() && !self.is_changing() && self.admission.is_passed_over(self.now, patience, rounds)
     }
 

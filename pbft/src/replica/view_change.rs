@@ -5,7 +5,7 @@
 //! * *when a backup has waited for the view time-out without any commit*, either for a batch or for a
 //!   request that is signed or has 2f+1 VOUCHes: want the next view. The same applies when the primary has
 //!   ignored a client for eight times as long (`turns`). The primary wants the next view, too, when its own
-//!   batches make no progress. Time that operations take does not count (`excuses`).
+//!   batches make no progress. Time that operations take does not count (`excuses`, `transit`).
 //! * *when f+1 replicas want later views or have left for them*: leave for the lowest of them (`leaving`).
 //!   Mark the clients that blocked this view (`marks`). Record and sign which batches were prepared and
 //!   pre-prepared, and send this as VIEW-CHANGE.
@@ -210,6 +210,7 @@ impl<S: Service> Replica<S> {
         // The primary gets a longer time-out, because it notices problems first, and its own wish changes
         // nothing.
         let timeout = self.view_timeout() * if self.is_primary() { PATIENCE / 2 } else { 1 };
+        let timeout = timeout + self.transit_extension(since);
         Some(since.max(self.excuses.latest()) + timeout)
     }
 
@@ -653,17 +654,24 @@ impl<S: Service> Replica<S> {
             return self.put_aside(Ignored::Stale);
         };
         let (now, rate) = (self.now, self.settings.fetch_bytes_per_second);
-        let pace = &mut self.allowances[from.index()].want;
+        let pace = self.allowances[from.index()].want;
         if pace.ready(SERVING_BURST) > now {
             return self.put_aside(Ignored::TooOften); // the sender will ask again if it still needs it
         }
+        if !self.begin_serving(from, sequence, &batch) {
+            return self.count(Ignored::TooOften); // no waste, because the sender does not know the batch's size
+        }
+        let pace = &mut self.allowances[from.index()].want;
         pace.charge(now, (batch.weight() as u64).max(BODY_WEIGHT_MIN), rate);
         self.send(Principal::Replica(from), Message::Body(Body { sequence, batch }));
     }
 
     /// Handles a BODY, which may or may not have been requested.
-    pub(super) fn on_body(&mut self, message: Body) {
+    pub(super) fn on_body(&mut self, from: ReplicaId, message: Body) {
         let Body { sequence, batch } = message;
+        if from == self.primary() {
+            self.transit.receive(sequence);
+        }
         let digest = self.batch_digest(&batch);
         let attested = self.is_attested(sequence, &digest);
         if attested {

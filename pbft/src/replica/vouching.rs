@@ -206,6 +206,9 @@ impl<S: Service> Replica<S> {
     /// the last VOUCH that was missing.
     fn on_more_vouches(&mut self, client: ClientId, request: Digest) {
         if self.may_be_waited_for(client, &request) && self.admission.wait_for(self.now, client, &request) {
+            // Others may be relaying it to the primary.
+            let bytes = self.admission.expected_of(client).map_or(0, |first| first.body.beside_bytes());
+            self.transit.begin(self.now, bytes);
             self.start_view_timer();
         }
         let held_back: Vec<_> = self.log.doubted().collect();

@@ -531,8 +531,9 @@ impl Dialler for Shared {
         }
         self.on_new_key(new_key.clone())?;
         let inner = &mut *self.inner.borrow_mut();
-        for member in inner.clients.iter().flatten() {
+        for member in inner.clients.iter_mut().flatten() {
             join(&member.client, peer, outgoing, &nonce);
+            member.client.on_connected(peer);
         }
         let outgoing = Rc::clone(outgoing);
         inner.replicas[peer.index()] = Some(ConnectedReplica { outgoing, nonce, new_key });

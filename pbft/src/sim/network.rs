@@ -1,11 +1,14 @@
-//! The simulated network: delays, losses, duplicates and cut links.
+//! The simulated network: delays, rates, losses, duplicates and cut links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::Cluster;
 use super::byzzfuzz::Fuzz;
 use super::random::Random;
 use crate::crypto::Principal;
+use crate::service::Service;
+use crate::time::Instant;
 
 /// The network's delays, losses and duplicates. Different delays also change the order of messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +43,8 @@ pub(super) struct Network {
     cut: BTreeSet<(Principal, Principal)>,
     /// The additional delays of slow links.
     slow: BTreeMap<(Principal, Principal), Duration>,
+    /// The links with a limited rate: their bytes per second, and when their queues are empty.
+    rates: BTreeMap<(Principal, Principal), (u32, Instant)>,
 }
 
 impl Network {
@@ -50,6 +55,7 @@ impl Network {
             distance: Default::default(),
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
+            rates: BTreeMap::new(),
         }
     }
 
@@ -59,6 +65,17 @@ impl Network {
 
     pub(super) fn slow(&mut self, from: Principal, to: Principal, longer: Duration) {
         self.slow.insert((from, to), longer);
+    }
+
+    pub(super) fn set_rate(&mut self, from: Principal, to: Principal, bytes_per_second: u32) {
+        self.rates.entry((from, to)).or_default().0 = bytes_per_second.max(1);
+    }
+
+    /// Queues a message, and returns when its last byte leaves the sender.
+    pub(super) fn enqueue(&mut self, now: Instant, from: Principal, to: Principal, bytes: usize) -> Instant {
+        let Some((rate, empty)) = self.rates.get_mut(&(from, to)) else { return now };
+        *empty = now.max(*empty) + Duration::from_secs(bytes as u64) / *rate;
+        *empty
     }
 
     pub(super) fn mend(&mut self) {
@@ -86,5 +103,38 @@ impl Network {
         let first = longer + random.between(delay_min, delay_max);
         let second = random.chance(duplication).then(|| longer + random.between(delay_min, delay_max * 2));
         [Some(first), second]
+    }
+}
+
+impl<S: Service + Clone> Cluster<S> {
+    /// Changes the network's delays and losses.
+    pub fn set_weather(&mut self, weather: Weather) {
+        self.network.weather = weather;
+    }
+
+    /// Adds a lasting delay to every link: between half and all of this one, depending on the seed and the link's ends.
+    pub fn set_distance(&mut self, delay: Duration) {
+        self.network.distance = (delay, self.setup.seed);
+    }
+
+    /// Limits the rate of the link from one principal to another, which then carries one message after the other.
+    /// [`mend`](Self::mend) does not undo this.
+    pub fn set_rate(&mut self, from: Principal, to: Principal, bytes_per_second: u32) {
+        self.network.set_rate(from, to, bytes_per_second);
+    }
+
+    /// Cuts the link from one principal to another.
+    pub fn cut(&mut self, from: Principal, to: Principal) {
+        self.network.cut(from, to);
+    }
+
+    /// Adds a delay to the link from one principal to another.
+    pub fn slow(&mut self, from: Principal, to: Principal, longer: Duration) {
+        self.network.slow(from, to, longer);
+    }
+
+    /// Restores all cut and slow links.
+    pub fn mend(&mut self) {
+        self.network.mend();
     }
 }

@@ -1,0 +1,104 @@
+//! When a client sends a bundle again: after a timeout, and after a replica has refused it.
+
+use std::time::Duration;
+
+use super::Client;
+use crate::group::{ReplicaId, Timestamp, Voters};
+use crate::message::Busy;
+
+impl Client {
+    /// A random duration between 75% and 125% of the given one.
+    pub(super) fn jittered(&mut self, duration: Duration) -> Duration {
+        let dice = u32::try_from(crate::group::splitmix(&mut self.jitter) % 512).expect("below 512");
+        duration * (768 + dice) / 1024
+    }
+
+    pub(super) fn on_late(&mut self, first: Timestamp) {
+        if self.uploads.is_in_transit(self.now, first) {
+            return self.reschedule(first, 1);
+        }
+        self.blame(first);
+        let Some(bundle) = self.bundles.get_mut(&first) else { return };
+
+        bundle.attempts += 1;
+        (bundle.busy, bundle.put_off) = (Voters::default(), false);
+        let (attempt, quorum) = (bundle.attempts, self.group.quorum());
+        self.reschedule(first, attempt);
+        for timestamp in self.bundles[&first].request.timestamps() {
+            if let Some(operation) = self.operation_mut(timestamp) {
+                operation.tally.ask_again(quorum);
+            }
+            self.settle(timestamp); // without a missing result or receipt
+        }
+        if self.bundles.contains_key(&first) {
+            self.transmit(first, true);
+        }
+    }
+
+    /// Time limit for the attempt with this number: twice the one before.
+    pub(super) fn backoff(&self, attempt: u32) -> Duration {
+        let first = self.settings.retry_after.max(self.ordered_latency.patience().unwrap_or_default());
+        let doubled = first.saturating_mul(1 << attempt.saturating_sub(1).min(16));
+        doubled.min(self.settings.retry_max.max(self.settings.retry_after))
+    }
+
+    pub(super) fn reschedule(&mut self, first: Timestamp, attempt: u32) {
+        let due = self.now + self.jittered(self.backoff(attempt));
+        let Some(bundle) = self.bundles.get_mut(&first) else { return };
+        self.due.remove(&(bundle.due, first));
+        bundle.due = due;
+        self.due.insert((due, first));
+    }
+
+    /// A bundle has arrived, so it can be sent again if that is needed.
+    pub(super) fn acknowledge(&mut self, first: Timestamp) {
+        let was_sent_once = self.bundles.get(&first).is_some_and(|bundle| bundle.attempts == 1);
+        self.uploads.acknowledge(self.now, first, was_sent_once);
+    }
+
+    /// A connection to a replica is new, so nothing is in transit on it. Large requests are sent again early only if it is
+    /// the primary, because a backup gets them from there.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn on_connected(&mut self, replica: ReplicaId) {
+        if replica == self.primary() {
+            self.uploads = super::Uploads::default();
+        }
+    }
+
+    /// A replica refuses a request for now: retry later, or with a signature.
+    pub(super) fn on_busy(&mut self, from: ReplicaId, busy: &Busy) {
+        if busy.incarnation != self.incarnation || !self.bundles.contains_key(&busy.first) {
+            self.ignored += 1;
+        } else if busy.sign {
+            self.on_unconvinced(from);
+        } else {
+            self.on_full(from, busy.first);
+        }
+    }
+
+    /// Delays the next attempt if the primary or f+1 replicas have no room.
+    fn on_full(&mut self, from: ReplicaId, first: Timestamp) {
+        let (primary, needed) = (self.primary(), self.group.weak_quorum());
+        let Some(bundle) = self.bundles.get_mut(&first) else { return };
+        bundle.busy.insert(from);
+        let counts = from == primary || bundle.busy.count() >= needed;
+        if !counts || bundle.put_off {
+            self.ignored += 1;
+            return;
+        }
+        bundle.put_off = true;
+        let attempt = bundle.attempts + 1;
+        self.acknowledge(first);
+        self.reschedule(first, attempt);
+    }
+
+    /// A replica requires signatures. Once f+1 do, sends all unfinished bundles again with signatures.
+    fn on_unconvinced(&mut self, from: ReplicaId) {
+        let signed_before = self.has_to_sign();
+        self.unconvinced.insert(from);
+        if !signed_before && self.has_to_sign() {
+            let waiting: Vec<_> = self.bundles.keys().copied().collect();
+            waiting.into_iter().for_each(|first| self.transmit(first, true));
+        }
+    }
+}
