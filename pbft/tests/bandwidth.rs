@@ -164,3 +164,22 @@ fn a_lost_operation_is_sent_again_after_its_transit_time() {
     group.cluster.mend();
     assert!(group.finish(false) < TRANSIT + SECOND);
 }
+
+#[test]
+fn a_lost_want_does_not_excuse_the_primary_later() {
+    let mut group = Group::new(FAST);
+    for backup in (1..4).map(replica) {
+        group.cluster.slow(CLIENT, backup, SECOND / 2);
+        group.cluster.cut(backup, replica(0));
+    }
+    group.submit(0, BYTES);
+    group.finish(false);
+    group.cluster.mend();
+    group.cluster.run_for(2 * TRANSIT);
+    group.submit(0, BYTES);
+    group.finish(false);
+    assert_eq!(group.view(), View(0));
+    group.cluster.crash(ReplicaId(0));
+    group.submit(0, 8);
+    assert!(group.finish(false) < TRANSIT / 2);
+}

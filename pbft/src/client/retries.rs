@@ -56,12 +56,17 @@ impl Client {
         self.uploads.acknowledge(self.now, first, was_sent_once);
     }
 
-    /// A connection to a replica is new, so nothing is in transit on it. Large requests are sent again early only if it is
-    /// the primary, because a backup gets them from there.
+    /// A connection to a replica is new, so nothing is in transit on it. The primary may lack any large request. A backup
+    /// gets them from the primary, but its answers to those that were executed may be lost.
     #[cfg(feature = "runtime")]
     pub(crate) fn on_connected(&mut self, replica: ReplicaId) {
         if replica == self.primary() {
             self.uploads = super::Uploads::default();
+        }
+        let needed = self.group.weak_quorum();
+        let executed = self.operations.iter().flatten().filter(|one| one.tally.winner(needed).is_some());
+        for first in executed.filter_map(|operation| operation.bundle) {
+            self.uploads.acknowledge(self.now, first, false);
         }
     }
 

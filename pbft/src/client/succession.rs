@@ -108,6 +108,8 @@ impl Client {
         for first in open {
             self.transmit(first, true);
         }
+        // Replicas that have not switched yet discard these copies, so the next attempt must not wait for them.
+        self.uploads = super::Uploads::default();
     }
 
     /// Forgets what depends on the number of voters. That includes the repliers in a request.

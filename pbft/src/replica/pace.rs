@@ -181,8 +181,7 @@ impl<S: Service> Replica<S> {
         let next = self.log.slot(self.committed().next());
         let most = self.group.quorum() - 1;
         let awaits_one = next.is_some_and(|slot| slot.prepared_durable && slot.has_commit_quorum(most));
-        // The vote may queue behind a large batch.
-        let awaits_one = awaits_one && !self.transit.is_active(self.now);
+        let awaits_one = awaits_one && !self.transit.may_block_primary(self.now);
         self.pace.pass(self.now, unfinished, awaits_one, self.settings.view_timeout_max);
         self.pace.agreed.1 += u32::from(committed);
     }

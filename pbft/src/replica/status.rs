@@ -93,6 +93,7 @@ impl<S: Service> Replica<S> {
             self.retransmission.due = self.now + self.retransmission.idle;
             return;
         }
+        self.transit.expire(self.now, self.committed());
         self.ask_for_operations();
         self.relay_overdue();
         // A learner hears of batches only when it asks.

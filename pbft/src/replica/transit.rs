@@ -46,8 +46,13 @@ impl Transit {
     }
 
     /// Whether any large operations may be in transit.
-    pub(super) fn is_active(&self, now: Instant) -> bool {
+    fn is_active(&self, now: Instant) -> bool {
         now < self.until
+    }
+
+    /// Whether the primary's votes may queue behind a large batch that this replica has asked for.
+    pub(super) fn may_block_primary(&self, now: Instant) -> bool {
+        self.asked.is_some() && self.is_active(now)
     }
 
     /// The transit time of the largest ones.
@@ -64,6 +69,13 @@ impl Transit {
     pub(super) fn receive(&mut self, sequence: Sequence) {
         self.asked.take_if(|asked| *asked <= sequence);
     }
+
+    /// Stops waiting for the primary's copy of a committed batch when its time is over. The WANT may have been lost.
+    pub(super) fn expire(&mut self, now: Instant, committed: Sequence) {
+        if !self.is_active(now) {
+            self.receive(committed);
+        }
+    }
 }
 
 impl<S: Service> Replica<S> {
@@ -75,6 +87,12 @@ impl<S: Service> Replica<S> {
             return extension;
         }
         extension.min(self.primary_silent_from().since(since))
+    }
+
+    /// There is no connection to the primary, so no batch of it is in transit.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn on_primary_disconnected(&mut self) {
+        self.transit.asked = None;
     }
 
     /// The transit time of the most bytes that the next batch can lack.

@@ -608,6 +608,9 @@ impl<S: Service> Inner<S> {
 
     fn step(&mut self, now: crate::time::Instant) {
         if self.replica.poll_timeout() <= now {
+            if !self.routes.replicas.get(self.replica.primary().index()).is_some_and(Route::is_connected) {
+                self.replica.on_primary_disconnected();
+            }
             self.replica.handle_timeout(now);
         }
         while let Some(action) = self.replica.poll_action(now) {
