@@ -11,6 +11,7 @@ mod installation;
 mod journals;
 mod leftovers;
 mod members;
+mod startup;
 mod succession;
 mod upkeep;
 
@@ -182,6 +183,7 @@ async fn work(setup: Setup) -> Result<(), ClusterError> {
         desired: BTreeMap::new(),
         making: BTreeMap::new(),
         refused: BTreeMap::new(),
+        late_starts: startup::LateStarts::default(),
         made,
         succeeding: BTreeMap::new(),
         made_orders,
@@ -233,6 +235,8 @@ struct Cluster {
     made_orders: mpsc::UnboundedSender<succession::SignedOrder>,
     /// Failed attempts to generate keys, for functions whose last attempt failed.
     refused: BTreeMap<Function, creation::KeyFailures>,
+    /// The additional time that sets have to start.
+    late_starts: startup::LateStarts,
     /// Since when a set has its state, as far as this service has seen.
     since: HashMap<String, (SetState, Instant)>,
     /// The number of restarts of each failing pod, and the time of the last or next one.
@@ -547,7 +551,7 @@ impl Cluster {
         match set.state {
             // It can't be replaced, so its members are started again as often as necessary.
             SetState::Starting | SetState::Paused if set.function.keeps_state() => None,
-            SetState::Starting => Some(self.config.timeouts.pod_start),
+            SetState::Starting => Some(self.time_to_start(&set.name)),
             SetState::Ready => None,
             SetState::Paused => Some(self.config.timeouts.fault_pause),
             SetState::Draining => Some(DRAIN),
@@ -593,6 +597,7 @@ impl Cluster {
         self.whole.retain(|name, _| self.sets.contains_key(name));
         self.sized.retain(|name, _| self.sets.contains_key(name));
         self.forget_restarts(now);
+        self.forget_late_starts();
         for (name, set) in &self.sets {
             let since = self.since.entry(name.clone()).or_insert((set.state, now));
             if since.0 != set.state {
@@ -610,7 +615,7 @@ impl Cluster {
                 SetState::Ready => {}
                 SetState::Draining => self.remove(&name).await?,
                 SetState::Paused => self.drain(&name, "it did not recover from a fault in time").await?,
-                SetState::Starting => self.drain(&name, "it did not start in time").await?,
+                SetState::Starting => self.give_up_start(&name).await?,
             }
         }
         self.end_successions().await?;

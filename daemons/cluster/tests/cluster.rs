@@ -27,7 +27,7 @@ use quorate_transport::{
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -39,8 +39,9 @@ use tokio::{
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A backend whose pods are ready as soon as they are started.
+/// A backend whose pods are ready as soon as they are started, unless a test gives them a start-up time.
 struct ReadyPods {
+    startup: OnceLock<Duration>,
     pods: Mutex<BTreeMap<String, u64>>,
     /// Whether a restarted pod still has its data folder.
     keeps_data: bool,
@@ -57,9 +58,18 @@ impl Backend for ReadyPods {
         let transport = spec.index.map(|_| "127.0.0.1:2".to_owned());
         let listening = FromPod::Listening { address: "127.0.0.1:1".into(), transport };
         self.events.send(PodEvent::Started { pod: pod.clone(), incarnation, pid: None }).unwrap();
-        for message in [listening, FromPod::Ready] {
-            self.events.send(PodEvent::Message { pod: pod.clone(), incarnation, message }).unwrap();
-        }
+        let events = self.events.clone();
+        let say =
+            move |message| _ = events.send(PodEvent::Message { pod: pod.clone(), incarnation, message });
+        say(listening);
+        let Some(startup) = self.startup.get().copied() else {
+            say(FromPod::Ready);
+            return Ok(());
+        };
+        tokio::spawn(async move {
+            tokio::time::sleep(startup).await;
+            say(FromPod::Ready);
+        });
         Ok(())
     }
 
@@ -132,7 +142,13 @@ impl Service {
         let (end, shutdown) = watch::channel(false);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = Client::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
-        let pods = Arc::new(ReadyPods { pods: Mutex::default(), keeps_data, silent, events });
+        let pods = Arc::new(ReadyPods {
+            startup: OnceLock::new(),
+            pods: Mutex::default(),
+            keeps_data,
+            silent,
+            events,
+        });
         let setup = Setup {
             config: Arc::new(config),
             state: folder.path().into(),
@@ -263,6 +279,17 @@ async fn the_shutdown_does_not_wait_for_a_list_of_pods() {
     let service = Service::over(true, Some(asked), &[("desired/add", "1")], |_| ()).await;
     asking.recv().await.unwrap();
     tokio::time::timeout(PATIENCE, service.stop()).await.expect("it ends");
+}
+
+#[tokio::test]
+async fn a_function_whose_sets_always_start_late_gets_one() {
+    let mut service = Service::new(0, |config| config.timeouts.pod_start = Duration::from_millis(400)).await;
+    service.pods.startup.set(Duration::from_millis(1200)).unwrap();
+    service.send(Method::POST, "/v1/functions/add/sets").await;
+    let is_ready = |set: &SetRecord| set.state == SetState::Ready;
+    let sets = service.sets_when(|sets| sets.iter().any(is_ready)).await;
+    assert_eq!(sets.into_iter().filter(is_ready).count(), 1);
+    service.stop().await;
 }
 
 #[tokio::test]

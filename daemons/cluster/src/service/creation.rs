@@ -112,6 +112,7 @@ impl Cluster {
             Err(error) => return Err(error.into()),
         }
         self.sets.insert(name.into(), record.clone());
+        self.late_starts.begin(function, name);
         // The replicas are started first, because the worker waits for them.
         for member in record.replicas.iter().chain([&record.worker]) {
             self.start_pod(&record, &member.pod).await?;
