@@ -1,6 +1,6 @@
 //! Functions besides the four operators, both built-in and deployed. Each has its own worker sets.
 
-use quorate_tests::{BYZANTINE, Data, Http, NONE, PATIENCE, Platform, eventually, eventually_within};
+use quorate_tests::{BYZANTINE, Data, NONE, PATIENCE, Platform, eventually, eventually_within};
 use std::fs;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -596,9 +596,10 @@ async fn a_deployment_that_is_cut_off_or_too_large_changes_nothing() {
 async fn an_expression_with_too_many_functions_is_told_the_limit() {
     let platform = Platform::up(NONE).await;
     let one = wat::parse_str(r#"(module (func (export "f") (param i64) (result i64) (local.get 0)))"#);
-    let (one, http) = (one.expect("it is a module"), Http::new(PATIENCE));
+    let one = one.expect("it is a module");
     for number in 0..65 {
-        let deployed = http.post(&format!("{}/v1/functions?name=f{number}", platform.url)).body(one.clone());
+        let deployed =
+            platform.http.post(&format!("{}/v1/functions?name=f{number}", platform.url)).body(one.clone());
         assert_eq!(deployed.send().await.expect("it responds").status, 201);
     }
     let calls: Vec<_> = (0..65).map(|number| format!("f{number}(1)")).collect();

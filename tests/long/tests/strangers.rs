@@ -38,12 +38,9 @@ async fn a_soak_leaves_database_and_memory_flat() {
         };
         futures::future::join_all((0..CLIENTS).map(client)).await;
         let database = fs::metadata(platform.data.path().join("platform/quorate.db")).expect("it is there");
-        println!(
-            "round {round}: {} KiB of database, {} KiB of memory",
-            database.len() >> 10,
-            memory(control)
-        );
-        sizes.push([database.len() >> 10, memory(control)]);
+        let [database, memory] = [database.len() >> 10, memory(control)];
+        println!("round {round}: {database} KiB of database, {memory} KiB of memory");
+        sizes.push([database, memory]);
     }
     // Four rounds are 19,200 requests, so this is 27 bytes for each in the database, and 107 in memory.
     assert!(sizes[5][0] < sizes[1][0] + 500 && sizes[5][1] < sizes[1][1] + 2000, "KiB: {sizes:?}");
