@@ -138,11 +138,12 @@ fn a_message_in_a_padded_envelope_is_copied() {
 #[test]
 fn batches_are_sent_to_each_replica_with_a_limited_rate() {
     let mut setup = Setup::new(1, 1);
-    setup.settings.fetch_bytes_per_second = 1 << 20;
+    setup.settings.fetch_bytes_per_second = 1 << 17;
     let configuration = setup.configuration.clone();
     let mut cluster = Cluster::new(setup, Ledger);
     cluster.take_sent();
-    cluster.submit(ClientId(0), Bytes::from(vec![8; 1 << 18]), Options::default()).unwrap();
+    // A much larger batch would be sent only once in its transit time, whatever the limit is.
+    cluster.submit(ClientId(0), Bytes::from(vec![8; 1 << 15]), Options::default()).unwrap();
     cluster.settle();
     let voted = cluster.take_sent().into_iter().find_map(|sent| match sent.message {
         Message::Commit(commit) => Some((commit.sequence, commit.digest)),
