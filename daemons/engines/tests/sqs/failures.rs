@@ -211,6 +211,23 @@ async fn a_message_that_keeps_failing_becomes_a_dead_letter_and_can_be_redriven(
     assert_eq!(got.len(), 2);
 }
 
+#[tokio::test]
+async fn a_dead_letter_that_another_process_inspects_is_listed_and_redriven() {
+    let mut bench = Fixture::new().await;
+    bench.options.max_receives = 1;
+    let queue = bench.queue("q").await;
+    queue.send(vec!["poison".into()]).await.expect("sent");
+    assert_eq!(queue.receive(10, NO_WAIT, NO_WAIT).await.expect("received").len(), 1);
+    assert!(take(&*queue).await.is_empty());
+    let inspection =
+        bench.client().await.receive_message().queue_url(dead_url(&bench).await).visibility_timeout(2);
+
+    assert_eq!(inspection.clone().send().await.expect("received").messages().len(), 1);
+    assert_eq!(queue.dead_letters(10).await.expect("listed").len(), 1);
+    assert_eq!(inspection.send().await.expect("received").messages().len(), 1);
+    assert_eq!(queue.redrive().await.expect("redriven"), 1);
+}
+
 async fn dead_url(bench: &Fixture) -> String {
     let dead = format!("{}q-dead", bench.options.prefix);
     let found = bench.client().await.get_queue_url().queue_name(dead).send().await.expect("it is there");

@@ -19,13 +19,26 @@ const LOOK: Duration = Duration::from_secs(30);
 /// retries.
 const MOVE: Duration = Duration::from_secs(120);
 
-/// Long polls query all servers of SQS, so an empty answer means that the queue is empty.
+/// Long polls query all servers of SQS, so an empty answer means that no message is visible.
 const POLL: Duration = Duration::from_secs(1);
+
+/// How much longer to wait for messages that another inspection hides, such as a scheduler's. That one releases them
+/// after one empty poll. Commands wait five seconds for the whole list.
+const HIDDEN: Duration = Duration::from_secs(2);
 
 /// How many messages are inspected to find the oldest ones.
 const LOOK_MAX: usize = 1000;
 
 impl SqsQueue {
+    /// Receives dead letters. If the first poll finds none although SQS counts some, it waits for them once more.
+    async fn poll_dead(&self, lease: Duration, is_first: bool) -> Result<Vec<types::Message>, AwsError> {
+        let letters = self.poll(&self.dead_url, BATCH, lease, POLL).await?;
+        if is_first && letters.is_empty() && self.count(&self.dead_url).await? != (0, 0) {
+            return self.poll(&self.dead_url, BATCH, lease, HIDDEN).await;
+        }
+        Ok(letters)
+    }
+
     /// The oldest of up to 1,000 messages. SQS can only show messages by delivering them, so they are
     /// received and then released.
     pub(super) async fn look(&self, max: usize) -> Result<Vec<DeadLetter>, AwsError> {
@@ -34,7 +47,7 @@ impl SqsQueue {
         }
         let (mut oldest, mut handles, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
         let looked = loop {
-            let letters = match self.poll(&self.dead_url, BATCH, LOOK, POLL).await {
+            let letters = match self.poll_dead(LOOK, handles.is_empty()).await {
                 Ok(letters) if letters.is_empty() => break Ok(()),
                 Ok(letters) => letters,
                 Err(error) => break Err(error),
@@ -80,7 +93,7 @@ impl SqsQueue {
             self.count(&self.dead_url).await.map_err(|error| self.unavailable(error))?;
         let (mut moved, mut newer) = (0, Vec::new());
         let ended = loop {
-            let letters = match self.poll(&self.dead_url, BATCH, MOVE, POLL).await {
+            let letters = match self.poll_dead(MOVE, moved == 0).await {
                 Ok(letters) => letters,
                 Err(error) => break Err(self.unavailable(error)),
             };
