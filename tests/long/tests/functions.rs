@@ -1,7 +1,7 @@
 //! The functions in the folders `crates`, `go`, `javascript` and `state` of `examples/functions/`, which
 //! `tests/functions` compiles.
 
-use quorate_tests::{BYZANTINE, NONE, Platform};
+use quorate_tests::{BYZANTINE, NONE, PATIENCE, Platform, eventually_within};
 use std::time::UNIX_EPOCH;
 
 const MODULES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/../functions/wasm32-wasip1/release");
@@ -148,6 +148,9 @@ async fn replicas_agree_on_a_handler_in_go() {
     let platform = Platform::up(BYZANTINE).await;
     let built = concat!(env!("CARGO_TARGET_TMPDIR"), "/../functions/go/hello.wasm");
     platform.data.answer(&["deploy", built, "--env", "SHOP=Ada's"]).await;
+    // On a busy machine, four unoptimised replicas can take longer to load the module than the gateway waits.
+    let has_started = async || (platform.get("/f/hello/Ada").await.status != 202).then_some(());
+    eventually_within(5 * PATIENCE, "the first response", has_started).await;
     assert_own_world(async || platform.post("/f/hello/ticket", "").await.text).await;
     let answer = platform.get("/f/hello/Ada").await;
     assert_eq!((answer.status, &*answer.text), (200, "Hello, Ada!\n"), "{answer:?}");
