@@ -208,6 +208,15 @@ async fn a_malformed_message_becomes_a_dead_letter_without_affecting_others() {
     }
     let text = platform.data.answer(&["dlq", "list", "inbound"]).await;
     assert!(text.contains("poison for quorate-inbound"), "{text}");
+    let dead =
+        sqs(moto, "GetQueueUrl", json!({ "QueueName": "quorate-layer-add-dead" })).await["QueueUrl"].clone();
+    sqs(moto, "ReceiveMessage", json!({ "QueueUrl": dead, "VisibilityTimeout": 600, "WaitTimeSeconds": 20 }))
+        .await;
+    for command in ["list", "redrive"] {
+        let hidden = platform.data.run(&["dlq", command, "layer-add"]).await;
+        assert!(hidden.stderr.contains("found 0 of about 1 dead letters of layer-add"), "{}", hidden.stderr);
+        assert!(!hidden.stdout.contains("no dead letters"), "{}", hidden.stdout);
+    }
     let back = platform.data.answer(&["dlq", "redrive", "inbound"]).await;
     assert_eq!(back, "returned 1 messages to inbound");
     assert_eq!(platform.result("20+22").await, "42");

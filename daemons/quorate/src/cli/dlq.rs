@@ -8,6 +8,7 @@ use super::{
     table::table,
 };
 use clap::{Args, Subcommand};
+use quorate_gateway::api::QueueStatus;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Dlq {
@@ -46,19 +47,17 @@ impl List {
     async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
         let client = platform.client();
+        let mut counted = client.queues().await?;
+        counted.retain(|queue| queue.dead > 0);
         let queues = match self.queue {
             Some(queue) => vec![queue],
-            None => client
-                .queues()
-                .await?
-                .into_iter()
-                .filter(|queue| queue.dead > 0)
-                .map(|queue| queue.queue)
-                .collect(),
+            None => counted.iter().map(|queue| queue.queue.clone()).collect(),
         };
+        let mut is_complete = true;
         let mut letters = Vec::new();
         for queue in queues {
             let dead = client.dead_letters(&queue).await?;
+            is_complete &= !warn_of_missed(&counted, &queue, dead.len() as u64);
             letters.extend(dead.into_iter().map(|letter| (queue.clone(), letter)));
         }
         if global.json {
@@ -66,7 +65,7 @@ impl List {
                 |(queue, letter): &(String, _)| serde_json::json!({ "queue": queue, "message": letter });
             return print_json(&letters.iter().map(entry).collect::<Vec<_>>());
         }
-        if letters.is_empty() {
+        if letters.is_empty() && is_complete {
             return print("no dead letters");
         }
         let rows: Vec<_> = letters
@@ -82,10 +81,25 @@ impl List {
 impl Redrive {
     async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
+        let counted = platform.client().queues().await?;
         let redriven = platform.client().redrive(&self.queue).await?;
+        warn_of_missed(&counted, &self.queue, redriven.messages);
         if global.json {
             return print_json(&redriven);
         }
         print(&format!("returned {} messages to {}", redriven.messages, self.queue))
     }
+}
+
+/// Warns if a queue counted more dead letters than a command has found, and returns whether it did.
+fn warn_of_missed(counted: &[QueueStatus], queue: &str, found: u64) -> bool {
+    let Some(status) = counted.iter().find(|status| status.queue == queue && status.dead > found) else {
+        return false;
+    };
+    eprintln!(
+        "warning: found {found} of about {} dead letters of {queue}. A list has at most 100, and SQS hides those that \
+         another process is reading.",
+        status.dead
+    );
+    true
 }
