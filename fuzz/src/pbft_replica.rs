@@ -9,9 +9,10 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, ClientId, Configuration, Context, GroupId, Instant, Limits, Permutation, Replica, ReplicaId,
-    Sequence, Service, Settings, State,
+    Action, ClientId, Configuration, Context, GroupId, Input, Instant, Limits, Output, Permutation, Replica,
+    ReplicaId, Sequence, Service, Settings, Start, State,
     crypto::{Digest, Domain, Identity, Keychain, Kind, Principal, SeedRng, Signature},
+    membership::Chain,
     message::{Certificate, Message, Proof, Unverified, state_statement, wire},
 };
 
@@ -94,7 +95,9 @@ pub fn check(data: &[u8]) {
     let me = ReplicaId(if mode & 1 == 0 { 3 } else { 0 });
     let settings = Settings { journal: mode & 2 == 0, ..Settings::default() };
     let keys = keychain(Principal::Replica(me));
-    let mut replica = Replica::new(CONFIGURATION.clone(), me, keys, Echo, settings);
+    let mut replica =
+        Replica::open(Start::new(Chain::new(CONFIGURATION.clone()), me, keys, []).settings(settings), Echo)
+            .expect("there is nothing to replay");
     let mut now = Instant(1);
     while let [sender, kind, length, rest @ ..] = data {
         let (body, rest) = rest.split_at(usize::from(*length).min(rest.len()));
@@ -102,18 +105,18 @@ pub fn check(data: &[u8]) {
         now.0 += 1_000_000;
         let bytes = Bytes::copy_from_slice(body);
         if let Some(message) = message(*sender, *kind, bytes, Principal::Replica(me)) {
-            replica.handle_message(now, message);
+            replica.handle(now, Input::Message(message));
         } else {
             now.0 += u64::from(*length) * 10_000_000;
-            replica.handle_timeout(now);
+            replica.handle(now, Input::Timeout);
         }
         let (mut durable, mut actions) = (None, 0);
         loop {
-            match replica.poll_action(now) {
-                Some(Action::Append { position, .. }) => durable = Some(position),
+            match replica.poll(now) {
+                Some(Output::Action(Action::Append { position, .. })) => durable = Some(position),
                 Some(_) => {}
                 None => match durable.take() {
-                    Some(position) => replica.handle_durable(now, position),
+                    Some(position) => replica.handle(now, Input::Durable(position)),
                     None => break,
                 },
             }

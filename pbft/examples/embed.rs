@@ -24,8 +24,9 @@ use quorate_pbft::journal::{Journal, JournalSetup, Owner, create_journal};
 use quorate_pbft::membership::Chain;
 use quorate_pbft::message::{Message, Unverified, wire};
 use quorate_pbft::{
-    Action, Client, ClientAction, ClientId, Configuration, Context, GroupId, Incarnation, Instant,
-    JournalPosition, Options, Outcome, Permutation, Replica, ReplicaId, Service, Settings, State,
+    Action, Client, ClientAction, ClientId, Configuration, Context, GroupId, Incarnation, Input, Instant,
+    JournalPosition, Options, Outcome, Output, Permutation, Replica, ReplicaId, Service, Settings, Start,
+    State,
 };
 
 type Failed = Box<dyn Error + Send + Sync>;
@@ -108,12 +109,12 @@ fn run_replica(world: &World, id: ReplicaId, identity: Identity, path: PathBuf) 
     let (inbox, keychain) = world.join(me, identity);
     let settings = Settings { unix_at_zero: unix_nanos() - world.now().0, ..Settings::default() };
     let chain = Chain::new(configuration.clone()); // no member was replaced so far
-    let mut replica = Replica::recover(&chain, id, keychain, Counter, settings, records)?;
+    let mut replica = Replica::open(Start::new(chain, id, keychain, records).settings(settings), Counter)?;
     loop {
         // Output: perform the actions of the replica. When its records are durable, there can be more.
         loop {
             let mut wrote = false;
-            while let Some(action) = replica.poll_action(world.now()) {
+            while let Some(Output::Action(action)) = replica.poll(world.now()) {
                 match action {
                     Action::Send { to, message } => world.send(to, &message),
                     Action::Broadcast { message } => {
@@ -131,18 +132,18 @@ fn run_replica(world: &World, id: ReplicaId, identity: Identity, path: PathBuf) 
                 break;
             }
             let durable = journal.commit()?; // a single sync for all records
-            replica.handle_durable(world.now(), durable);
+            replica.handle(world.now(), Input::Durable(durable));
         }
         // Input: pass all available messages to the replica, or the time.
         match inbox.recv_timeout(replica.poll_timeout().since(world.now())) {
             Ok(first) => {
                 for frame in [first].into_iter().chain(inbox.try_iter()) {
                     if let Some(message) = world.receive(replica.keychain_mut(), &frame) {
-                        replica.handle_message(world.now(), message);
+                        replica.handle(world.now(), Input::Message(message));
                     }
                 }
             }
-            Err(RecvTimeoutError::Timeout) => replica.handle_timeout(world.now()),
+            Err(RecvTimeoutError::Timeout) => replica.handle(world.now(), Input::Timeout),
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
     }

@@ -14,7 +14,6 @@ use quorate_pbft::{
     crypto::SeedRng,
     runtime::{
         AddressBook, Client, ClientSetup, JournalSetup, ReplicaSetup, create_journal, generate_identities,
-        serve,
     },
 };
 use tokio::{net::TcpListener, sync::watch};
@@ -52,14 +51,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
             ReplicaSetup::new(genesis.clone(), id, identity, listener, peers.clone(), rng.next_seed());
         create_journal(&path, &genesis, id)?; // once, before the first start
         setup.journal = Some(JournalSetup::new(path));
-        replicas.push(serve(setup, Notebook)?);
+        replicas.push(setup.start(Notebook).await?);
     }
 
     // A client that submits an operation.
     let seed = rng.next_seed();
     let setup =
         ClientSetup::new(genesis, ClientId(0), client_identity, Incarnation::from_clock(), peers, seed);
-    let reply = Client::connect(setup)?.invoke(Bytes::from_static(b"hello")).await?;
+    let reply = Client::connect(setup)?.call(Bytes::from_static(b"hello")).await?;
     let agreed: Vec<_> = reply.agreed.iter().map(|id| id.0).collect();
     println!("{:?} in batch {}, say replicas {agreed:?}", reply.result, reply.sequence);
     assert_eq!(reply.result, "hello");

@@ -125,6 +125,7 @@ pub mod sim;
 
 #[cfg(feature = "sim")]
 #[deprecated(note = "it has no effect")]
+#[doc(hidden)]
 pub mod mutation;
 
 pub use backup::{Backup, BackupFailed, InvalidBackup};
@@ -137,8 +138,8 @@ pub use group::{
 #[cfg(feature = "sim")]
 pub use replica::Held;
 pub use replica::{
-    Action, Finished, Ignored, JournalPosition, Misbehaviour, Readiness, Record, RecoveryFailed, Replica,
-    Settings, Stall, Task,
+    Action, Finished, Ignored, Input, JournalPosition, Misbehaviour, Output, Readiness, Record,
+    RecoveryFailed, Replica, Settings, Stall, Start, Task,
 };
 pub use service::{Context, NotReadOnly, Service, SortedMap, State};
 pub use time::Instant;

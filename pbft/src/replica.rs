@@ -58,8 +58,10 @@ mod backlog;
 mod batch;
 mod checkpoint;
 mod clock;
+mod compat;
 mod copy;
 mod distance;
+mod driver;
 mod durable;
 mod excuses;
 mod execution;
@@ -81,6 +83,7 @@ mod reads;
 mod recovery;
 mod separate;
 mod settings;
+mod start;
 mod status;
 mod stored_batch;
 mod succession;
@@ -94,11 +97,13 @@ mod view_change;
 mod vouching;
 
 pub use action::{Action, Ignored};
+pub use driver::{Input, Output};
 #[cfg(feature = "sim")]
 pub use footprint::Held;
 pub use health::{Readiness, Stall};
 pub use recovery::RecoveryFailed;
 pub use settings::Settings;
+pub use start::Start;
 pub use task::{Finished, Task};
 
 use admission::Admission;
@@ -132,24 +137,19 @@ use vouching::Vouching;
 
 /// A replica of a group, as a state machine without I/O, clock, threads or randomness.
 ///
-/// * Ask: [`view`](Self::view), [`primary`](Self::primary), [`executed`](Self::executed),
-///   [`stable`](Self::stable), [`state`](Self::state), [`ignored`](Self::ignored) …
-/// * Feed: [`handle_message`](Self::handle_message) or [`handle_verified`](Self::handle_verified),
-///   [`handle_durable`](Self::handle_durable), [`handle_timeout`](Self::handle_timeout).
-/// * Take: [`poll_action`](Self::poll_action) until it returns `None`, then sleep until something
-///   comes in or [`poll_timeout`](Self::poll_timeout) is due.
+/// A driver creates it with [`open`](Self::open), passes each [`Input`] to [`handle`](Self::handle), and carries out
+/// each [`Output`] of [`poll`](Self::poll). The other methods report on the replica, or give access to its keys.
 ///
-/// A driver with threads for the service also calls [`hand_out_tasks`](Self::hand_out_tasks) once, takes
-/// [`poll_task`](Self::poll_task) and feeds [`handle_finished`](Self::handle_finished).
-///
-/// One rule on the order of calls: feed all available input, then poll until nothing is left. The primary
-/// creates its batches during polling, so requests that were fed together are ordered together.
+/// Pass all available input first, and then poll until nothing is left. The primary creates its batches during
+/// polling, so requests that arrived together are ordered together.
 ///
 /// ```text
 /// loop {
-///     while let Some(input) = inputs.try_next() { replica.handle_…(now, input) }
-///     while let Some(action) = replica.poll_action(now) { carry_out(action) }
-///     wait for an input, or until replica.poll_timeout(), then replica.handle_timeout(now)
+///     replica.handle(now, Input::Clock(unix_nanos))
+///     while let Some(input) = inputs.try_next() { replica.handle(now, input) }
+///     if replica.poll_timeout() <= now { replica.handle(now, Input::Timeout) }
+///     while let Some(output) = replica.poll(now) { carry_out(output) }
+///     wait for an input, or until replica.poll_timeout()
 /// }
 /// ```
 // `moments` says for each field what becomes of it in another view, configuration, state and process.
@@ -235,26 +235,6 @@ pub struct Replica<S> {
 }
 
 impl<S: Service> Replica<S> {
-    /// Creates a replica that has never run before.
-    ///
-    /// A replica that has run before with this key must restart with [`Replica::recover`]. Without its former
-    /// promises it could send messages that contradict them.
-    ///
-    /// # Panics
-    /// When the configuration is invalid or not a genesis, when it has no replica `me`, or when the keychain
-    /// belongs to another member.
-    #[must_use]
-    pub fn new(
-        configuration: Configuration,
-        me: ReplicaId,
-        keychain: Keychain,
-        service: S,
-        settings: Settings,
-    ) -> Self {
-        assert_eq!(configuration.number, 0, "whoever comes later joins");
-        Self::empty(configuration, me, keychain, service, settings)
-    }
-
     fn empty(
         configuration: Configuration,
         me: ReplicaId,
@@ -395,8 +375,8 @@ impl<S: Service> Replica<S> {
         &mut self.keychain
     }
 
-    /// Handles a message from the network. An invalid message is counted and ignored.
-    pub fn handle_message(&mut self, now: Instant, message: Unverified<Message>) {
+    /// Verifies and handles a message.
+    fn on_message(&mut self, now: Instant, message: Unverified<Message>) {
         self.begin_step(now);
         let sender = message.sender;
         match message.body {
@@ -407,7 +387,7 @@ impl<S: Service> Replica<S> {
             Message::Succession(succession) => self.on_succession(sender, &succession),
             Message::Reply(ref reply) if !self.is_learner() => self.on_answer_for_client(&message, reply),
             _ => match message.verify(&self.keychain) {
-                Ok(message) => return self.handle_verified(now, message),
+                Ok(message) => return self.on_verified(now, message),
                 Err(_) => {
                     self.put_aside(Ignored::Unproven);
                     self.tell_configuration(sender);
@@ -417,10 +397,8 @@ impl<S: Service> Replica<S> {
         self.conclude();
     }
 
-    /// Handles a message that was already checked with this replica's keys. Messages that fail the check or
-    /// have [`Form::Nothing`] must go to [`handle_message`](Self::handle_message), because replicas in
-    /// different configurations find each other through them.
-    pub fn handle_verified(&mut self, now: Instant, message: Verified<Message>) {
+    /// Handles a message that is authentic.
+    fn on_verified(&mut self, now: Instant, message: Verified<Message>) {
         self.begin_step(now);
         if self.succeeding.is_retired() {
             return;
@@ -500,15 +478,15 @@ impl<S: Service> Replica<S> {
         self.conclude();
     }
 
-    /// The driver calls this when every record up to `position` is durable.
-    pub fn handle_durable(&mut self, now: Instant, position: JournalPosition) {
+    /// Every record up to `position` is durable.
+    fn on_synced(&mut self, now: Instant, position: JournalPosition) {
         self.begin_step(now);
         self.on_durable(position);
         self.conclude();
     }
 
     /// Handles expired timers.
-    pub fn handle_timeout(&mut self, now: Instant) {
+    fn on_timeout(&mut self, now: Instant) {
         self.begin_step(now);
         if self.succeeding.is_retired() {
             return;
@@ -525,7 +503,7 @@ impl<S: Service> Replica<S> {
         self.conclude();
     }
 
-    /// The time at which to call [`handle_timeout`](Self::handle_timeout).
+    /// The time at which to pass [`Input::Timeout`].
     #[must_use]
     pub fn poll_timeout(&self) -> Instant {
         if self.succeeding.is_retired() {
@@ -538,7 +516,7 @@ impl<S: Service> Replica<S> {
     }
 
     /// The next action, if there is one.
-    pub fn poll_action(&mut self, now: Instant) -> Option<Action> {
+    fn next_action(&mut self, now: Instant) -> Option<Action> {
         self.send_read_answers();
         self.send_vouches();
         if self.actions.is_empty() && !self.is_halted() {

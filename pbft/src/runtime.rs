@@ -1,6 +1,6 @@
 //! A complete driver on tokio: connections, a journal thread, and a handle for clients.
 //!
-//! [`serve`] runs one replica of a group until it is stopped, and [`Client`] invokes operations on a group.
+//! [`ReplicaSetup::start`] runs one replica of a group until it is stopped, and [`Client::call`] invokes operations on a group.
 //! Both read addresses from an [`AddressBook`] in a watch channel. The addresses may change at any time, and
 //! need not be trustworthy.
 //!
@@ -8,7 +8,7 @@
 //! machine take turns there without locks, and a slow service does not block other tasks. The state machine
 //! handles all messages of one read together, and all its messages for a peer leave with one system call. A
 //! second thread writes the journal, with one sync for everything that arrived during the previous one. Slow
-//! operations and reads run on further threads ([`start_parallel`]). The clients of a [`Link`] share one thread and one connection to each replica.
+//! operations and reads run on further threads. The clients of a [`Link`] share one thread and one connection to each replica.
 //!
 //! The default time limits hold from loopback to a round trip of 300 ms.
 //!
@@ -19,7 +19,9 @@
 //! ```
 
 mod accept;
+mod call;
 mod client;
+mod compat;
 mod connection;
 mod dial;
 mod disk;
@@ -35,15 +37,16 @@ use std::{collections::BTreeMap, pin::Pin, time::Duration};
 
 use tokio::time::{Sleep, sleep};
 
+#[expect(deprecated, reason = "they stay at their released paths")]
+pub use self::compat::{serve, start, start_parallel};
 #[cfg(feature = "sim")]
 pub use self::serve::Twist;
 pub use self::{
+    call::{Call, Response},
     client::{Client, ClientFailed, ClientSetup, ClientStatus, Link, LinkSetup, Reply, Suspicion},
     identities::generate_identities,
     secure::{Broken, Protection, Secure, Session},
-    serve::{
-        ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed, serve, start, start_parallel,
-    },
+    serve::{Exclusive, ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed},
 };
 pub use crate::journal::{JournalFailed, JournalSetup, SyncPolicy, cached_state, create_journal};
 use crate::{

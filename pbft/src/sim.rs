@@ -26,7 +26,7 @@ use crate::evidence::Evidence;
 use crate::group::{ClientId, Incarnation, ReplicaId, Timestamp};
 use crate::membership::Chain;
 use crate::message::{Message, Proof, Request, Unverified, wire};
-use crate::replica::{Action, JournalPosition, Record, Replica, Task};
+use crate::replica::{Action, Input, JournalPosition, Output, Record, Replica, Task};
 use crate::service::{Service, State};
 use crate::time::Instant;
 
@@ -456,7 +456,7 @@ impl<S: Service + Clone> Cluster<S> {
                 {
                     node.wake = None;
                     if awake.poll_timeout() <= now {
-                        awake.handle_timeout(now);
+                        awake.handle(now, Input::Timeout);
                     }
                     self.drive(index);
                 }
@@ -512,8 +512,11 @@ impl<S: Service + Clone> Cluster<S> {
         node.disk.sync(position);
         if let Some(replica) = &mut node.replica {
             let now = node.clock.read(self.now);
-            replica.handle_durable(now, position);
-            node.disk.work(&mut self.random).into_iter().for_each(|copy| replica.handle_stored(now, copy));
+            replica.handle(now, Input::Durable(position));
+            node.disk
+                .work(&mut self.random)
+                .into_iter()
+                .for_each(|copy| replica.handle(now, Input::Stored(copy)));
         }
         self.drive(index);
     }
@@ -527,34 +530,33 @@ impl<S: Service + Clone> Cluster<S> {
         if is_honest {
             self.times.shows(self.now, unix);
         }
-        self.nodes[node].replica.iter_mut().for_each(|replica| replica.handle_clock(now, unix));
-        while let Some(action) =
-            self.nodes[node].replica.as_mut().and_then(|replica| replica.poll_action(now))
-        {
-            match action {
-                Action::Send { to, message } => {
+        self.nodes[node].replica.iter_mut().for_each(|replica| replica.handle(now, Input::Clock(unix)));
+        while let Some(output) = self.nodes[node].replica.as_mut().and_then(|replica| replica.poll(now)) {
+            match output {
+                Output::Pages(action) => self.nodes[node].disk.enqueue(action),
+                Output::Task(task) => self.start_task(node, task),
+                Output::Action(Action::Send { to, message }) => {
                     self.check_promise(id, &message);
                     self.say(node, to, message);
                 }
-                Action::Broadcast { message } => {
+                Output::Action(Action::Broadcast { message }) => {
                     self.check_promise(id, &message);
                     for to in self.replica_ids().filter(|to| *to != id) {
                         self.say(node, Principal::Replica(to), message.clone());
                     }
                 }
-                Action::Append { position, record } => {
+                Output::Action(Action::Append { position, record }) => {
                     self.check_committed(id, &record);
                     if let (Record::PrePrepared(accepted), true) = (&record, is_honest) {
                         self.times.accepts(self.now, accepted);
                     }
                     self.nodes[node].disk.append(position, record);
                 }
-                Action::Truncate { before } => self.nodes[node].disk.truncate(before),
-                Action::Evidence(evidence) => self.accused(id, evidence),
+                Output::Action(Action::Truncate { before }) => self.nodes[node].disk.truncate(before),
+                Output::Action(Action::Evidence(evidence)) => self.accused(id, evidence),
             }
         }
         self.follow(node);
-        self.start_tasks(node);
         self.begin_sync(node);
         let seen: Vec<_> = self.nodes[node].seen.borrow_mut().drain(..).collect();
         if self.is_correct(id) {
@@ -620,9 +622,6 @@ impl<S: Service + Clone> Cluster<S> {
     /// meanwhile.
     fn begin_sync(&mut self, index: usize) {
         let node = &mut self.nodes[index];
-        while let Some(action) = node.replica.as_mut().and_then(Replica::poll_page_action) {
-            node.disk.enqueue(action);
-        }
         let (least, most) = node.disk.sync_time;
         if node.syncing || node.disk.is_idle() || node.replica.is_none() {
             return;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Group, Incarnation, Instant,
-    JournalPosition, Limits, Options, Record, Replica, ReplicaId, Sequence, Settings, Timestamp, View,
+    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Group, Incarnation, Input,
+    Instant, JournalPosition, Limits, Options, Output, Record, Replica, ReplicaId, Sequence, Settings, Start,
+    Timestamp, View,
     crypto::{Digest, Domain, Identity, Keychain, Kind, Principal, SeedRng, Signature},
     membership::{Chain, Reconfigure, ReconfigureRefused, Succession},
     message::{
@@ -16,6 +17,7 @@ use quorate_pbft::{
     sim::{Cluster, Ledger, Setup},
 };
 
+use crate::fixtures::new_replica;
 use crate::{
     fixtures::{CLIENT, keys, made, operation, replica, request, signed},
     view_change::{certificate, new_view, plain, view_change},
@@ -65,7 +67,7 @@ struct Alone {
 impl Alone {
     fn new(configuration: Configuration, me: u32, settings: Settings) -> Self {
         let keys = keys(&configuration, replica(me));
-        let replica = Replica::new(configuration, ReplicaId(me), keys, Ledger, settings);
+        let replica = new_replica(configuration, ReplicaId(me), keys, Ledger, settings);
         let (sent, answered, written, proposed) = Default::default();
         Self { replica, now: Instant(1), sent, answered, written, view: View(0), proposed }
     }
@@ -75,7 +77,7 @@ impl Alone {
     }
 
     fn poll(&mut self) {
-        while let Some(action) = self.replica.poll_action(self.now) {
+        while let Some(Output::Action(action)) = self.replica.poll(self.now) {
             match action {
                 Action::Send { to: Principal::Client(client), .. } => self.answered.push(client),
                 Action::Send { message, .. } | Action::Broadcast { message } => self.sent.push(message.body),
@@ -86,7 +88,7 @@ impl Alone {
     }
 
     fn receive(&mut self, message: Unverified<Message>) {
-        self.replica.handle_message(self.now, message);
+        self.replica.handle(self.now, Input::Message(message));
         self.poll();
     }
 
@@ -102,14 +104,14 @@ impl Alone {
     /// Makes all records durable.
     fn sync(&mut self) {
         while let Some(position) = self.written.take() {
-            self.replica.handle_durable(self.now, position);
+            self.replica.handle(self.now, Input::Durable(position));
             self.poll();
         }
     }
 
     fn pass(&mut self, time: Duration) {
         self.now = self.now + time;
-        self.replica.handle_timeout(self.now);
+        self.replica.handle(self.now, Input::Timeout);
         self.poll();
     }
 
@@ -321,7 +323,7 @@ fn batched(requests: &[(u32, u64)]) -> Vec<(u32, u64)> {
     let mut primary = Alone::new(group(2), 0, without_journal());
     for (client, timestamp) in requests {
         let request = signed(primary.replica.configuration(), nth(*client, *timestamp));
-        primary.replica.handle_message(primary.now, request);
+        primary.replica.handle(primary.now, Input::Message(request));
     }
     primary.poll();
     let batch = primary.sent.iter().find_map(|sent| match sent {
@@ -615,7 +617,8 @@ fn a_restarted_backup_waits_for_a_proposed_request_whose_place_another_batch_get
     let journal =
         [(JournalPosition(1), Record::PrePrepared(PrePrepare { view: View(0), sequence, batch: lost }))];
     let (keys, chain) = (keys(&configuration, replica(ME)), Chain::new(configuration));
-    let restarted = Replica::recover(&chain, ReplicaId(ME), keys, Ledger, without_journal(), journal);
+    let restarted =
+        Replica::open(Start::new(chain, ReplicaId(ME), keys, journal).settings(without_journal()), Ledger);
     backup.replica = restarted.expect("it wrote that");
     backup.ask(nth(0, 1));
     [0, 1].into_iter().for_each(|from| backup.hear(from, Message::Committed(Committed { sequence, digest })));

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_pbft::{
-    ClientId, Context, Ignored, Instant, Options, Replica, ReplicaId, Sequence, Service, State, Timestamp,
+    ClientId, Context, Ignored, Input, Instant, Options, ReplicaId, Sequence, Service, State, Timestamp,
     View,
     message::{Message, PrePrepare, Prepare, Unverified, wire},
     sim::{Adversary, Cluster, Setup},
 };
 
-use crate::fixtures::{CLIENT, made, operation, replica, request};
+use crate::fixtures::{CLIENT, into_action, made, operation, replica, request};
 use crate::net::Net;
 
 /// Answers with the time that it sees.
@@ -183,14 +183,14 @@ fn old_statuses_that_a_backup_passes_on_do_not_hold_the_time_back() {
     for victims in [0..1, 0..3] {
         let mut net = net();
         let status = |id: usize| {
-            net.replicas[id].handle_timeout(net.now);
+            net.replicas[id].handle(net.now, Input::Timeout);
             let sent =
-                std::iter::from_fn(|| net.replicas[id].poll_action(net.now)).find_map(
-                    |action| match action {
+                std::iter::from_fn(|| net.replicas[id].poll(net.now).map(into_action)).find_map(|action| {
+                    match action {
                         quorate_pbft::Action::Broadcast { message } => Some(message),
                         _ => None,
-                    },
-                );
+                    }
+                });
             sent.expect("a replica begins with a STATUS")
         };
         let old = [0, 1, 2].map(status);
@@ -199,7 +199,7 @@ fn old_statuses_that_a_backup_passes_on_do_not_hold_the_time_back() {
             for (victim, message) in
                 victims.clone().flat_map(|victim| old.iter().map(move |one| (victim, one)))
             {
-                net.replicas[victim].handle_message(net.now, message.clone());
+                net.replicas[victim].handle(net.now, Input::Message(message.clone()));
             }
             let ahead = ahead(&mut net);
             assert!(
@@ -249,8 +249,9 @@ fn an_old_batch_is_accepted_once_f_plus_1_replicas_have_done_so() {
     );
     let (view, sequence, digest) = (View(0), Sequence(1), batch.digest(&configuration.scope()));
     let mut accepts = |from, message| {
-        net.replicas[1].handle_message(net.now, made(&configuration, replica(from), replica(1), message));
-        net.replicas[1].poll_action(net.now).is_some()
+        net.replicas[1]
+            .handle(net.now, Input::Message(made(&configuration, replica(from), replica(1), message)));
+        net.replicas[1].poll(net.now).is_some()
     };
     assert!(!accepts(0, Message::PrePrepare(PrePrepare { view, sequence, batch })));
     assert!(accepts(2, Message::Prepare(Prepare { view, sequence, digest })));
@@ -262,7 +263,7 @@ fn a_primary_that_has_not_heard_of_a_jump_yet_is_accepted() {
     net.run_for(Duration::from_secs(2));
     net.filter(|_, to, message| to != 0 || !matches!(message, Message::Status(_)));
     let tomorrow = (BEGINNING + net.now.0).saturating_add_signed(DAY);
-    net.replicas.iter_mut().for_each(|replica| replica.handle_clock(net.now, tomorrow));
+    net.replicas.iter_mut().for_each(|replica| replica.handle(net.now, Input::Clock(tomorrow)));
     net.run_for(Duration::from_millis(1500));
     assert!(ahead(&mut net) < SECOND);
     assert!(net.replicas.iter().all(|replica| replica.view() == View(0)));
@@ -274,12 +275,12 @@ fn only_operations_move_the_time_and_replicas_show_for_how_long_it_stands() {
         let mut net = net();
         for jump in [DAY, 0] {
             let unix = (BEGINNING + net.now.0).saturating_add_signed(jump);
-            net.replicas.iter_mut().for_each(|replica| replica.handle_clock(net.now, unix));
+            net.replicas.iter_mut().for_each(|replica| replica.handle(net.now, Input::Clock(unix)));
             net.run_for(Duration::from_secs(2));
             if jump > 0 && operates {
                 ahead(&mut net);
             } else if jump > 0 {
-                net.replicas.iter_mut().for_each(Replica::hurry_checkpoint);
+                net.replicas.iter_mut().for_each(|replica| replica.handle(net.now, Input::HurryCheckpoint));
                 assert!(net.run_until(Duration::from_secs(1), |net| net.replicas[0].stable() > Sequence(0)));
             }
         }
@@ -292,7 +293,7 @@ fn only_operations_move_the_time_and_replicas_show_for_how_long_it_stands() {
 fn a_primary_whose_times_are_only_just_accepted_is_replaced() {
     let mut net = net();
     net.filter(|_, to, message| to != 0 || !matches!(message, Message::Status(_)));
-    net.replicas[0].handle_clock(net.now, BEGINNING - 7 * SECOND.unsigned_abs());
+    net.replicas[0].handle(net.now, Input::Clock(BEGINNING - 7 * SECOND.unsigned_abs()));
     assert!(ahead(&mut net) < -6 * SECOND);
     for _ in 0..30 {
         net.run_for(Duration::from_secs(1));

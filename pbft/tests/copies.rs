@@ -6,8 +6,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Context, JournalPosition, Record, Replica, Sequence, Service, Settings, State, journal::encode_record,
-    sim::Setup,
+    Context, Input, JournalPosition, Record, Replica, Sequence, Service, Settings, State,
+    journal::encode_record, sim::Setup,
 };
 
 use crate::net::{Journal, Net, SECOND};
@@ -65,7 +65,7 @@ fn the_state_is_copied_in_parts_and_a_restart_always_succeeds() {
     }
     let me = 2;
     assert_eq!(pages_of(&net.journals[me]), 0, "nobody asked for a copy");
-    net.replicas[me].copy_state();
+    net.replicas[me].handle(net.now, Input::CopyState);
     let mut pieces = 0;
     // Continues until the records before the copy have been deleted.
     while net.journals[me].contains_key(&JournalPosition(1)) {

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Ignored, Incarnation, Instant,
-    Limits, Options, Readiness, Replica, ReplicaId, Sequence, Settings, Timestamp, View,
+    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Ignored, Incarnation, Input,
+    Instant, Limits, Options, Readiness, Replica, ReplicaId, Sequence, Settings, Start, Timestamp, View,
     crypto::{Digest, Domain, Identity, Keychain, Kind, Principal, SeedRng},
     membership::{Chain, Succession},
     message::{
@@ -19,7 +19,7 @@ use quorate_pbft::{
     sim::{Cluster, Ledger, Setup},
 };
 
-use crate::fixtures::{CLIENT, actions, keys, made, replica, reply, request};
+use crate::fixtures::{CLIENT, actions, keys, made, new_replica, replica, reply, request};
 use crate::net::{Net, SECOND};
 use crate::view_change::{new_view, plain, view_change};
 
@@ -57,7 +57,7 @@ fn bare(sender: Principal, body: Message) -> Unverified<Message> {
 fn member() -> Replica<Ledger> {
     let genesis = setup().configuration;
     let keys = keys(&genesis, replica(2));
-    Replica::new(genesis, ReplicaId(2), keys, Ledger, Settings::default())
+    new_replica(genesis, ReplicaId(2), keys, Ledger, Settings::default())
 }
 
 /// Four replicas of the first configuration order the replacement of replica 3. `pass` decides which messages are
@@ -69,7 +69,7 @@ fn ordered(journal: bool, pass: impl FnMut(u32, u32, &Message) -> bool + 'static
     net.filter(pass);
     let order = request(Timestamp::FIRST, genuine().0.reconfigure.to_bytes());
     let order = Message::Request(Request { reconfigure: true, ..order });
-    net.replicas[0].handle_message(net.now, made(&net.configuration, CLIENT, CLIENT, order));
+    net.replicas[0].handle(net.now, Input::Message(made(&net.configuration, CLIENT, CLIENT, order)));
     net.run_for(Duration::from_millis(20)); // no replica asks for missing messages yet
     net
 }
@@ -85,7 +85,8 @@ fn ordered_without_2() -> Net<Ledger> {
 /// Returns the number of replies to a read in the given configuration.
 fn read(net: &mut Net<Ledger>, id: usize, configuration: &Configuration) -> usize {
     let read = Request { read_only: true, ..request(Timestamp(9), Bytes::from_static(b"all?")) };
-    net.replicas[id].handle_message(net.now, made(configuration, CLIENT, CLIENT, Message::Request(read)));
+    net.replicas[id]
+        .handle(net.now, Input::Message(made(configuration, CLIENT, CLIENT, Message::Request(read))));
     let is_reply = |action: &Action| match action {
         Action::Send { message, .. } => matches!(message.body, Message::Reply(_)),
         _ => false,
@@ -114,7 +115,7 @@ fn is_transfer(message: &Message) -> bool {
 fn propose_too_much(net: &mut Net<Ledger>) -> Vec<Action> {
     let batch = wire::batch(net.now.0, false, Vec::new().into());
     let body = Message::PrePrepare(PrePrepare { view: View(0), sequence: BOUNDARY.next(), batch });
-    net.replicas[2].handle_message(net.now, made(&net.configuration, replica(0), replica(2), body));
+    net.replicas[2].handle(net.now, Input::Message(made(&net.configuration, replica(0), replica(2), body)));
     actions(&mut net.replicas[2])
 }
 
@@ -143,7 +144,7 @@ fn a_view_of_the_previous_configuration_is_not_entered() {
     let votes = votes.iter().map(|(from, checkpoint)| (*from, checkpoint.vote.clone())).collect();
     let stable = Certificate { sequence: BOUNDARY, state, votes };
     let view_changes = vec![plain(0, 1), view_change(1, 1, |body| body.stable = Some(stable)), plain(3, 1)];
-    net.replicas[2].handle_message(net.now, new_view(1, 1, view_changes));
+    net.replicas[2].handle(net.now, Input::Message(new_view(1, 1, view_changes)));
     assert_eq!(number(&net, 2), 1, "the proof is good");
     assert_eq!((net.replicas[2].view(), net.replicas[2].is_changing()), (View(0), false));
 }
@@ -184,10 +185,14 @@ fn no_read_is_answered_without_the_initial_state() {
     let (succession, next) = genuine();
     let mut net = ordered(false, |_, _, _| false);
     let settings = Settings { journal: false, ..Settings::default() };
-    net.replicas[3] = Replica::join(&chain(), ReplicaId(3), keys(&next, replica(3)), Ledger, settings);
+    net.replicas[3] = Replica::open(
+        Start::new(chain(), ReplicaId(3), keys(&next, replica(3)), []).settings(settings),
+        Ledger,
+    )
+    .unwrap();
     assert_eq!(read(&mut net, 3, &next), 0);
     // The same applies to a replica that received the proof.
-    net.replicas[2].handle_message(net.now, bare(replica(0), Message::Succession(succession)));
+    net.replicas[2].handle(net.now, Input::Message(bare(replica(0), Message::Succession(succession))));
     assert_eq!(number(&net, 2), 1);
     for _ in 0..20 {
         // No replica serves the state, so there are times without a pending request.
@@ -239,7 +244,7 @@ fn promises_of_the_previous_configuration_are_not_sent_in_the_next_one() {
         for from in [0, 1].map(replica) {
             let (prepared, pre_prepared, marks) = Default::default();
             let body = ViewChange { view: View(1), stable: None, prepared, pre_prepared, marks };
-            member.handle_message(now, made(configuration, from, from, Message::ViewChange(body)));
+            member.handle(now, Input::Message(made(configuration, from, from, Message::ViewChange(body))));
         }
         assert!(member.is_changing());
         let position = |action| match action {
@@ -249,7 +254,7 @@ fn promises_of_the_previous_configuration_are_not_sent_in_the_next_one() {
         actions(member).into_iter().filter_map(position).last().expect("it is recorded")
     };
     let promised = leave(&mut member, &setup().configuration);
-    member.handle_message(now, bare(replica(0), Message::Succession(succession)));
+    member.handle(now, Input::Message(bare(replica(0), Message::Succession(succession))));
     assert_eq!((member.configuration().number, member.view()), (1, View(0)));
     let last = leave(&mut member, &next);
     let leaves = |action: &Action| match action {
@@ -257,7 +262,7 @@ fn promises_of_the_previous_configuration_are_not_sent_in_the_next_one() {
         _ => false,
     };
     for (position, count) in [(promised, 0), (last, 1)] {
-        member.handle_durable(now, position);
+        member.handle(now, Input::Durable(position));
         assert_eq!(actions(&mut member).iter().filter(|action| leaves(action)).count(), count);
     }
 }
@@ -324,7 +329,7 @@ fn messages_verified_in_the_previous_configuration_are_invalid() {
     net.filter(|_, _, _| true);
     assert!(net.run_until(SECOND, |net| number(net, 2) == 1));
     actions(&mut net.replicas[2]);
-    net.replicas[2].handle_verified(net.now, checked);
+    net.replicas[2].handle(net.now, Input::Verified(checked));
     assert_eq!(actions(&mut net.replicas[2]), [], "nothing is made of it");
 }
 
@@ -339,7 +344,7 @@ fn the_number_of_checked_successions_per_replica_is_limited() {
         let mut member = member();
         let mut show = |now, from, succession: &Succession| {
             let message = bare(replica(from), Message::Succession(succession.clone()));
-            member.handle_message(now, message);
+            member.handle(now, Input::Message(message));
         };
         (0..100).for_each(|_| show(now, 1, &forged));
         show(last, by, &genuine);
@@ -357,11 +362,11 @@ fn the_successor_of_a_faulty_member_is_accused_of_its_own_faults() {
     let lie = |member: &mut Replica<Ledger>, configuration: &Configuration, sequence| {
         for byte in [1, 2] {
             let vote = Message::Prepare(Prepare { view: View(0), sequence, digest: Digest([byte; 32]) });
-            member.handle_message(now, made(configuration, replica(3), replica(2), vote));
+            member.handle(now, Input::Message(made(configuration, replica(3), replica(2), vote)));
         }
     };
     lie(&mut member, &setup().configuration, Sequence(1));
-    member.handle_message(now, bare(replica(0), Message::Succession(succession)));
+    member.handle(now, Input::Message(bare(replica(0), Message::Succession(succession))));
     lie(&mut member, &next, BOUNDARY.next());
     let accusations = actions(&mut member).into_iter().filter_map(|action| match action {
         Action::Evidence(evidence) => Some((evidence.configuration(), evidence.culprit(), evidence.kind())),
@@ -375,7 +380,7 @@ fn the_successor_of_a_faulty_member_is_accused_of_its_own_faults() {
 #[should_panic(expected = "gives the place")]
 fn whoever_was_a_member_before_does_not_join() {
     let keychain = keys(&genuine().1, replica(2));
-    drop(Replica::join(&chain(), ReplicaId(2), keychain, Ledger, Settings::default()));
+    drop(Replica::open(Start::new(chain(), ReplicaId(2), keychain, []), Ledger));
 }
 
 fn client(configuration: &Configuration) -> Client {
@@ -531,7 +536,7 @@ fn a_driver_can_ask_for_a_copy_of_the_state_at_any_time() {
         });
         let end = net.now + 5 * SECOND;
         while net.now < end && (number(&net, 2) == 0 || net.replicas[2].is_joining()) {
-            net.replicas[2].copy_state_now();
+            net.replicas[2].handle(net.now, Input::CopyStateNow);
             net.run_for(crate::net::DELAY);
         }
         net.run_for(SECOND);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_pbft::{
-    ClientId, Options, Replica, ReplicaId, Sequence, View,
+    ClientId, Input, Options, ReplicaId, Sequence, View,
     message::Message,
     sim::{Cluster, Ledger, Setup, Weather},
 };
@@ -90,7 +90,7 @@ fn a_checkpoint_that_is_brought_forward_holds_up_nobody() {
         let mut parts = [4, 2, 3, 4, 3, 2, 2].into_iter().cycle();
         net.fate = Box::new(move |_, _, _| Some(delay * parts.next()? / 4));
         net.ask(b"12345678", 2 * SECOND).expect("the group answers");
-        net.replicas.iter_mut().for_each(Replica::hurry_checkpoint);
+        net.replicas.iter_mut().for_each(|replica| replica.handle(net.now, Input::HurryCheckpoint));
         net.ask(b"12345678", 9 * delay).expect("a request waits only for the batches before it");
         assert!(net.run_until(30 * SECOND, |net| net.replicas[0].stable() > Sequence(0)));
         assert!(net.replicas.iter().all(|replica| replica.view() == View(0)), "{delay:?}");

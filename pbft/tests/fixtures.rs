@@ -5,9 +5,10 @@ use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, ClientId, Configuration, Incarnation, Instant, Options, Replica, ReplicaId, Sequence, Service,
-    Timestamp, View,
+    Action, ClientId, Configuration, Incarnation, Instant, Options, Output, Replica, ReplicaId, Sequence,
+    Service, Settings, Start, Timestamp, View,
     crypto::{Domain, Keychain, Kind, Principal},
+    membership::Chain,
     message::{Answer, Content, Ending, Message, Proof, Reply, Request, Unverified, wire},
     sim::{Cluster, Ledger, Setup},
 };
@@ -60,9 +61,27 @@ pub(crate) fn reply(timestamp: Timestamp, sequence: Sequence, ending: Ending, re
     Message::Reply(Reply { view: View(0), client, incarnation, answers })
 }
 
+/// A member of a genesis that has never run.
+pub(crate) fn new_replica<S: Service>(
+    genesis: Configuration,
+    me: ReplicaId,
+    keychain: Keychain,
+    service: S,
+    settings: Settings,
+) -> Replica<S> {
+    Replica::open(Start::new(Chain::new(genesis), me, keychain, []).settings(settings), service)
+        .expect("there is nothing to replay")
+}
+
+/// An output of a replica without tasks and without a page store.
+pub(crate) fn into_action(output: Output) -> Action {
+    let Output::Action(action) = output else { panic!("nobody has enabled {output:?}") };
+    action
+}
+
 /// The actions of a replica that was not polled yet.
 pub(crate) fn actions(replica: &mut Replica<impl Service>) -> Vec<Action> {
-    std::iter::from_fn(|| replica.poll_action(Instant(1))).collect()
+    std::iter::from_fn(|| replica.poll(Instant(1)).map(into_action)).collect()
 }
 
 /// A request with a signature, which all replicas can verify.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_pbft::{
-    ReplicaId, Sequence, Settings, Timestamp, View,
+    Input, ReplicaId, Sequence, Settings, Timestamp, View,
     message::{Message, Request},
     sim::{Ledger, Random, Setup},
 };
@@ -28,7 +28,7 @@ fn net() -> Net<Ledger> {
 fn ask(net: &mut Net<Ledger>, first: u64) {
     let request = Request { floor: Timestamp::FIRST, ..request(Timestamp(first), operation(first)) };
     let message = signed(&net.configuration, request);
-    net.replicas.iter_mut().for_each(|replica| replica.handle_message(net.now, message.clone()));
+    net.replicas.iter_mut().for_each(|replica| replica.handle(net.now, Input::Message(message.clone())));
 }
 
 /// Returns whether all replicas except one execute all requested operations.
@@ -106,7 +106,7 @@ fn the_group_continues_after_a_view_that_started_in_two_ways() {
     for (to, left_out) in [(0, 3), (2, 0), (3, 0)] {
         let said = said.borrow();
         let told = said.iter().filter(|(from, _)| **from != left_out).map(|(_, one)| one.clone());
-        net.replicas[to].handle_message(net.now, new_view(1, 1, told.collect()));
+        net.replicas[to].handle(net.now, Input::Message(new_view(1, 1, told.collect())));
         assert!(!net.replicas[to].is_changing());
     }
     assert!(goes_on_without(&mut net, 1, 1));

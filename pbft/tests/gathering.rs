@@ -7,9 +7,9 @@ use bytes::Bytes;
 use quorate_pbft::crypto::Principal;
 use quorate_pbft::message::{Ending, Message};
 use quorate_pbft::sim::{Adversary, Ledger, Sent, Setup, Weather};
-use quorate_pbft::{Action, ClientId, ReplicaId, Sequence, Timestamp};
+use quorate_pbft::{Action, ClientId, Input, ReplicaId, Sequence, Timestamp};
 
-use crate::fixtures::{Busy, CLIENT, made, replica, reply, seeds};
+use crate::fixtures::{Busy, CLIENT, into_action, made, replica, reply, seeds};
 use crate::net::Net;
 
 const MOMENT: Duration = Duration::from_millis(200);
@@ -69,10 +69,10 @@ fn repeated_and_long_answers_are_wasted_and_none_is_passed_on_without_the_primar
         [(1, 1, 8, 0), (2, 1, 8, 0), (3, 1, 8, 0), (1, 1, 9, 1), (0, 1, 8, 2), (1, 2, 2000, 3)]
     {
         let answer = reply(Timestamp::FIRST, Sequence(sequence), Ending::Done, Bytes::from(vec![0; length]));
-        primary.handle_message(net.now, made(&net.configuration, replica(from), CLIENT, answer));
+        primary.handle(net.now, Input::Message(made(&net.configuration, replica(from), CLIENT, answer)));
         assert_eq!(primary.wasted(), wasted);
     }
-    let mut actions = std::iter::from_fn(|| primary.poll_action(net.now));
+    let mut actions = std::iter::from_fn(|| primary.poll(net.now).map(into_action));
     assert!(!actions.any(|action| matches!(action, Action::Send { to: CLIENT, .. })));
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, ClientId, Context, Incarnation, Instant, JournalPosition, NotReadOnly, Options, Record,
-    RecoveryFailed, Replica, ReplicaId, Sequence, Service, Settings, State, Timestamp, View,
+    Action, ClientId, Context, Incarnation, Input, Instant, JournalPosition, NotReadOnly, Options, Record,
+    RecoveryFailed, Replica, ReplicaId, Sequence, Service, Settings, Start, State, Timestamp, View,
     crypto::{Digest, Domain, Kind},
     membership::Chain,
     message::{
@@ -16,7 +16,7 @@ use quorate_pbft::{
     sim::{Cluster, Ledger, Sent, Setup},
 };
 
-use crate::fixtures::{self, CLIENT, actions, keys, made, replica};
+use crate::fixtures::{self, CLIENT, actions, keys, made, new_replica, replica};
 
 fn request(operations: Vec<Bytes>, read_only: bool) -> Request {
     Request { operations, read_only, ..fixtures::request(Timestamp::FIRST, Bytes::new()) }
@@ -87,12 +87,12 @@ fn keeps_the_buffer_of(message: &Unverified<Message>) -> bool {
     let configuration = Setup::new(1, 1).configuration;
     let settings = Settings { journal: false, ..Settings::default() };
     let keychain = keys(&configuration, replica(1));
-    let mut backup = Replica::new(configuration, ReplicaId(1), keychain, Ledger, settings);
+    let mut backup = new_replica(configuration, ReplicaId(1), keychain, Ledger, settings);
     let mut read = wire::encode(message).to_vec();
     let length = read.len();
     read.resize(1 << 16, 0);
     let read = Bytes::from(read);
-    backup.handle_message(Instant(0), wire::decode(read.slice(..length)).expect("it is a message"));
+    backup.handle(Instant(0), Input::Message(wire::decode(read.slice(..length)).expect("it is a message")));
     actions(&mut backup);
     assert_eq!(backup.ignored().collect::<Vec<_>>(), [], "it was taken in");
     !read.is_unique()
@@ -185,10 +185,11 @@ fn read_after(records: Vec<Record>) -> bool {
     let settings = Settings { journal: true, ..Settings::default() };
     let records = (1..).map(JournalPosition).zip(records);
     let chain = Chain::new(configuration.clone());
-    let mut back = Replica::recover(&chain, ReplicaId(1), keychain, Ledger, settings, records)
-        .expect("they follow one another");
+    let mut back =
+        Replica::open(Start::new(chain, ReplicaId(1), keychain, records).settings(settings), Ledger)
+            .expect("they follow one another");
     let body = Message::Request(request(vec![Bytes::from("12345678all?")], true));
-    back.handle_message(Instant(0), made(&configuration, CLIENT, CLIENT, body));
+    back.handle(Instant(0), Input::Message(made(&configuration, CLIENT, CLIENT, body)));
     let replied = |action: &Action| matches!(action, Action::Send { message, .. } if matches!(message.body, Message::Reply(_)));
     actions(&mut back).iter().any(replied)
 }
@@ -217,8 +218,10 @@ fn a_journal_without_its_beginning_is_rejected() {
     let accepted = Record::PrePrepared(PrePrepare { view: View(0), sequence: Sequence(9), batch });
     let records = [(JournalPosition(40), accepted)];
     let settings = Settings::default();
-    let refused =
-        Replica::recover(&Chain::new(configuration), ReplicaId(1), keychain, Ledger, settings, records);
+    let refused = Replica::open(
+        Start::new(Chain::new(configuration), ReplicaId(1), keychain, records).settings(settings),
+        Ledger,
+    );
     let expected = RecoveryFailed::Gap { position: JournalPosition(40), previous: JournalPosition(0) };
     assert_eq!(refused.err(), Some(expected));
 }
@@ -266,9 +269,9 @@ fn the_reply_to_several_reads_has_a_limited_size() {
     configuration.limits.reply_bytes_max = 1024;
     let keychain = keys(&configuration, replica(1));
     let mut replica =
-        Replica::new(configuration.clone(), ReplicaId(1), keychain, Verbose, Settings::default());
+        new_replica(configuration.clone(), ReplicaId(1), keychain, Verbose, Settings::default());
     let body = Message::Request(request(vec![Bytes::new(); 100], true));
-    replica.handle_message(Instant(0), made(&configuration, CLIENT, CLIENT, body));
+    replica.handle(Instant(0), Input::Message(made(&configuration, CLIENT, CLIENT, body)));
     let answers = |action: Action| match action {
         Action::Send { message: Unverified { body: Message::Reply(reply), .. }, .. } => reply.answers.len(),
         _ => 0,
@@ -282,10 +285,10 @@ fn requests_for_which_there_is_no_room_are_useless() {
     let configuration = Setup::new(1, 1).configuration;
     let keychain = keys(&configuration, replica(1));
     let settings = Settings { queue_requests_max: 4, ..Settings::default() };
-    let mut replica = Replica::new(configuration.clone(), ReplicaId(1), keychain, Verbose, settings);
+    let mut replica = new_replica(configuration.clone(), ReplicaId(1), keychain, Verbose, settings);
     for first in (1..=10).map(Timestamp) {
         let body = Message::Request(Request { first, floor: first, ..request(vec![Bytes::new()], false) });
-        replica.handle_message(Instant(0), made(&configuration, CLIENT, CLIENT, body));
+        replica.handle(Instant(0), Input::Message(made(&configuration, CLIENT, CLIENT, body)));
     }
     assert_eq!(replica.wasted(), 6);
 }
@@ -295,12 +298,12 @@ fn requests_for_which_there_is_no_room_are_useless() {
 fn a_batch_is_learned_from_two_replicas_and_recorded_first() {
     let configuration = Setup::new(1, 1).configuration;
     let keychain = keys(&configuration, replica(1));
-    let mut member = Replica::new(configuration.clone(), ReplicaId(1), keychain, Ledger, Settings::default());
+    let mut member = new_replica(configuration.clone(), ReplicaId(1), keychain, Ledger, Settings::default());
     let (sequence, batch) = (Sequence(1), wire::batch(1, false, [].into()));
     let committed = Committed { sequence, digest: batch.digest(&configuration.scope()) };
     let mut recorded = |from| {
         for body in [Message::Committed(committed), Message::Body(Body { sequence, batch: batch.clone() })] {
-            member.handle_message(Instant(1), made(&configuration, replica(from), replica(1), body));
+            member.handle(Instant(1), Input::Message(made(&configuration, replica(from), replica(1), body)));
         }
         assert_eq!(member.executed(), Sequence(0));
         let records = actions(&mut member).into_iter().filter_map(|action| match action {
@@ -311,6 +314,6 @@ fn a_batch_is_learned_from_two_replicas_and_recorded_first() {
     };
     assert_eq!([3, 3].map(&mut recorded), [None; 2], "one alone may lie");
     let position = recorded(2).expect("one of the two is correct");
-    member.handle_durable(Instant(1), position);
+    member.handle(Instant(1), Input::Durable(position));
     assert_eq!(member.executed(), Sequence(1));
 }

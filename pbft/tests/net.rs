@@ -6,8 +6,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Incarnation, Instant,
-    JournalPosition, Options, Record, RecoveryFailed, Replica, ReplicaId, Service, Settings, State,
+    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Incarnation, Input, Instant,
+    JournalPosition, Options, Output, Record, RecoveryFailed, Replica, ReplicaId, Service, Settings, Start,
+    State,
     crypto::Principal,
     membership::Chain,
     message::{Message, Unverified},
@@ -57,9 +58,9 @@ impl<S: Service + Clone> Net<S> {
         let replicas = (0..).zip(builds).map(|(id, build)| {
             let me = ReplicaId(id);
             let keys = keys(&configuration, replica(id));
-            let mut replica = Replica::new(configuration.clone(), me, keys, build, settings.clone());
-            state.cloned().into_iter().for_each(|state| replica.begin_with(state));
-            replica
+            let start =
+                Start::new(Chain::new(configuration.clone()), me, keys, []).settings(settings.clone());
+            Replica::open(start.initial(state.cloned()), build).expect("there is nothing to replay")
         });
         let (incarnation, client_settings) = (Incarnation(1), ClientSettings::default());
         let client = Client::new(
@@ -100,7 +101,7 @@ impl<S: Service + Clone> Net<S> {
 
     fn poll(&mut self) {
         for (id, me) in (0..4).zip((0..).map(replica)) {
-            while let Some(action) = self.replicas[id].poll_action(self.now) {
+            while let Some(Output::Action(action)) = self.replicas[id].poll(self.now) {
                 match action {
                     Action::Send { to, message } => self.send(me, to, message),
                     Action::Broadcast { message } => {
@@ -169,7 +170,7 @@ impl<S: Service + Clone> Net<S> {
         self.now = self.now.max(next);
         if event != Some(next) {
             for replica in self.replicas.iter_mut().filter(|replica| replica.poll_timeout() <= next) {
-                replica.handle_timeout(self.now);
+                replica.handle(self.now, Input::Timeout);
             }
             if self.client.poll_timeout().is_some_and(|due| due <= next) {
                 self.client.handle_timeout(self.now);
@@ -178,13 +179,13 @@ impl<S: Service + Clone> Net<S> {
         }
         match self.events.pop_first().expect("it is the next one").1 {
             Event::Arrives(Principal::Replica(id), message) => {
-                self.replicas[id.index()].handle_message(self.now, *message);
+                self.replicas[id.index()].handle(self.now, Input::Message(*message));
             }
             Event::Arrives(Principal::Client(_), message) => self.client.handle_message(self.now, *message),
             Event::Durable(id, position) => {
                 // The replica may have restarted since, from a shorter journal.
                 if self.journals[id].contains_key(&position) {
-                    self.replicas[id].handle_durable(self.now, position);
+                    self.replicas[id].handle(self.now, Input::Durable(position));
                 }
             }
         }
@@ -213,7 +214,12 @@ impl<S: Service + Clone> Net<S> {
         let (chain, me) = (Chain::new(self.configuration.clone()), self.replicas[id].id());
         let keys = keys(&self.configuration, Principal::Replica(me));
         let records = journal.iter().map(|(at, record)| (*at, record.clone()));
-        Replica::start(&chain, me, keys, build, self.settings.clone(), records, self.initial.clone())
+        Replica::open(
+            Start::new(chain, me, keys, records)
+                .settings(self.settings.clone())
+                .initial(self.initial.clone()),
+            build,
+        )
     }
 
     /// Restarts a replica with another build.

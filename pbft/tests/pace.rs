@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_pbft::{
-    ReplicaId, Timestamp, View,
+    Input, ReplicaId, Timestamp, View,
     message::Message,
     sim::{Adversary, Ledger, Setup, Weather},
 };
@@ -60,7 +60,7 @@ fn views_change_less_and_less_often_if_every_primary_is_slow() {
     });
     for number in 1..600 {
         let request = signed(&net.configuration, request(Timestamp(number), operation(number)));
-        net.replicas.iter_mut().for_each(|replica| replica.handle_message(net.now, request.clone()));
+        net.replicas.iter_mut().for_each(|replica| replica.handle(net.now, Input::Message(request.clone())));
         net.run_for(Duration::from_millis(100));
     }
     let views: Vec<_> = net.replicas.iter().map(|replica| replica.view().0).collect();
@@ -77,7 +77,9 @@ fn a_primary_is_kept_when_a_burst_follows_a_quiet_time() {
     for numbers in [1..2, 2..40] {
         for number in numbers {
             let request = signed(&net.configuration, request(Timestamp(number), operation(number)));
-            net.replicas.iter_mut().for_each(|replica| replica.handle_message(net.now, request.clone()));
+            net.replicas
+                .iter_mut()
+                .for_each(|replica| replica.handle(net.now, Input::Message(request.clone())));
         }
         net.run_for(Duration::from_secs(3));
     }

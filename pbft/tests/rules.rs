@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use quorate_pbft::{
-    Action, ClientId, Instant, Replica, ReplicaId, Settings, Timestamp, View,
+    Action, ClientId, Input, Instant, Replica, ReplicaId, Settings, Timestamp, View,
     membership::{Reconfigure, ReconfigureRefused},
     message::{Message, Request, Unverified},
     sim::{Cluster, Ledger, Setup},
 };
 
+use crate::fixtures::{into_action, new_replica};
 use crate::{
     fixtures::{keys, operation, replica, request, signed},
     view_change::{new_view, plain},
@@ -26,15 +27,15 @@ impl Lone {
         let configuration = Setup::new(1, clients).configuration;
         let (keys, settings) =
             (keys(&configuration, replica(2)), Settings { journal: false, ..Settings::default() });
-        Self { replica: Replica::new(configuration, ReplicaId(2), keys, Ledger, settings), now: Instant(1) }
+        Self { replica: new_replica(configuration, ReplicaId(2), keys, Ledger, settings), now: Instant(1) }
     }
 
     fn hear(&mut self, message: Unverified<Message>) {
-        self.replica.handle_message(self.now, message);
+        self.replica.handle(self.now, Input::Message(message));
     }
 
     fn sent(&mut self) -> Vec<Message> {
-        let actions = std::iter::from_fn(|| self.replica.poll_action(self.now));
+        let actions = std::iter::from_fn(|| self.replica.poll(self.now).map(into_action));
         let message = |action| match action {
             Action::Send { message, .. } | Action::Broadcast { message } => Some(message.body),
             _ => None,
@@ -48,7 +49,7 @@ impl Lone {
         while !self.sent().iter().any(&is_it) {
             assert!(self.now.since(began) < Duration::from_secs(3600), "it is never sent");
             self.now = self.now.max(self.replica.poll_timeout());
-            self.replica.handle_timeout(self.now);
+            self.replica.handle(self.now, Input::Timeout);
         }
         self.now.since(began)
     }

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 
 use bytes::Bytes;
 use quorate_pbft::{
-    ClientId, Context, JournalPosition, Limits, Readiness, Record, RecoveryFailed, Replica, Service, State,
-    View, message::Message, sim::Setup,
+    ClientId, Context, Input, JournalPosition, Limits, Readiness, Record, RecoveryFailed, Replica, Service,
+    State, View, message::Message, sim::Setup,
 };
 
 use crate::fixtures::replica;
@@ -253,7 +253,7 @@ fn an_empty_batch_switches_the_version_only_for_builds_that_support_it() {
     assert_eq!(add(&mut net, SECOND), Some(1));
     (0..3).for_each(|id| net.restart(id, sum(0..=1)));
     net.run_for(3 * SECOND);
-    net.replicas[0].hurry_checkpoint();
+    net.replicas[0].handle(net.now, Input::HurryCheckpoint);
     net.run_for(5 * SECOND);
     assert_eq!(net.replicas[0].version(), 1);
     assert_eq!((net.replicas[3].version(), net.replicas[3].missing_version()), (0, Some(1)));

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, ClientId, Configuration, Evidence, Ignored, Instant, Replica, ReplicaId, Sequence, Settings,
-    View,
+    Action, ClientId, Configuration, Evidence, Ignored, Input, Instant, Replica, ReplicaId, Sequence,
+    Settings, View,
     crypto::{Digest, Domain, Keychain, Kind, Principal, Signature},
     message::{
         Certificate, Checkpoint, Claim, Message, NewView, Prepare, Proof, Unverified, ViewChange,
@@ -14,7 +14,7 @@ use quorate_pbft::{
     sim::{Ledger, Setup},
 };
 
-use crate::fixtures::{self, made, replica};
+use crate::fixtures::{self, into_action, made, new_replica, replica};
 
 fn configuration() -> Configuration {
     Setup::new(1, 1).configuration
@@ -90,11 +90,11 @@ pub(crate) struct Backup(Replica<Ledger>);
 impl Backup {
     pub(crate) fn new() -> Self {
         let settings = Settings { journal: false, ..Settings::default() };
-        Self(Replica::new(configuration(), ReplicaId(2), keys(replica(2)), Ledger, settings))
+        Self(new_replica(configuration(), ReplicaId(2), keys(replica(2)), Ledger, settings))
     }
 
     pub(crate) fn hear(&mut self, message: Unverified<Message>) -> &mut Self {
-        self.0.handle_message(Instant(1), message);
+        self.0.handle(Instant(1), Input::Message(message));
         self
     }
 
@@ -104,7 +104,7 @@ impl Backup {
 
     /// Returns the pending actions.
     pub(crate) fn actions(&mut self) -> impl Iterator<Item = Action> {
-        std::iter::from_fn(|| self.0.poll_action(Instant(1)))
+        std::iter::from_fn(|| self.0.poll(Instant(1)).map(into_action))
     }
 
     /// Returns the accused replicas and the kinds of evidence.
@@ -159,7 +159,7 @@ fn a_new_view_always_fits_in_a_frame() {
     primary.hear_view_change(padded(3, 2, most));
     primary.hear_view_change(plain(0, 2)).hear_view_change(plain(1, 2));
     // The NEW-VIEW with which replica 2 starts view 2.
-    let mut actions = std::iter::from_fn(|| primary.0.poll_action(Instant(1)));
+    let mut actions = std::iter::from_fn(|| primary.0.poll(Instant(1)).map(into_action));
     let begun = actions.find_map(|action| match action {
         Action::Broadcast { message: Unverified { body: Message::NewView(body), bytes, .. } } => {
             Some((bytes.len(), body.view_changes))
@@ -222,7 +222,7 @@ fn a_view_change_contains_the_marks_of_the_previous_new_view() {
     let mut backup = Backup::new();
     backup.hear(new_view(1, 1, vec![marking(0), plain(1, 1), marking(3)]));
     backup.hear_view_change(plain(0, 2)).hear_view_change(plain(3, 2));
-    let actions = std::iter::from_fn(|| backup.0.poll_action(Instant(1)));
+    let actions = std::iter::from_fn(|| backup.0.poll(Instant(1)).map(into_action));
     let own = actions.filter_map(|action| match action {
         Action::Broadcast { message: Unverified { body: Message::ViewChange(own), .. } } => Some(own.marks),
         _ => None,
@@ -403,7 +403,7 @@ fn the_number_of_view_changes_per_replica_and_period_is_limited() {
     backup.hear_view_change(plain(0, 7));
     assert_eq!(backup.0.view(), View(7));
     let later = Instant(1) + Settings::default().view_timeout;
-    backup.0.handle_message(later, as_message(plain(3, 101), Message::ViewChange));
+    backup.0.handle(later, Input::Message(as_message(plain(3, 101), Message::ViewChange)));
     assert_eq!(backup.0.wasted(), 92);
 }
 
@@ -429,7 +429,7 @@ fn the_last_view_number_does_not_panic() {
     backup.hear_view_change(plain(1, u64::MAX));
     let due = backup.0.poll_timeout();
     for step in 0..100 {
-        backup.0.handle_timeout(Instant(due.0 + step * 10_000_000_000));
+        backup.0.handle(Instant(due.0 + step * 10_000_000_000), Input::Timeout);
     }
     assert_eq!(backup.0.view(), View(u64::MAX));
 }
@@ -439,7 +439,7 @@ fn a_replica_does_not_vote_in_a_view_that_it_left() {
     let mut backup = Backup::new();
     backup.hear_view_change(plain(0, 1)).hear_view_change(plain(3, 1));
     assert!(backup.0.is_changing());
-    let sent: Vec<_> = std::iter::from_fn(|| backup.0.poll_action(Instant(1))).collect();
+    let sent: Vec<_> = std::iter::from_fn(|| backup.0.poll(Instant(1)).map(into_action)).collect();
     assert!(sent.iter().any(|action| matches!(action, Action::Broadcast { message } if matches!(message.body, Message::ViewChange(_)))));
     let batch = wire::batch(1, false, [].into());
     let body = Message::PrePrepare(quorate_pbft::message::PrePrepare {
@@ -448,5 +448,9 @@ fn a_replica_does_not_vote_in_a_view_that_it_left() {
         batch,
     });
     backup.hear(body.proven_by(&keys(replica(0)), replica(1)));
-    assert_eq!(std::iter::from_fn(|| backup.0.poll_action(Instant(1))).count(), 0, "nothing is promised");
+    assert_eq!(
+        std::iter::from_fn(|| backup.0.poll(Instant(1)).map(into_action)).count(),
+        0,
+        "nothing is promised"
+    );
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_pbft::{
-    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Ignored, Incarnation, Instant,
-    JournalPosition, Options, Record, Replica, ReplicaId, Sequence, Settings, Timestamp, View,
+    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Ignored, Incarnation, Input,
+    Instant, JournalPosition, Options, Record, Replica, ReplicaId, Sequence, Settings, Start, Timestamp,
+    View,
     crypto::{Digest, Domain, Identity, Keychain, Kind, Principal, PublicKeys, SeedRng, Tag},
     membership::Chain,
     message::{Busy, Message, PrePrepare, Proof, Refused, Request, Unverified, Vouch, Want, wire},
@@ -16,7 +17,7 @@ use quorate_pbft::{
 #[cfg(unix)]
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::fixtures::{CLIENT, actions, keys, made, operation, replica, request, seeds};
+use crate::fixtures::{CLIENT, actions, keys, made, new_replica, operation, replica, request, seeds};
 
 /// The result of a run.
 #[derive(Default)]
@@ -213,7 +214,8 @@ fn marks_are_restored_from_the_journal() {
     let keychain = keys(&configuration, replica(2));
     let settings = Settings::default();
     let chain = Chain::new(configuration);
-    let back = Replica::recover(&chain, ReplicaId(2), keychain, Ledger, settings, records).unwrap();
+    let back =
+        Replica::open(Start::new(chain, ReplicaId(2), keychain, records).settings(settings), Ledger).unwrap();
     assert_eq!([0, 1, 2].map(|client| back.has_marked(ClientId(client))), [false, true, false]);
 }
 
@@ -257,7 +259,7 @@ fn a_backup_rejects_forged_signatures_and_doubts_tags_of_marked_clients() {
     let says = |mut backup: Replica<Ledger>, request| {
         let batch = wire::batch(1, false, [request].into());
         let body = Message::PrePrepare(PrePrepare { view: View(0), sequence: Sequence(1), batch });
-        backup.handle_message(Instant(1), made(&configuration, replica(0), replica(2), body));
+        backup.handle(Instant(1), Input::Message(made(&configuration, replica(0), replica(2), body)));
         let kinds = actions(&mut backup).into_iter().filter_map(|action| match action {
             Action::Broadcast { message } => Some(message.body.kind()),
             _ => None,
@@ -276,7 +278,7 @@ fn a_backup_rejects_forged_signatures_and_doubts_tags_of_marked_clients() {
         let settings = Settings { journal: false, ..Settings::default() };
         let (keychain, records) = (keys(&configuration, replica(2)), [(JournalPosition(1), marks)]);
         let chain = Chain::new(configuration.clone());
-        Replica::recover(&chain, ReplicaId(2), keychain, Ledger, settings, records).unwrap()
+        Replica::open(Start::new(chain, ReplicaId(2), keychain, records).settings(settings), Ledger).unwrap()
     };
     assert_eq!(says(marking(), tagged()), [Kind::Doubt]);
     assert_eq!(says(marking(), signed()), [Kind::Prepare]);
@@ -290,7 +292,7 @@ fn a_primary_with_two_different_proposals_is_accused() {
     let says = |backup: &mut Replica<Ledger>, time, proof: Proof| {
         let batch = wire::batch(time, false, [proven(|_| proof)].into());
         let body = Message::PrePrepare(PrePrepare { view: View(0), sequence: Sequence(1), batch });
-        backup.handle_message(Instant(1), made(&configuration, replica(0), replica(2), body));
+        backup.handle(Instant(1), Input::Message(made(&configuration, replica(0), replica(2), body)));
         actions(backup)
     };
     let accuses = |actions: &[Action]| {
@@ -326,7 +328,7 @@ fn count(replica: &Replica<Ledger>, reason: Ignored) -> u64 {
 
 fn backup(configuration: &Configuration) -> Replica<Ledger> {
     let settings = Settings { journal: false, fetch_bytes_per_second: 4 << 20, ..Settings::default() };
-    Replica::new(configuration.clone(), ReplicaId(2), keys(configuration, replica(2)), Ledger, settings)
+    new_replica(configuration.clone(), ReplicaId(2), keys(configuration, replica(2)), Ledger, settings)
 }
 
 #[test]
@@ -338,9 +340,10 @@ fn the_number_of_batches_sent_to_each_replica_is_limited() {
     let digest = configuration.scope().digest(Domain::new(Kind::Batch, 0), &[&null.bytes]);
     let want = Message::Want(Want { sequence: Sequence(1), digest });
     for _ in 0..1000 {
-        flooded.handle_message(Instant(1), made(&configuration, replica(3), replica(2), want.clone()));
+        flooded
+            .handle(Instant(1), Input::Message(made(&configuration, replica(3), replica(2), want.clone())));
     }
-    flooded.handle_message(Instant(1), made(&configuration, replica(1), replica(2), want));
+    flooded.handle(Instant(1), Input::Message(made(&configuration, replica(1), replica(2), want)));
     let told = actions(&mut flooded).into_iter().filter_map(|action| match action {
         Action::Send { to, message: Unverified { body: Message::Body(_), .. } } => Some(to),
         _ => None,
@@ -365,15 +368,15 @@ fn the_number_of_vouches_accepted_from_each_replica_is_limited() {
         made(&configuration, replica(3), replica(2), message)
     };
     for round in 0..100 {
-        flooded.handle_message(Instant(1), vouch(round, 128));
+        flooded.handle(Instant(1), Input::Message(vouch(round, 128)));
     }
     assert_eq!(count(&flooded, Ignored::TooOften), 68, "4096 requests in a period");
     let requests = vec![(ClientId(0), Digest::ZERO); 257];
     let long = made(&configuration, replica(1), replica(2), Message::Vouch(Vouch { requests }));
-    flooded.handle_message(Instant(1), long);
+    flooded.handle(Instant(1), Input::Message(long));
     assert_eq!(count(&flooded, Ignored::Oversized), 1);
     let stranger = Message::Vouch(Vouch { requests: vec![(ClientId(9), Digest::ZERO)] });
-    flooded.handle_message(Instant(1), made(&configuration, replica(1), replica(2), stranger));
+    flooded.handle(Instant(1), Input::Message(made(&configuration, replica(1), replica(2), stranger)));
     assert_eq!(count(&flooded, Ignored::NotForUs), 1);
     assert!(actions(&mut flooded).is_empty(), "one replica's word makes nobody say anything");
 }
@@ -469,7 +472,7 @@ fn time_for_requests(clients: u32) -> Duration {
     }
     let used = || clock_gettime(ClockId::ThreadCPUTime);
     let before = used();
-    messages.into_iter().for_each(|message| backup.handle_message(Instant(1), message));
+    messages.into_iter().for_each(|message| backup.handle(Instant(1), Input::Message(message)));
     actions(&mut backup);
     Duration::try_from(used() - before).expect("time passes")
 }

@@ -10,8 +10,8 @@ use quorate_pbft::{
     membership::{Chain, Roster},
     message::Message,
     runtime::{
-        AddressBook, Client, ClientSetup, JournalSetup, ReplicaHandle, ReplicaSetup, SyncPolicy, Twist,
-        cached_state, generate_identities, start,
+        AddressBook, Client, ClientSetup, Exclusive, JournalSetup, ReplicaHandle, ReplicaSetup, SyncPolicy,
+        Twist, cached_state, generate_identities,
     },
 };
 use std::{
@@ -84,7 +84,7 @@ impl Group {
             }
             Some(message)
         })));
-        Ok(start(setup, Writer).await?)
+        Ok(setup.start(Exclusive::new(Writer)).await?)
     }
 
     /// Gives a new key to the renewed replica, and waits until the order is in force.
@@ -103,7 +103,7 @@ impl Group {
 async fn write(client: Client, pages: u64, longest: Arc<AtomicU64>) {
     for step in 0_u64.. {
         let (began, page) = (Instant::now(), step.wrapping_mul(7919) % pages);
-        client.invoke(page.to_be_bytes().to_vec().into()).await.expect("no operation fails");
+        client.call(page.to_be_bytes().to_vec()).await.expect("no operation fails");
         longest.fetch_max(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX), Relaxed);
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

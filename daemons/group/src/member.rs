@@ -175,7 +175,7 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     (setup.settings.view_timeout, setup.transport.protection) = (VIEW_TIMEOUT, protection.clone());
     let observed = Observed::new(rules);
     let service = adjust(observed.clone(), &mut setup);
-    let mut handle = runtime::start_parallel(setup, service).await?;
+    let mut handle = setup.start(service).await?;
 
     let incarnation = Incarnation::from_file(&incarnation).map_err(Error::at(&incarnation))?;
     let mut setup =

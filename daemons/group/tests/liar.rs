@@ -58,9 +58,12 @@ struct Enemy {
 
 impl Enemy {
     async fn relay(&self, operation: Bytes) -> Answer {
-        let (reply, proof) =
-            self.relay.invoke_with_receipt(operation).await.expect("the group answers it, too");
-        Answer { verdict: reply.result, proof: proof.to_bytes().into() }
+        let reply = self
+            .relay
+            .call(quorate_pbft::runtime::Call::new(operation).receipt())
+            .await
+            .expect("the group answers it, too");
+        Answer { verdict: reply.result, proof: reply.receipt.expect("it was requested").to_bytes().into() }
     }
 
     /// Never the answer that the client wants.

@@ -184,7 +184,7 @@ async fn serve_as(
             setup.state = cache.inspect_err(|error| tracing::debug!(%error, "starting without a cache")).ok();
         }
         adjust(&mut setup);
-        Ok::<_, ReplicaError>(runtime::start_parallel(setup, service).await?)
+        Ok::<_, ReplicaError>(setup.start(service).await?)
     };
     let mut handle = match started.await {
         Err(error) if error.is_damage() => {

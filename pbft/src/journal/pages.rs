@@ -62,7 +62,7 @@ impl StateCopy {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum PageAction {
-    /// Store a copy besides the last one, and call [`Replica::handle_stored`](crate::Replica::handle_stored) when it
+    /// Store a copy besides the last one, and pass [`Input::Stored`](crate::Input::Stored) when it
     /// is durable.
     Store {
         /// Where the copy begins in the journal.

@@ -9,10 +9,10 @@ use crate::message::{Message, Unverified};
 ///
 /// Carry out actions in the order in which they come. Messages may overtake one another and may be lost, and
 /// an [`Action::Append`] may be written later: a message that depends on a record is held back inside the
-/// replica until [`handle_durable`] reports the record as durable. So a driver can send at once and sync
+/// replica until [`Input::Durable`] reports the record as durable. So a driver can send at once and sync
 /// whenever it likes.
 ///
-/// [`handle_durable`]: super::Replica::handle_durable
+/// [`Input::Durable`]: super::Input::Durable
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a message to a replica or client. The driver need not wait for the journal. Messages that are
@@ -31,8 +31,8 @@ pub enum Action {
         /// The message.
         message: Unverified<Message>,
     },
-    /// Append a record to the journal, in the order of the positions, which have no gaps. Call
-    /// `handle_durable` when this record and all before it would survive a crash. One call and one sync can
+    /// Append a record to the journal, in the order of the positions, which have no gaps. Pass
+    /// [`Input::Durable`](super::Input::Durable) when this record and all before it would survive a crash. One input and one sync can
     /// cover any number of records.
     Append {
         /// The position of the record.

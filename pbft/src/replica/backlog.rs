@@ -121,21 +121,19 @@ impl Backlog {
 }
 
 impl<S: Service> Replica<S> {
-    /// From now on, the replica calls its service only for [quick](Service::is_quick) operations. For all others it
-    /// hands out [tasks](Self::poll_task), and goes on ordering and answering while they run. Without this, it
-    /// executes each batch and each read in the call that makes it possible.
-    pub fn hand_out_tasks(&mut self) {
+    /// From now on, the replica calls its service only for [quick](Service::is_quick) operations.
+    pub(crate) fn use_tasks(&mut self) {
         self.tickets.get_or_insert_default();
     }
 
-    /// The next task, if there is one. Poll for them whenever you poll for actions.
-    pub fn poll_task(&mut self, now: Instant) -> Option<Task> {
+    /// The next task, if there is one.
+    pub(super) fn next_task(&mut self, now: Instant) -> Option<Task> {
         self.begin_step(now);
         self.batch_task().or_else(|| self.reads.poll_task())
     }
 
     /// Handles the result of a task.
-    pub fn handle_finished(&mut self, now: Instant, finished: Finished) {
+    pub(super) fn on_finished(&mut self, now: Instant, finished: Finished) {
         self.begin_step(now);
         match finished.done {
             Done::Read(served) => self.on_read_finished(finished.ticket, served),

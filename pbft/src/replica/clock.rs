@@ -122,10 +122,8 @@ impl OfMembers for Clocks {
 }
 
 impl<S: Service> Replica<S> {
-    /// Tells the replica what the system's clock shows, in nanoseconds since the Unix epoch. Call it whenever the
-    /// driver wakes up, because that clock can be set, and goes on while the machine is suspended. A driver that
-    /// never calls it relies on [`Settings::unix_at_zero`](crate::Settings::unix_at_zero).
-    pub fn handle_clock(&mut self, now: Instant, unix: u64) {
+    /// Notes what the system's clock shows.
+    pub(super) fn on_clock(&mut self, now: Instant, unix: u64) {
         self.clocks.note(self.me, unix, now);
     }
 

@@ -126,16 +126,13 @@ impl Copies {
 }
 
 impl<S: Service> Replica<S> {
-    /// Requests a copy of the state in the journal at one of the next stable checkpoints. A restart begins
-    /// from there, so a driver can call this regularly to keep restarts short. The replica also makes copies
-    /// by itself; see [`Settings::snapshot_bytes_min`](crate::Settings::snapshot_bytes_min).
-    pub fn copy_state(&mut self) {
+    /// Requests a copy of the state at one of the next stable checkpoints.
+    pub(super) fn copy_in_turn(&mut self) {
         self.copies.asked = true;
     }
 
-    /// Begins a copy of the last stable checkpoint at once, unless another copy is being written, or the
-    /// replica no longer has that state.
-    pub fn copy_state_now(&mut self) {
+    /// Begins a copy of the last stable checkpoint, if that is possible now.
+    pub(super) fn copy_stable(&mut self) {
         // A replica that has entered a configuration without reaching its beginning has discarded its checkpoints.
         let stable = self.checkpoints.stable().and_then(|stable| self.checkpoints.image(stable.sequence));
         if self.may_copy() && stable.is_some() {
@@ -148,14 +145,13 @@ impl<S: Service> Replica<S> {
         self.outbox.has_journal() && self.copies.running.is_none() && !self.copies.is_store_busy()
     }
 
-    /// The next action for the page store of a replica from [`Replica::start_with_pages`]. Poll this after
-    /// [`poll_action`](Self::poll_action).
-    pub fn poll_page_action(&mut self) -> Option<PageAction> {
+    /// The next action for the page store.
+    pub(super) fn next_page_action(&mut self) -> Option<PageAction> {
         self.copies.store.as_mut()?.actions.pop_front()
     }
 
-    /// The driver calls this when the page store has made the copy at `position` durable. Repeating it does no harm.
-    pub fn handle_stored(&mut self, now: Instant, position: JournalPosition) {
+    /// The page store has made the copy at `position` durable.
+    pub(super) fn on_stored(&mut self, now: Instant, position: JournalPosition) {
         let Some(store) = self.copies.store.as_mut().filter(|store| store.writes == Some(position)) else {
             return;
         };
@@ -170,7 +166,7 @@ impl<S: Service> Replica<S> {
     }
 
     /// Whether the state has shrunk a lot, and checkpoints or the last copy still hold the deleted pages. Memory and disk
-    /// are free after the next two checkpoints, which a driver can [bring forward](Self::hurry_checkpoint).
+    /// are free after the next two checkpoints, which a driver can [bring forward](super::Input::HurryCheckpoint).
     #[must_use]
     pub fn holds_deleted_pages(&self) -> bool {
         let mut sizes = self.checkpoints.images().map(Image::bytes).chain([self.copies.last]);
@@ -182,9 +178,8 @@ impl<S: Service> Replica<S> {
         before.saturating_sub(now + now / 4) > self.settings.snapshot_bytes_min
     }
 
-    /// Brings the next checkpoint forward: if this replica is the primary, it orders empty batches up to there. Only the
-    /// state at a checkpoint can be copied, so a driver can call this if the operations since the last one took long.
-    pub fn hurry_checkpoint(&mut self) {
+    /// On the primary, orders empty batches up to the next checkpoint.
+    pub(super) fn hurry_to_next_checkpoint(&mut self) {
         let next = Sequence(self.log.low().0 + self.configuration.limits.checkpoint_period);
         if self.copies.hurried < next && !self.is_retired() {
             self.copies.hurried = next;
@@ -215,19 +210,6 @@ impl<S: Service> Replica<S> {
         let Configuration { number, start, .. } = self.configuration;
         let signed_in = if certificate.sequence > start { number } else { number.checked_sub(1)? };
         Some(Backup::new(signed_in, certificate, &image.protocol, image.service.clone()))
-    }
-
-    /// Sets the initial state of a new group, for example from a [`Backup`]. Call this first, and on all
-    /// replicas with the same state. A replica with a journal takes it from [`Replica::start`] instead, which
-    /// also repeats what a crash has interrupted.
-    ///
-    /// A state that is not from a group counts as one of the oldest version that the service supports.
-    ///
-    /// # Panics
-    /// When the replica has run before.
-    pub fn begin_with(&mut self, state: State) {
-        assert!(!self.outbox.has_history(), "whoever ran before has a state");
-        self.write_initial(state);
     }
 
     /// Takes over the initial state, and writes it into the journal. All promises have later records.

@@ -3,11 +3,10 @@
 use super::Replica;
 use super::log::{Proposal, Slot};
 use super::moments::NextState;
-use super::settings::Settings;
 use super::versions::{FAILED_STEP, FailedSteps};
 use crate::backup::Backup;
-use crate::crypto::{Digest, Keychain};
-use crate::group::{ReplicaId, Sequence, View};
+use crate::crypto::Digest;
+use crate::group::{Sequence, View};
 use crate::journal::{JournalPosition, Record, StateCopy};
 use crate::membership::Chain;
 use crate::message::PrePrepare;
@@ -34,7 +33,7 @@ pub enum RecoveryFailed {
         sequence: Sequence,
     },
     /// The pages of a copy of the state do not match its digest. With batch 0: a crash interrupted the first
-    /// start of a new group, and the replica needs its initial state again ([`Replica::start`]).
+    /// start of a new group, and the replica needs its initial state again ([`Start::initial`](super::Start::initial)).
     #[error("the copy of the state after batch {sequence} is damaged or incomplete")]
     Snapshot {
         /// The last batch in the state.
@@ -90,84 +89,8 @@ impl std::fmt::Display for JournalPosition {
 }
 
 impl<S: Service> Replica<S> {
-    /// As [`Replica::start`], for a replica whose group began without a state.
-    ///
-    /// # Errors
-    /// As [`Replica::start`].
-    ///
-    /// # Panics
-    /// As [`Replica::start`].
-    pub fn recover(
-        chain: &Chain,
-        me: ReplicaId,
-        keychain: Keychain,
-        service: S,
-        settings: Settings,
-        records: impl IntoIterator<Item = (JournalPosition, Record)>,
-    ) -> Result<Self, RecoveryFailed> {
-        Self::start(chain, me, keychain, service, settings, records, None)
-    }
-
-    /// Starts a replica from its journal. `records` are all records in order, from the last
-    /// [`Action::Truncate`](super::Action::Truncate) or from the first one. `chain` is the one that the
-    /// replica first started with: the genesis alone, or the chain that it joined with. Without records, the
-    /// replica starts as one that has never run before.
-    ///
-    /// `initial` is the state that a new group begins with ([`Replica::begin_with`]). Give it to all members,
-    /// and at each start: a crash may have interrupted writing it. A replica whose journal has it ignores it.
-    ///
-    /// For a replica that joins later, `initial` is a cache, such as the pages of the replica that it
-    /// [renews](crate::membership#renewal). It may be outdated or forged: the replica hashes it again, keeps the pages
-    /// that the group's state has, too, and fetches the others.
-    ///
-    /// The replica keeps all its promises, and asks the others for everything that it missed, including later
-    /// views. If it was the primary of its view, it continues as the primary.
-    ///
-    /// # Errors
-    /// When this replica can't have written these records.
-    ///
-    /// # Panics
-    /// When the last configuration has no replica `me`, or the keychain belongs to another member.
-    pub fn start(
-        chain: &Chain,
-        me: ReplicaId,
-        keychain: Keychain,
-        service: S,
-        settings: Settings,
-        records: impl IntoIterator<Item = (JournalPosition, Record)>,
-        initial: Option<State>,
-    ) -> Result<Self, RecoveryFailed> {
-        let replica = Self::begin(chain, me, keychain, service, settings);
-        Self::replay_journal(replica, chain, records.into_iter().collect(), StateCopy::default(), initial)
-    }
-
-    /// As [`Replica::start`], for a driver that keeps copies of the state in a
-    /// [`PageStore`](crate::journal::PageStore), so that each copy writes only the pages that have changed. `copy` is
-    /// what opening the store has returned. The driver also has to carry out what
-    /// [`poll_page_action`](Self::poll_page_action) returns, and has to start the replica in this way from now on.
-    ///
-    /// # Errors
-    /// As [`Replica::start`].
-    ///
-    /// # Panics
-    /// As [`Replica::start`].
-    pub fn start_with_pages(
-        chain: &Chain,
-        me: ReplicaId,
-        keychain: Keychain,
-        service: S,
-        settings: Settings,
-        records: impl IntoIterator<Item = (JournalPosition, Record)>,
-        copy: StateCopy,
-        initial: Option<State>,
-    ) -> Result<Self, RecoveryFailed> {
-        let mut replica = Self::begin(chain, me, keychain, service, settings);
-        replica.copies.use_store();
-        Self::replay_journal(replica, chain, records.into_iter().collect(), copy, initial)
-    }
-
     /// Replays a journal in a replica that has no promises yet.
-    fn replay_journal(
+    pub(super) fn replay_journal(
         mut replica: Self,
         chain: &Chain,
         mut records: Vec<(JournalPosition, Record)>,

@@ -9,7 +9,7 @@ pub struct Settings {
     /// with the same key after a crash. Default: true. The `runtime` sets it.
     pub journal: bool,
     /// The Unix time, in nanoseconds, at this replica's [`Instant`](crate::Instant) zero. It counts until the first
-    /// call of [`Replica::handle_clock`](crate::Replica::handle_clock). Default: 0. The `runtime` sets it.
+    /// [`Input::Clock`](crate::Input::Clock). Default: 0. The `runtime` sets it.
     pub unix_at_zero: u64,
     /// How far a batch's time may be ahead of the group's clocks, or behind them. A primary whose batches keep being
     /// half as far off is replaced. Default: 10 s.

@@ -93,27 +93,6 @@ impl SuccessionState {
 }
 
 impl<S: Service> Replica<S> {
-    /// Creates a newcomer: a learner, or the successor of a former member. It starts without a state, fetches the one at the
-    /// boundary from the others, and does not vote below it.
-    ///
-    /// `chain` leads from any earlier configuration to the one that added the replica. The replica learns of
-    /// later configurations by itself, and can send the whole chain to clients that know only its beginning. A
-    /// replica that has run before with this key must restart with [`Replica::recover`].
-    ///
-    /// # Panics
-    /// When the last configuration of the chain does not add replica `me`, or the keychain belongs to another
-    /// member.
-    #[must_use]
-    pub fn join(chain: &Chain, me: ReplicaId, keychain: Keychain, service: S, settings: Settings) -> Self {
-        // A former member has made promises, which it would forget here.
-        let given = chain.last().is_some_and(|succession| succession.reconfigure.replaces(me));
-        assert!(given, "the end of the chain gives the place of {me} to another key");
-        let mut replica = Self::begin(chain, me, keychain, service, settings);
-        replica.seek_beginning();
-        replica.assert_invariants();
-        replica
-    }
-
     /// Creates a replica without promises in the last configuration of a chain. Unless that is the genesis,
     /// the replica has no state, and does not fetch it yet.
     pub(super) fn begin(

@@ -14,13 +14,10 @@ use crate::service::{Context, Service, State};
 /// batches write.
 const DIGESTS_PER_PERIOD: u64 = 16;
 
-/// A batch or a read that a replica wants to have executed ([`Replica::hand_out_tasks`]).
+/// A batch or a read that a replica wants to have executed ([`Start::tasks`](super::Start::tasks)).
 ///
 /// A task has a snapshot of the state and needs nothing else of its replica, so it can run on any thread, at the same
-/// time as others. Give its result to [`Replica::handle_finished`].
-///
-/// [`Replica::hand_out_tasks`]: super::Replica::hand_out_tasks
-/// [`Replica::handle_finished`]: super::Replica::handle_finished
+/// time as others. Pass its result as [`Input::Finished`](super::Input::Finished).
 #[derive(Debug)]
 #[must_use = "the replica waits for its result"]
 pub struct Task {

@@ -9,14 +9,12 @@ use tokio::{
     time::timeout,
 };
 
-use super::{AddressBook, TransportSettings, link};
+use super::{AddressBook, Call, Response, TransportSettings, link};
 use crate::{
     client::{ClientSettings, Options, Outcome, SubmitRefused},
     crypto::Identity,
     group::{ClientId, Configuration, Incarnation, InvalidConfiguration, ReplicaId, Sequence, Voters},
     membership::{Reconfigure, ReconfigureRefused, Succession},
-    message::{Content, Ending},
-    receipt::Receipt,
 };
 
 /// The default deadline of operations.
@@ -74,7 +72,7 @@ pub struct LinkSetup {
     pub transport: TransportSettings,
 }
 
-/// The group's answer to an operation.
+/// The part of a [`Response`] that [`ClientFailed::NoReceipt`] carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
     /// The service's result.
@@ -103,7 +101,7 @@ pub enum ClientFailed {
     #[error("no quorum answered within {0:?}; the operation may still be executed")]
     Deadline(Duration),
     /// The service panicked on the operation, or its result is longer than
-    /// [`Limits::reply_bytes_max`](crate::Limits::reply_bytes_max). Its writes were undone. [`Client::outcome`]
+    /// [`Limits::reply_bytes_max`](crate::Limits::reply_bytes_max). Its writes were undone. [`Call::allow_failure`]
     /// tells which.
     #[error(
         "the service panicked on the operation, or the result is over reply_bytes_max; nothing was changed"
@@ -304,70 +302,17 @@ impl Client {
         let _ = self.link.orders.send(LinkCommand::Gather { id: self.id, gathers }); // the next operation reports it
     }
 
-    /// Submits an operation, which the group orders and executes exactly once, and returns the result on
-    /// which 2f+1 replicas agree. Waits while the client's window is full. The default deadline covers all of
-    /// this.
+    /// Submits an operation, which the group executes exactly once, and returns the result on which 2f+1 replicas
+    /// agree. Pass the operation's bytes, or a [`Call`] with options. If the client's window is full, this waits for room.
     ///
     /// # Errors
-    /// When there is no result before the deadline, or the operation failed.
-    pub async fn invoke(&self, operation: Bytes) -> Result<Reply, ClientFailed> {
-        self.invoke_within(operation, Options::default(), self.deadline).await.map(|(reply, _)| reply)
-    }
-
-    /// Like [`Client::invoke`], and also returns a receipt.
-    ///
-    /// # Errors
-    /// As for [`Client::invoke`], and when the group can't create a receipt.
-    pub async fn invoke_with_receipt(&self, operation: Bytes) -> Result<(Reply, Receipt), ClientFailed> {
-        let options = Options { receipt: true, ..Options::default() };
-        match self.invoke_within(operation, options, self.deadline).await? {
-            (reply, Some(receipt)) => Ok((reply, receipt)),
-            (reply, None) => Err(ClientFailed::NoReceipt(Box::new(reply))),
-        }
-    }
-
-    /// Like [`Client::invoke`], with options and a deadline. If a receipt is requested, it is missing only if the group
-    /// can no longer create it.
-    ///
-    /// # Errors
-    /// As for [`Client::invoke`]. After the deadline, the operation stays in the client's window until the
-    /// group has answered it or other operations need the room.
-    pub async fn invoke_within(
-        &self,
-        operation: Bytes,
-        options: Options,
-        deadline: Duration,
-    ) -> Result<(Reply, Option<Receipt>), ClientFailed> {
-        finish(self.outcome(operation, options, deadline).await?)
-    }
-
-    /// Like [`Client::invoke_within`], and also returns what the service remarked on the operation
-    /// ([`Service::execute_with_remark`](crate::Service::execute_with_remark)).
-    ///
-    /// # Errors
-    /// As for [`Client::invoke_within`].
-    pub async fn invoke_with_remark(
-        &self,
-        operation: Bytes,
-        options: Options,
-        deadline: Duration,
-    ) -> Result<(Reply, Option<Receipt>, Bytes), ClientFailed> {
-        let (outcome, remark) = self.ask(Invocation::Operation(operation, options), deadline).await?;
-        finish(outcome).map(|(reply, receipt)| (reply, receipt, remark))
-    }
-
-    /// Like [`Client::invoke_within`], but operations on which the service failed are answered, too:
-    /// [`Outcome::ending`] tells how.
-    ///
-    /// # Errors
-    /// When there is no answer before the deadline.
-    pub async fn outcome(
-        &self,
-        operation: Bytes,
-        options: Options,
-        deadline: Duration,
-    ) -> Result<Outcome, ClientFailed> {
-        self.ask(Invocation::Operation(operation, options), deadline).await.map(|(outcome, _)| outcome)
+    /// When there is no result before the deadline, or the operation failed. After the deadline, the operation stays in
+    /// the client's window until the group has responded or other operations need the room.
+    pub async fn call(&self, call: impl Into<Call>) -> Result<Response, ClientFailed> {
+        let Call { operation, options, deadline, allows_failure } = call.into();
+        let (outcome, remark) =
+            self.ask(Invocation::Operation(operation, options), deadline.unwrap_or(self.deadline)).await?;
+        Response::of(outcome, remark, allows_failure)
     }
 
     /// Submits the operator's order to replace members; returns the batch after which it takes effect.
@@ -375,13 +320,16 @@ impl Client {
     /// # Errors
     /// When there is no answer before the deadline, or the group refuses the order.
     pub async fn reconfigure(&self, order: Reconfigure) -> Result<Sequence, ClientFailed> {
-        let (outcome, _) = self.ask(Invocation::Reconfigure(order.into()), self.deadline).await?;
-        let (reply, _) = finish(outcome)?;
-        Ok(Reconfigure::outcome(&reply.result)?)
+        let (outcome, remark) = self.ask(Invocation::Reconfigure(order.into()), self.deadline).await?;
+        Ok(Reconfigure::outcome(&Response::of(outcome, remark, false)?.result)?)
     }
 
     /// The outcome with the service's remark.
-    async fn ask(&self, asks: Invocation, deadline: Duration) -> Result<(Outcome, Bytes), ClientFailed> {
+    pub(super) async fn ask(
+        &self,
+        asks: Invocation,
+        deadline: Duration,
+    ) -> Result<(Outcome, Bytes), ClientFailed> {
         let outcome = async {
             let permit = Arc::clone(&self.in_flight).acquire_owned().await;
             let permit = permit.expect("the semaphore is never closed");
@@ -398,17 +346,6 @@ impl Client {
     /// The status of the client's link.
     pub fn status(&self) -> watch::Receiver<ClientStatus> {
         self.link.status()
-    }
-}
-
-fn finish(outcome: Outcome) -> Result<(Reply, Option<Receipt>), ClientFailed> {
-    let Outcome { ending, content, sequence, agreed, disagreed, receipt, .. } = outcome;
-    match (ending, content) {
-        (Ending::Done, Content::Full(result)) => {
-            Ok((Reply { result, agreed, disagreed, sequence }, receipt.map(|receipt| *receipt)))
-        }
-        (Ending::Done, Content::Digest(_)) => Err(ClientFailed::ResultLost(sequence)),
-        (Ending::TooLarge | Ending::Panicked | Ending::NotReadOnly, _) => Err(ClientFailed::Panicked),
     }
 }
 

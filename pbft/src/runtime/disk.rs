@@ -14,7 +14,7 @@ use tokio::{runtime::Handle, sync::watch};
 
 use crate::{
     journal::{Journal, JournalFailed, PageAction, PageFolder, PageStore},
-    replica::{Action, JournalPosition, Record, Replica},
+    replica::{Action, Input, JournalPosition, Output, Record, Replica},
     service::Service,
 };
 
@@ -61,15 +61,25 @@ pub(super) fn write_initial_state<S: Service>(
     store: &mut PageStore<PageFolder>,
 ) -> Result<(), JournalFailed> {
     loop {
-        while let Some(action) = replica.poll_action(now) {
-            if let Action::Append { position, record } = action {
-                journal.append(position, &record);
+        let mut pages = Vec::new();
+        let before = journal.next();
+        while let Some(output) = replica.poll(now) {
+            match output {
+                Output::Action(Action::Append { position, record }) => journal.append(position, &record),
+                Output::Action(_) => {} // nobody is connected yet
+                Output::Pages(action) => pages.push(action),
+                Output::Task(_) => unreachable!("no batch is committed"),
             }
         }
-        replica.handle_durable(now, journal.commit()?);
-        let Some(action) = replica.poll_page_action() else { return Ok(()) };
-        let Some(position) = store.carry_out(action)? else { return Ok(()) };
-        replica.handle_stored(now, position);
+        if pages.is_empty() && journal.next() == before {
+            return Ok(());
+        }
+        replica.handle(now, Input::Durable(journal.commit()?));
+        for action in pages {
+            if let Some(position) = store.carry_out(action)? {
+                replica.handle(now, Input::Stored(position));
+            }
+        }
     }
 }
 

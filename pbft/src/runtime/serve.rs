@@ -6,17 +6,12 @@ mod replay;
 mod status;
 mod wall;
 
-pub use self::status::{ReplicaDetails, ReplicaStatus};
-use self::{crew::Crew, exclusive::Exclusive, replay::Replay, wall::Wall};
-use std::{
-    cell::RefCell,
-    collections::BTreeMap,
-    io,
-    rc::Rc,
-    sync::{Arc, mpsc},
-    thread,
-    time::Duration,
+use self::{crew::Crew, replay::Replay, wall::Wall};
+pub use self::{
+    exclusive::Exclusive,
+    status::{ReplicaDetails, ReplicaStatus},
 };
+use std::{cell::RefCell, collections::BTreeMap, io, rc::Rc, sync::Arc, thread, time::Duration};
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -44,7 +39,10 @@ use crate::{
     journal::{Journal, JournalFailed, JournalSetup, Opened, Owner},
     membership::{Chain, InvalidSuccession, Succession},
     message::{Message, Unverified},
-    replica::{Action, JournalPosition, Misbehaviour, Readiness, Record, RecoveryFailed, Replica, Settings},
+    replica::{
+        Action, Input, JournalPosition, Misbehaviour, Output, Readiness, Record, RecoveryFailed, Replica,
+        Settings, Start, Task,
+    },
     service::{Service, State},
 };
 
@@ -137,6 +135,25 @@ impl ReplicaSetup {
             #[cfg(feature = "sim")]
             twist: None,
         }
+    }
+
+    /// Starts the replica on its own thread, from its journal if it has one. Returns when the replica listens: the
+    /// journal was replayed ([`replay_max`](Self::replay_max)), or the initial state is in it.
+    ///
+    /// The replica's thread calls the service only for what is [quick](Service::is_quick), so it always responds to its
+    /// peers and clients. Other threads execute the rest, and run reads concurrently on snapshots of the state. Wrap
+    /// a service that is not `Sync` in [`Exclusive`].
+    ///
+    /// # Errors
+    /// When the setup is inconsistent, or the journal is invalid. The handle reports later failures.
+    pub async fn start(
+        self,
+        service: impl Service + Send + Sync + 'static,
+    ) -> Result<ReplicaHandle, ServeFailed> {
+        let (out, began) = oneshot::channel();
+        let handle = launch(self, service, move |outcome| drop(out.send(outcome)))?;
+        began.await.map_err(|_| ServeFailed::Panicked)??;
+        Ok(handle)
     }
 }
 
@@ -242,57 +259,8 @@ impl ReplicaHandle {
     }
 }
 
-/// Starts a replica on its own thread, from its journal if it has one. Returns when the journal was replayed
-/// ([`ReplicaSetup::replay_max`]), or the initial state is in it. This does not block the caller's thread.
-///
-/// The service executes one operation or read at a time. The replica's thread does that itself while they are quick.
-/// After a slow one, other threads take over, and the replica answers its peers meanwhile. If operations may take long,
-/// prefer [`start_parallel`].
-///
-/// # Errors
-/// When the setup is inconsistent, or the journal is invalid. The handle reports later failures.
-pub async fn start(
-    setup: ReplicaSetup,
-    service: impl Service + Send + 'static,
-) -> Result<ReplicaHandle, ServeFailed> {
-    start_parallel(setup, Exclusive::new(service)).await
-}
-
-/// Like [`start`], for a service that threads can share. Reads run beside operations and beside each other, each on a
-/// snapshot of the state. The replica's thread calls the service only for what is [quick](Service::is_quick), so it
-/// always answers its peers and clients.
-///
-/// # Errors
-/// As [`start`].
-pub async fn start_parallel(
-    setup: ReplicaSetup,
-    service: impl Service + Send + Sync + 'static,
-) -> Result<ReplicaHandle, ServeFailed> {
-    let (out, began) = oneshot::channel();
-    let handle = launch(setup, service, move |outcome| drop(out.send(outcome)))?;
-    began.await.map_err(|_| ServeFailed::Panicked)??;
-    Ok(handle)
-}
-
-/// Like [`start`], but blocks the caller's thread.
-///
-/// # Errors
-/// As [`start`].
-///
-/// # Panics
-/// When called outside a tokio runtime, like every function that takes a tokio socket.
-pub fn serve(
-    setup: ReplicaSetup,
-    service: impl Service + Send + 'static,
-) -> Result<ReplicaHandle, ServeFailed> {
-    let (out, began) = mpsc::channel();
-    let handle = launch(setup, Exclusive::new(service), move |outcome| drop(out.send(outcome)))?;
-    began.recv().map_err(|_| ServeFailed::Panicked)??;
-    Ok(handle)
-}
-
 /// Starts the replica's thread, which reports through `began` whether it could start.
-fn launch(
+pub(super) fn launch(
     setup: ReplicaSetup,
     service: impl Service + Send + Sync + 'static,
     began: impl FnOnce(Result<(), ServeFailed>) + Send + 'static,
@@ -447,9 +415,9 @@ impl<S: Service> Shared<S> {
         let count = records.len();
         let records = (first.0..).map(JournalPosition).zip(records);
         let began = std::time::Instant::now();
-        let mut replica =
-            Replica::start_with_pages(chain, index, keychain, service, settings, records, copy, setup.state)?;
-        if let (Some((journal, store)), Sequence(0)) = (&mut files, replica.executed()) {
+        let start = Start::new(chain.clone(), index, keychain, records).settings(settings);
+        let mut replica = Replica::open(start.pages(copy).initial(setup.state).tasks(), service)?;
+        if let (Some((journal, store)), Sequence(0)) = (&mut files, replica.committed()) {
             write_initial_state(&mut replica, clock.now(), journal, store)?;
         }
         let replayed = began.elapsed();
@@ -504,7 +472,6 @@ async fn drive<S: Service + Send + Sync + 'static>(
     shared: &Shared<Arc<S>>,
     service: Arc<S>,
 ) -> Result<(), ServeFailed> {
-    shared.inner.borrow_mut().replica.hand_out_tasks();
     let (crew, mut results) = Crew::new(service);
     let mut done = Vec::new();
     let mut progress = shared.inner.borrow().disk.as_ref().map(Disk::progress);
@@ -540,21 +507,22 @@ async fn drive<S: Service + Send + Sync + 'static>(
         let inner = &mut *shared.inner.borrow_mut();
         if let Some(progress) = &mut progress {
             let Progress { durable, stored, .. } = *progress.borrow_and_update();
-            inner.replica.handle_stored(shared.clock.now(), stored);
-            inner.feed(&shared.clock, |replica, now| replica.handle_durable(now, durable));
+            inner.replica.handle(shared.clock.now(), Input::Stored(stored));
+            inner.feed(&shared.clock, Input::Durable(durable));
         }
         for (finished, took) in done.drain(..).chain(std::iter::from_fn(|| results.try_recv().ok())) {
             inner.replay.add(took);
-            inner.feed(&shared.clock, |replica, now| replica.handle_finished(now, finished));
+            inner.feed(&shared.clock, Input::Finished(finished));
         }
-        inner.replay.limit(&mut inner.replica);
         let now = shared.clock.now();
-        inner.step(now);
+        if let Some(input) = inner.replay.limit(&inner.replica) {
+            inner.replica.handle(now, input);
+        }
+        inner.step(now).into_iter().for_each(|task| crew.take(task));
         if !inner.replica.is_retired() {
             let others = others(&inner.replica);
             shared.members.send_if_modified(|known| std::mem::replace(known, others) != others);
         }
-        std::iter::from_fn(|| inner.replica.poll_task(now)).for_each(|task| crew.take(task));
         if inner.replica.is_retired() && !std::mem::replace(&mut warned, true) {
             let (index, configuration) = (inner.replica.id(), inner.replica.configuration().number);
             tracing::info!(%index, configuration, "this replica was replaced or removed, and no longer participates");
@@ -597,56 +565,32 @@ impl<S: Service> Inner<S> {
 
     /// Passes input to the state machine, and what the system's clock shows. Measures how long the operations take that
     /// it executes.
-    fn feed(&mut self, clock: &Clock, input: impl FnOnce(&mut Replica<S>, crate::time::Instant)) {
+    fn feed(&mut self, clock: &Clock, input: Input) {
         let (now, executed) = (clock.now(), self.replica.executed());
-        self.replica.handle_clock(now, self.wall.read(now, Clock::unix(), wall::suspended));
-        input(&mut self.replica, now);
+        self.replica.handle(now, Input::Clock(self.wall.read(now, Clock::unix(), wall::suspended)));
+        self.replica.handle(now, input);
         if self.replica.executed() > executed {
             self.replay.add(clock.now().since(now));
         }
     }
 
-    fn step(&mut self, now: crate::time::Instant) {
+    /// Carries out what the state machine wants, and returns its tasks.
+    fn step(&mut self, now: crate::time::Instant) -> Vec<Task> {
         if self.replica.poll_timeout() <= now {
             if !self.routes.replicas.get(self.replica.primary().index()).is_some_and(Route::is_connected) {
                 self.replica.on_primary_disconnected();
             }
-            self.replica.handle_timeout(now);
+            self.replica.handle(now, Input::Timeout);
         }
-        while let Some(action) = self.replica.poll_action(now) {
-            match action {
-                Action::Send { to, message } => self.send(to, &message),
-                Action::Broadcast { message } => {
-                    for other in others(&self.replica).iter() {
-                        self.send(Principal::Replica(other), &message);
-                    }
+        let mut tasks = Vec::new();
+        while let Some(output) = self.replica.poll(now) {
+            match output {
+                Output::Action(action) => self.carry_out(action),
+                Output::Pages(action) => {
+                    self.disk.as_ref().expect("only a journal has copies").carry_out(action)
                 }
-                Action::Append { position, record } => {
-                    self.replay.note(&record);
-                    self.records.push((position, record));
-                }
-                Action::Truncate { before } => {
-                    self.write_records();
-                    if let Some(disk) = &self.disk {
-                        disk.truncate(before);
-                    }
-                }
-                Action::Evidence(evidence) => {
-                    let replica = self.replica.id();
-                    match &evidence {
-                        Evidence::Local { misbehaviour: Misbehaviour::Split { .. }, .. } => {
-                            tracing::error!(%replica, %evidence, "halted");
-                        }
-                        _ => tracing::warn!(%replica, %evidence, "evidence"),
-                    }
-                    if self.evidence.len() < EVIDENCE_MAX {
-                        self.evidence = self.evidence.iter().cloned().chain([evidence]).collect();
-                    }
-                }
+                Output::Task(task) => tasks.push(task),
             }
-        }
-        while let Some((disk, action)) = self.disk.as_ref().zip(self.replica.poll_page_action()) {
-            disk.carry_out(action);
         }
         for outgoing in self.routes.dirty.drain(..) {
             outgoing.flush();
@@ -656,6 +600,40 @@ impl<S: Service> Inner<S> {
         // syncs.
         if self.records.iter().any(|(_, record)| !matches!(record, Record::Committed { .. })) {
             self.write_records();
+        }
+        tasks
+    }
+
+    fn carry_out(&mut self, action: Action) {
+        match action {
+            Action::Send { to, message } => self.send(to, &message),
+            Action::Broadcast { message } => {
+                for other in others(&self.replica).iter() {
+                    self.send(Principal::Replica(other), &message);
+                }
+            }
+            Action::Append { position, record } => {
+                self.replay.note(&record);
+                self.records.push((position, record));
+            }
+            Action::Truncate { before } => {
+                self.write_records();
+                if let Some(disk) = &self.disk {
+                    disk.truncate(before);
+                }
+            }
+            Action::Evidence(evidence) => {
+                let replica = self.replica.id();
+                match &evidence {
+                    Evidence::Local { misbehaviour: Misbehaviour::Split { .. }, .. } => {
+                        tracing::error!(%replica, %evidence, "halted");
+                    }
+                    _ => tracing::warn!(%replica, %evidence, "evidence"),
+                }
+                if self.evidence.len() < EVIDENCE_MAX {
+                    self.evidence = self.evidence.iter().cloned().chain([evidence]).collect();
+                }
+            }
         }
     }
 
@@ -731,7 +709,7 @@ impl<S: Service> Dialler for Shared<S> {
     fn on_message(&self, message: Unverified<Message>) -> bool {
         let inner = &mut *self.inner.borrow_mut();
         let before = inner.replica.wasted();
-        inner.feed(&self.clock, |replica, now| replica.handle_message(now, message));
+        inner.feed(&self.clock, Input::Message(message));
         inner.replica.wasted() == before
     }
 

@@ -5,7 +5,7 @@ use super::{Cluster, Node};
 use crate::crypto::{Keychain, Principal};
 use crate::group::ReplicaId;
 use crate::message::{Message, Unverified};
-use crate::replica::{Ignored, Replica};
+use crate::replica::{Ignored, Input, Replica};
 use crate::service::Service;
 
 impl<S: Service + Clone> Cluster<S> {
@@ -121,7 +121,7 @@ impl<S: Service + Clone> Cluster<S> {
         if let (Some(replica), Some(message)) = (&mut place.replica, message) {
             let is_void = correct && self.checkers.is_void(&message) && !replica.is_retired();
             let before = unproven(replica);
-            replica.handle_message(place.clock.read(self.now), message);
+            replica.handle(place.clock.read(self.now), Input::Message(message));
             if is_void {
                 self.checkers.heard_void(id, (before, unproven(replica)));
             }

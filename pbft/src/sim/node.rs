@@ -12,7 +12,7 @@ use super::{Cluster, Event, Executed, Witness, keys};
 use crate::crypto::{Keychain, NewKey, Principal};
 use crate::group::{Configuration, ReplicaId};
 use crate::membership::Chain;
-use crate::replica::{RecoveryFailed, Replica};
+use crate::replica::{RecoveryFailed, Replica, Start};
 use crate::service::{Service, State};
 use crate::time::Instant;
 
@@ -172,13 +172,15 @@ impl<S: Service + Clone> Cluster<S> {
         let witness = place.witness(&self.service);
         let (records, initial) =
             (place.disk.records(), place.cache.as_ref().or(self.state.as_ref()).cloned());
-        let started = if self.setup.seed % 2 == 1 {
-            let copy = place.disk.open_store(origin.latest().scope());
-            Replica::start_with_pages(&origin, id, keys, witness, settings, records, copy, initial)
-        } else {
-            Replica::start(&origin, id, keys, witness, settings, records, initial)
-        };
-        place.replica = match started {
+        let scope = origin.latest().scope();
+        let mut start = Start::new(origin, id, keys, records).settings(settings).initial(initial);
+        if self.setup.seed % 2 == 1 {
+            start = start.pages(place.disk.open_store(scope));
+        }
+        if self.work.is_some() {
+            start = start.tasks();
+        }
+        place.replica = match Replica::open(start, witness) {
             Err(RecoveryFailed::Version { .. }) => None,
             started => Some(started.expect("a replica reads what it wrote")),
         };

@@ -31,8 +31,9 @@ use super::{Executed, Ledger, Setup, Witness};
 use crate::client::{Client, ClientAction, ClientSettings, Options};
 use crate::crypto::{Keychain, Principal};
 use crate::group::{ClientId, Incarnation, ReplicaId, Sequence, View};
+use crate::membership::Chain;
 use crate::message::{Message, Unverified};
-use crate::replica::{Action, Replica, Settings};
+use crate::replica::{Action, Input, Output, Replica, Settings, Start};
 use crate::time::Instant;
 
 /// The group of the enumeration.
@@ -221,7 +222,11 @@ impl Stage {
             let (seen_here, strays) = (Rc::clone(&seen), Rc::default());
             let witness = Witness { service: Ledger, seen: seen_here, strays, versions: 0..=0 };
             let (configuration, keys) = (setup.configuration.clone(), keys(Principal::Replica(id)));
-            let replica = Replica::new(configuration, id, keys, witness, setup.settings.clone());
+            let replica = Replica::open(
+                Start::new(Chain::new(configuration), id, keys, []).settings(setup.settings.clone()),
+                witness,
+            )
+            .expect("there is nothing to replay");
             Process { id, replica, seen, is_correct: !scenario.twins.contains(&id) }
         };
         let client = |index: u32| {
@@ -306,7 +311,7 @@ impl Stage {
             self.now = due;
             for index in 0..self.processes.len() {
                 if self.processes[index].replica.poll_timeout() <= due {
-                    self.processes[index].replica.handle_timeout(due);
+                    self.processes[index].replica.handle(due, Input::Timeout);
                     self.drive(index);
                 }
             }
@@ -323,7 +328,7 @@ impl Stage {
         self.deliveries += 1;
         match to {
             Place::Process(index) => {
-                self.processes[index].replica.handle_message(self.now, message);
+                self.processes[index].replica.handle(self.now, Input::Message(message));
                 self.drive(index);
             }
             Place::Client(index) => {
@@ -353,7 +358,7 @@ impl Stage {
     fn drive(&mut self, index: usize) {
         let from = Place::Process(index);
         let Process { id, is_correct, .. } = self.processes[index];
-        while let Some(action) = self.processes[index].replica.poll_action(self.now) {
+        while let Some(Output::Action(action)) = self.processes[index].replica.poll(self.now) {
             match action {
                 Action::Send { to, message } => {
                     self.check(index, &message);

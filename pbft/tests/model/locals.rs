@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, Configuration, Context, Instant, JournalPosition, Record, Replica, ReplicaId, Sequence, Service,
-    Settings, State, View,
+    Action, Configuration, Context, Instant, JournalPosition, Output, Record, Replica, ReplicaId, Sequence,
+    Service, Settings, Start, State, View,
     crypto::{Digest, DigestAlgorithm, Principal},
     membership::Chain,
     message::{Message, Status, Unverified},
 };
 
-use crate::fixtures::keys;
+use crate::fixtures::{keys, new_replica};
 
 /// Longer than any timeout.
 const LONG: Duration = Duration::from_secs(1 << 20);
@@ -293,8 +293,8 @@ impl Locals {
     fn born(&self, me: ReplicaId) -> Life {
         let (configuration, keys) =
             (self.configuration.clone(), keys(&self.configuration, Principal::Replica(me)));
-        let mut replica = Replica::new(configuration, me, keys, Notebook, self.settings.clone());
-        replica.handle_timeout(Instant(0)); // a restarted replica asks for missing information
+        let mut replica = new_replica(configuration, me, keys, Notebook, self.settings.clone());
+        replica.handle(Instant(0), quorate_pbft::Input::Timeout); // a restarted replica asks for missing information
         Life {
             replica,
             now: Instant(0),
@@ -320,20 +320,20 @@ impl Locals {
         match input {
             Input::Hear(message) => {
                 let message = self.message(message).clone();
-                life.replica.handle_message(life.now, message);
+                life.replica.handle(life.now, quorate_pbft::Input::Message(message));
             }
             Input::Sync => {
                 life.durable = life.journal.last().map_or(life.durable, |(position, _)| *position);
-                life.replica.handle_durable(life.now, life.durable);
+                life.replica.handle(life.now, quorate_pbft::Input::Durable(life.durable));
             }
             Input::Timeout => {
                 let (view, now) = (life.replica.view(), life.now + LONG);
                 if life.replica.poll_timeout() <= now {
                     // The replica is not alone, because the faulty one can always request a view change, too.
                     let wish = self.wish(life.replica.id(), view.next());
-                    life.replica.handle_message(life.now, wish);
+                    life.replica.handle(life.now, quorate_pbft::Input::Message(wish));
                 }
-                life.replica.handle_timeout(now);
+                life.replica.handle(now, quorate_pbft::Input::Timeout);
                 // If the timeout did not change the view, it did not need to occur.
                 if life.replica.view() > view {
                     life.now = now;
@@ -351,7 +351,8 @@ impl Locals {
                     let chain = Chain::new(self.configuration.clone());
                     let keys = keys(&self.configuration, Principal::Replica(me));
                     let (settings, records) = (self.settings.clone(), life.journal.clone());
-                    let recovered = Replica::recover(&chain, me, keys, Notebook, settings, records);
+                    let recovered =
+                        Replica::open(Start::new(chain, me, keys, records).settings(settings), Notebook);
                     life.replica = recovered.expect("a replica reads what it wrote");
                 }
             }
@@ -363,7 +364,7 @@ impl Locals {
     fn drive(&mut self, life: &mut Life) {
         let me = life.replica.id();
         loop {
-            while let Some(action) = life.replica.poll_action(life.now) {
+            while let Some(Output::Action(action)) = life.replica.poll(life.now) {
                 self.carry_out(me, life, action);
             }
             let written = life.journal.last().map_or(life.durable, |(position, _)| *position);
@@ -371,7 +372,7 @@ impl Locals {
                 break;
             }
             life.durable = written;
-            life.replica.handle_durable(life.now, written);
+            life.replica.handle(life.now, quorate_pbft::Input::Durable(written));
         }
         let executed = life.facts.executed.last_key_value().map_or(0, |(last, _)| last.0);
         for sequence in executed + 1..=life.replica.executed().0 {

@@ -33,7 +33,7 @@ async fn clients_are_added_replaced_and_removed_while_the_group_runs() {
 
     let order = with_keys(&chain, &[(1, next), (2, added)]).unwrap();
     follow(&first, &mut chain, order).await;
-    let stale = timeout(PATIENCE, former.invoke(vec![1].into())).await.unwrap();
+    let stale = timeout(PATIENCE, former.call(vec![1])).await.unwrap();
     assert!(matches!(stale, Err(ClientFailed::Ended)), "{stale:?}");
     let second = cluster.late_client(&chain, 1, next).unwrap();
     let third = cluster.late_client(&chain, 2, added).unwrap();
@@ -52,7 +52,7 @@ async fn clients_are_added_replaced_and_removed_while_the_group_runs() {
 
     let order = with_keys(&chain, &[(1, &KEYS.operator)]).unwrap();
     follow(&first, &mut chain, order).await;
-    let removed = timeout(PATIENCE, second.invoke(vec![1].into())).await.unwrap();
+    let removed = timeout(PATIENCE, second.call(vec![1])).await.unwrap();
     assert!(matches!(removed, Err(ClientFailed::Ended)), "{removed:?}");
     assert!(matches!(cluster.late_client(&chain, 1, next), Err(ClientFailed::Identity(ClientId(1)))));
     assert_eq!(add(&third, 6).await, 21);

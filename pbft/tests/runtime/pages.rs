@@ -4,13 +4,15 @@ use std::{collections::BTreeMap, fs, ops::Range, path::PathBuf};
 
 use bytes::Buf as _;
 use quorate_pbft::{
-    Action, Instant, Replica, Settings,
+    Action, Instant, Replica, Start,
     crypto::{Keychain, Principal},
     journal::{Damage, Journal, JournalFailed, Owner},
+    runtime::Exclusive,
     runtime::ServeFailed,
 };
 
 use super::*;
+use crate::fixtures::into_action;
 
 const PAGE_BYTES: u64 = 1 << 16;
 /// The pages of the state: 32 MiB.
@@ -31,7 +33,7 @@ impl Service for Filler {
 
 async fn fill(client: &Client, pages: Range<u64>, byte: u8) -> u8 {
     let operation = [&pages.start.to_be_bytes()[..], &pages.end.to_be_bytes(), &[byte]].concat();
-    timeout(PATIENCE, client.invoke(operation.into())).await.unwrap().unwrap().result[0]
+    timeout(PATIENCE, client.call(operation)).await.unwrap().unwrap().result[0]
 }
 
 fn large() -> State {
@@ -60,7 +62,7 @@ impl Cluster {
         successions: &[Succession],
     ) -> Result<(), ServeFailed> {
         let setup = self.member_setup(index, identity.clone(), successions, true).await;
-        self.replicas[index as usize] = Some(start(setup, Filler).await?);
+        self.replicas[index as usize] = Some(setup.start(Exclusive::new(Filler)).await?);
         Ok(())
     }
 
@@ -149,10 +151,10 @@ fn write_without_store(setup: &JournalSetup, index: u32) {
     let mut keys =
         Keychain::new(configuration.scope(), configuration.public_keys(), Principal::Replica(me), identity);
     keys.renew(1, [1; 32]);
-    let mut replica = Replica::new(configuration, me, keys, Filler, Settings::default());
-    replica.begin_with(large());
+    let start = Start::new(Chain::new(configuration), me, keys, []).initial(large());
+    let mut replica = Replica::open(start, Filler).unwrap();
     let (mut journal, ..) = Journal::open(setup, owner(index)).unwrap();
-    while let Some(Action::Append { position, record }) = replica.poll_action(Instant(0)) {
+    while let Some(Action::Append { position, record }) = replica.poll(Instant(0)).map(into_action) {
         journal.append(position, &record);
         journal.commit().unwrap();
     }

@@ -89,7 +89,7 @@ async fn all_traffic_of_a_protected_group_is_sealed() {
     // Each operation is larger than a record of the protocol, so the rest of a flush must be sent later.
     let large = [vec![1; 200 << 10], vec![1; 100 << 10]];
     for (operation, sum) in large.into_iter().zip(1..) {
-        let reply = timeout(PATIENCE, client.invoke(operation.into())).await.unwrap().unwrap();
+        let reply = timeout(PATIENCE, client.call(operation)).await.unwrap().unwrap();
         assert_eq!(reply.result[..], u64::to_be_bytes(sum));
     }
     // The client needs only three of them.

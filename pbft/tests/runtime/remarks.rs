@@ -6,8 +6,8 @@ use super::*;
 
 async fn remark_on(client: &Client, text: &[u8]) -> Bytes {
     let operation = Bytes::from([&[1], text].concat());
-    let invoked = client.invoke_with_remark(operation, Options::default(), PATIENCE).await;
-    invoked.expect("the group answers").2
+    let invoked = client.call(Call::new(operation).deadline(PATIENCE)).await;
+    invoked.expect("the group answers").remark
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use quorate_pbft::{
     crypto::{Keychain, Principal},
     membership::Roster,
-    runtime::{cached_state, generate_identities},
+    runtime::{Call, Exclusive, cached_state, generate_identities},
 };
 
 use super::*;
@@ -59,7 +59,7 @@ impl Operator {
         let chain = self.chain.since(number - 1).unwrap();
         let mut setup = self.cluster.member_setup(index, identity, chain.successions(), true).await;
         (setup.configuration, setup.state, self.joined[at]) = (chain.genesis().clone(), cache, number);
-        self.cluster.replicas[at] = Some(start(setup, Adder::default()).await.unwrap());
+        self.cluster.replicas[at] = Some(setup.start(Exclusive::new(Adder::default())).await.unwrap());
     }
 }
 
@@ -75,7 +75,8 @@ async fn a_group_grows_shrinks_and_is_renewed_without_a_failed_request() {
     let load = tokio::spawn(async move {
         let mut receipts = Vec::new();
         while !proven.is_closed() {
-            let (reply, receipt) = user.invoke_with_receipt(vec![1].into()).await.unwrap();
+            let reply = user.call(Call::new(vec![1]).receipt()).await.unwrap();
+            let receipt = reply.receipt.unwrap();
             assert_eq!(reply.result[..], (receipts.len() as u64 + 1).to_be_bytes());
             proven.send_replace(receipt.configuration);
             receipts.push(receipt);

@@ -2,7 +2,7 @@
 
 use std::sync::{Condvar, Mutex};
 
-use quorate_pbft::{View, runtime::start_parallel};
+use quorate_pbft::{View, runtime::Call};
 
 use super::*;
 
@@ -69,7 +69,7 @@ async fn group() -> (Cluster, Client, Arc<Gate>) {
         cluster.book.send_modify(|book| book.set(index, listener.local_addr().unwrap()));
         let (peers, seed) = (cluster.book.subscribe(), cluster.rng.next_seed());
         let setup = ReplicaSetup::new(configuration(), index, identity, listener, peers, seed);
-        cluster.replicas.push(Some(start_parallel(setup, Arc::clone(&gate)).await.unwrap()));
+        cluster.replicas.push(Some(setup.start(Arc::clone(&gate)).await.unwrap()));
     }
     let mut setup = cluster.client_setup(0);
     setup.settings.read_timeout = PATIENCE; // other tests keep the processors busy
@@ -89,9 +89,8 @@ fn ask(
 ) -> tokio::task::JoinHandle<(Bytes, bool, Bytes)> {
     let client = client.clone();
     tokio::spawn(async move {
-        let (reply, _, remark) =
-            client.invoke_with_remark(operation.into(), options, PATIENCE).await.unwrap();
-        (reply.result, reply.sequence > Sequence(0), remark)
+        let reply = client.call(Call::new(operation).options(options).deadline(PATIENCE)).await.unwrap();
+        (reply.result, reply.sequence > Sequence(0), reply.remark)
     })
 }
 

@@ -14,7 +14,7 @@ use quorate_pbft::{
     Context, Readiness, ReplicaId, Service, State,
     crypto::SeedRng,
     journal::{Journal, Owner},
-    runtime::{AddressBook, JournalSetup, ReplicaSetup, ServeFailed, SyncPolicy, start},
+    runtime::{AddressBook, Exclusive, JournalSetup, ReplicaSetup, ServeFailed, SyncPolicy},
 };
 use tokio::{net::TcpListener, sync::watch};
 
@@ -68,7 +68,7 @@ fn replica_of_a_build() {
         let mut setup = ReplicaSetup::new(configuration(), ReplicaId(index), identity, listener, peers, seed);
         let path = journal_path(argument("FOLDER").as_ref(), index);
         setup.journal = Some(JournalSetup { create: !path.exists(), path, sync: SyncPolicy::Process });
-        let handle = match start(setup, Adder { newest }).await {
+        let handle = match setup.start(Exclusive::new(Adder { newest })).await {
             Ok(handle) => handle,
             Err(ServeFailed::Recovery(error)) => return println!("refused {error}"),
             Err(error) => panic!("{error}"),

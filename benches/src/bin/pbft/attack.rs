@@ -14,8 +14,10 @@ use std::{
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, ClientId, Incarnation, Replica, ReplicaId, Sequence, Settings, Timestamp, View,
+    Action, ClientId, Incarnation, Input, Output, Replica, ReplicaId, Sequence, Settings, Start, Timestamp,
+    View,
     crypto::{Authenticator, Digest, Identity, Keychain, Principal, SeedRng, TAG_BYTES},
+    membership::Chain,
     message::{Commit, Content, Message, PrePrepare, Prepare, Proof, Request, Unverified, ViewChange, wire},
     sim::prove,
 };
@@ -217,7 +219,11 @@ pub(crate) fn replica(directory: &Path, index: u32, faults: &str) -> Outcome<()>
     let settings = Settings { journal: false, unix_at_zero: 1000 * peer::epoch()?, ..Settings::default() };
     let liar = Liar {
         peer: Peer::new(configuration.clone()),
-        replica: Replica::new(configuration, id, keychain, group::Empty, settings),
+        replica: Replica::open(
+            Start::new(Chain::new(configuration), id, keychain, []).settings(settings),
+            group::Empty,
+        )
+        .expect("there is nothing to replay"),
         others: others.iter().map(|(other, _)| Principal::Replica(*other)).collect(),
         faults,
         other: BTreeMap::new(),
@@ -296,16 +302,16 @@ impl Liar {
 
     fn handle(&mut self, event: peer::Event) {
         if let Some(message) = self.peer.handle(self.replica.keychain_mut(), event) {
-            self.replica.handle_message(self.now(), message);
+            self.replica.handle(self.now(), Input::Message(message));
         }
     }
 
     fn step(&mut self) {
         let now = self.now();
         if self.replica.poll_timeout() <= now {
-            self.replica.handle_timeout(now);
+            self.replica.handle(now, Input::Timeout);
         }
-        while let Some(action) = self.replica.poll_action(now) {
+        while let Some(Output::Action(action)) = self.replica.poll(now) {
             match action {
                 Action::Send { to, message } => self.say(to, message),
                 Action::Broadcast { message } => {

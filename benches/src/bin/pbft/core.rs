@@ -9,9 +9,10 @@ use std::{
 
 use bytes::Bytes;
 use quorate_pbft::{
-    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Incarnation, Options, Replica,
-    ReplicaId, Settings,
+    Action, Client, ClientAction, ClientId, ClientSettings, Configuration, Incarnation, Input, Options,
+    Output, Replica, ReplicaId, Settings, Start,
     crypto::{Identity, Keychain, Principal, SeedRng},
+    membership::Chain,
     message::{Message, Unverified},
 };
 
@@ -170,10 +171,13 @@ impl Turns {
         }
         let of_clients = chains.split_off(4);
         let settings = Settings { journal: false, ..Settings::default() };
-        let replicas = (0..)
-            .map(ReplicaId)
-            .zip(chains)
-            .map(|(me, keychain)| Replica::new(configuration.clone(), me, keychain, Empty, settings.clone()));
+        let replicas = (0..).map(ReplicaId).zip(chains).map(|(me, keychain)| {
+            Replica::open(
+                Start::new(Chain::new(configuration.clone()), me, keychain, []).settings(settings.clone()),
+                Empty,
+            )
+            .expect("there is nothing to replay")
+        });
         let clients = (0..).map(ClientId).zip(of_clients).map(|(me, keychain)| {
             let settings = ClientSettings::default();
             Client::new(configuration.clone(), me, Incarnation(1), keychain, settings)
@@ -232,9 +236,9 @@ impl Turns {
             let replica = &mut self.replicas[index];
             for message in std::mem::take(&mut self.to_replicas[index]) {
                 heard_any = true;
-                replica.handle_message(now, message);
+                replica.handle(now, Input::Message(message));
             }
-            while let Some(action) = replica.poll_action(now) {
+            while let Some(Output::Action(action)) = replica.poll(now) {
                 match action {
                     Action::Send { to: Principal::Client(id), message } => {
                         self.to_clients[id.index()].push_back(message);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_pbft::{
     Configuration, Context, GroupId, ReplicaId, Service, State,
     crypto::Identity,
-    runtime::{AddressBook, JournalSetup, ReplicaSetup, SyncPolicy, start},
+    runtime::{AddressBook, Exclusive, JournalSetup, ReplicaSetup, SyncPolicy},
 };
 use tempfile::TempDir;
 use tokio::{net::TcpListener, sync::watch};
@@ -113,8 +113,8 @@ pub(crate) fn replica(directory: &Path, index: u32, journal: &str, service: &str
         let path = directory.join(format!("journal-{index}"));
         setup.journal = sync.map(|sync| JournalSetup { path, sync, create: true });
         Outcome::Ok(match service {
-            "store" => start(setup, Store).await?,
-            _ => start(setup, Empty).await?,
+            "store" => setup.start(Exclusive::new(Store)).await?,
+            _ => setup.start(Exclusive::new(Empty)).await?,
         })
     })?;
     book.send_replace(read_book()?);

@@ -128,7 +128,7 @@ pub(crate) fn client(directory: &Path, load: &Load) -> Outcome<()> {
     let operation = || if load.puts { puts::entry(sent.replace(sent.get() + 1)) } else { same.clone() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        clients[0].invoke(operation()).await?;
+        clients[0].call(operation()).await?;
         println!("first reply");
         let measured = Duration::from_secs_f64(load.seconds);
         let warm_up =
@@ -177,7 +177,7 @@ async fn closed(
 ) -> Result<(), ClientFailed> {
     let invoke = |client: &Client, due: Instant| {
         let (client, operation) = (client.clone(), operation());
-        async move { client.invoke(operation).await.map(|_| (client, due)) }
+        async move { client.call(operation).await.map(|_| (client, due)) }
     };
     let mut now = Instant::now();
     let all = clients.iter().flat_map(|client| std::iter::repeat_n(client, outstanding));
@@ -234,7 +234,7 @@ async fn open(
                 None => coming = false,
                 Some(due) => if let Some(client) = turns.next() {
                     let operation = operation();
-                    under_way.push(async move { client.invoke(operation).await.map(|_| due) });
+                    under_way.push(async move { client.call(operation).await.map(|_| due) });
                 }
             },
         }

@@ -44,7 +44,7 @@ async fn next(states: &mut watch::Receiver<Option<State>>) -> State {
 }
 
 async fn submit(member: &Member, duty: Duty) -> bool {
-    let outcome = member.relay.invoke(duty.to_bytes()).await;
+    let outcome = member.relay.call(duty.to_bytes()).await;
     outcome.inspect_err(|error| tracing::debug!(%error, ?duty, "the group has not answered")).is_ok()
 }
 

@@ -8,7 +8,7 @@ use super::{
 use crate::{Answer, INPUT_BYTES_MAX, InvalidCall, call::APPROVE, rules::cost};
 use bytes::Bytes;
 use hyper::StatusCode;
-use quorate_pbft::runtime::ClientFailed;
+use quorate_pbft::runtime::{self, ClientFailed};
 use std::{
     net::IpAddr,
     sync::{Arc, Mutex, PoisonError},
@@ -53,16 +53,18 @@ impl Relay {
             ));
         }
         self.wait_for_others().await;
-        let answer = self.member.relay.invoke_with_receipt(call.signed.clone()).await;
+        let response = self.member.relay.call(runtime::Call::new(call.signed.clone()).receipt()).await;
+        let answer = response.and_then(|response| {
+            Ok(Answer { proof: response.require_receipt()?.to_bytes().into(), verdict: response.result })
+        });
         if is_charged {
-            let verdict = answer.as_ref().map_or(&[][..], |(reply, _)| &reply.result);
+            let verdict = answer.as_ref().map_or(&[][..], |answer| &answer.verdict);
             self.quota.charge(stranger, cost(call, verdict), Instant::now());
         }
-        let (reply, proof) = answer.map_err(|error| match error {
+        answer.map_err(|error| match error {
             ClientFailed::Ended => problem(StatusCode::SERVICE_UNAVAILABLE, "it is leaving the group"),
             error => problem(StatusCode::SERVICE_UNAVAILABLE, error),
-        })?;
-        Ok(Answer { verdict: reply.result, proof: proof.to_bytes().into() })
+        })
     }
 
     /// Each batch costs every replica an RSA signature, which is the work of several calls. So while more than a few are in

@@ -7,7 +7,7 @@ use quorate_formats::{function::Answer, hex};
 use quorate_pbft::{
     ClientId, Group, Incarnation, Options, Sequence, SubmitRefused,
     membership::{Chain, Reconfigure, ReconfigureRefused},
-    runtime::{Client, ClientFailed, ClientSetup, ClientStatus},
+    runtime::{Call, Client, ClientFailed, ClientSetup, ClientStatus, Response},
 };
 use quorate_transport::{
     identity,
@@ -123,7 +123,7 @@ impl Replicas {
 
     /// Submits operations without an effect until there is a checkpoint after all earlier ones, and returns its batch.
     pub(super) async fn checkpoint(&self) -> Result<Sequence, ClientFailed> {
-        let nothing = || self.client.invoke(Bytes::from_static(&[0]));
+        let nothing = || self.client.call(Bytes::from_static(&[0]));
         let first = nothing().await?.sequence;
         let checkpoint = Sequence(first.0.next_multiple_of(self.checkpoint_period));
         while nothing().await?.sequence < checkpoint {}
@@ -230,9 +230,9 @@ impl Replicas {
         let (client, members) = (self.client.clone(), Arc::clone(&self.members));
         let mut status = self.status.clone();
         async move {
-            let invoked = client.invoke_with_remark(operation, options, patience).await;
-            let (reply, receipt, log) = invoked.map_err(|error| (kind_of(&error), error.to_string()))?;
-            let answer = reply.result;
+            let invoked = client.call(Call::new(operation).options(options).deadline(patience)).await;
+            let Response { result: answer, receipt, remark: log, .. } =
+                invoked.map_err(|error| (kind_of(&error), error.to_string()))?;
             let Some(receipt) = receipt else { return Ok((answer, None, log)) };
             let is_known = |status: &ClientStatus| {
                 let mut members = locked(&members);

@@ -41,7 +41,7 @@ pub struct Opened {
     pub records: Vec<Record>,
     /// The page store.
     pub store: PageStore<PageFolder>,
-    /// The last complete copy of the state, for [`Replica::start_with_pages`](crate::Replica::start_with_pages).
+    /// The last complete copy of the state, for [`Start::pages`](crate::Start::pages).
     pub copy: StateCopy,
 }
 

@@ -19,9 +19,12 @@ const SLOW: Duration = Duration::from_millis(20);
 /// After a slow call, this many others in a row have to be quick until the next one is expected to be.
 const PROBATION: u32 = 1000;
 
-/// The replica's thread calls the service itself for as long as that is quick, because most services are, and could not
-/// say so when they were written.
-pub(super) struct Exclusive<S> {
+/// Adapts a service that is not `Sync`, which then executes one operation or read at a time.
+///
+/// It measures the calls in place of asking [`Service::is_quick`]. The replica's thread makes them itself while they take
+/// less than 20 ms, and other threads take over after a slower one. That one blocks the replica, and can cause a view change.
+#[derive(Debug)]
+pub struct Exclusive<S> {
     service: Mutex<S>,
     /// They never change, and asking must not wait for an operation.
     versions: RangeInclusive<u32>,
@@ -30,7 +33,8 @@ pub(super) struct Exclusive<S> {
 }
 
 impl<S: Service> Exclusive<S> {
-    pub(super) fn new(service: S) -> Self {
+    /// Wraps a service.
+    pub fn new(service: S) -> Self {
         Self { versions: service.versions(), service: Mutex::new(service), probation: AtomicU32::new(0) }
     }
 

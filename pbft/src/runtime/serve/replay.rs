@@ -8,7 +8,12 @@
 
 use std::time::Duration;
 
-use crate::{group::Sequence, journal::Record, replica::Replica, service::Service};
+use crate::{
+    group::Sequence,
+    journal::Record,
+    replica::{Input, Replica},
+    service::Service,
+};
 
 /// The work that a restart would repeat.
 #[derive(Debug)]
@@ -47,23 +52,20 @@ impl Replay {
         }
     }
 
-    /// Asks the replica for a copy of its state, if it has a new stable checkpoint and it is time for one.
-    pub(super) fn limit<S: Service>(&mut self, replica: &mut Replica<S>) {
+    /// The request for a checkpoint or a copy of the state, if it is time for one.
+    pub(super) fn limit<S: Service>(&mut self, replica: &Replica<S>) -> Option<Input> {
         let (last, before) = self.stable;
         if replica.stable() == last {
             // The next period may be as long before its state is copied.
-            if self.work.saturating_sub(before) > self.max / 4 || replica.holds_deleted_pages() {
-                replica.hurry_checkpoint();
-            }
-            return;
+            let is_due = self.work.saturating_sub(before) > self.max / 4 || replica.holds_deleted_pages();
+            return is_due.then_some(Input::HurryCheckpoint);
         }
         self.stable = (replica.stable(), self.work);
         let period = self.work.saturating_sub(before);
         let is_over_after = |periods| self.work + period * periods > self.max;
         if is_over_after(1) {
-            replica.copy_state_now();
-        } else if is_over_after(replica.configuration().n() + 1) && self.copying.is_none() {
-            replica.copy_state();
+            return Some(Input::CopyStateNow);
         }
+        (is_over_after(replica.configuration().n() + 1) && self.copying.is_none()).then_some(Input::CopyState)
     }
 }

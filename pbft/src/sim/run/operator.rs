@@ -12,7 +12,7 @@ use crate::client::{Outcome, RequestId};
 use crate::crypto::Principal;
 use crate::group::{ClientId, ReplicaId};
 use crate::membership::Reconfigure;
-use crate::replica::Replica;
+use crate::replica::{Input, Replica};
 use crate::service::Service;
 
 /// What the system's clocks show at the beginning of a run, in nanoseconds since the Unix epoch.
@@ -249,7 +249,7 @@ impl Run {
         for index in 0..self.cluster.nodes.len() {
             let node = &mut self.cluster.nodes[index];
             if let Some(replica) = node.replica.as_mut().filter(|_| node.paused_until <= self.cluster.now) {
-                replica.hurry_checkpoint();
+                replica.handle(node.clock.read(self.cluster.now), Input::HurryCheckpoint);
                 self.cluster.drive(index);
             }
         }
@@ -270,7 +270,8 @@ impl Run {
         let builds: Vec<_> = self.cluster.nodes.iter().map(|node| node.versions.clone()).collect();
         self.cluster = Cluster::begin_with(setup, Ledger, Some(backup.clone().into_state()));
         self.cluster.set_weather(weather);
-        (self.cluster.network.distance, self.cluster.work) = (distance, work);
+        self.cluster.network.distance = distance;
+        work.into_iter().for_each(|(least, most)| self.cluster.set_work(least, most));
         liars.into_iter().for_each(|id| self.cluster.corrupt(id));
         for (id, versions) in self.cluster.replica_ids().zip(builds) {
             versions.into_iter().for_each(|versions| self.cluster.install(id, versions));
