@@ -151,6 +151,8 @@ pub struct Journal {
     durable: JournalPosition,
     bytes: u64,
     cut: u64,
+    /// Whether the bytes that a crash may have left after the last record are still there.
+    has_tail: bool,
 }
 
 /// The directory of a journal. Its lock ends with this value, and with the process, however that ends.
@@ -176,7 +178,7 @@ struct Current {
 }
 
 impl Journal {
-    /// Opens and reads the journal, and removes a torn tail.
+    /// Opens and reads the journal, without changing it. The first commit removes a torn tail.
     ///
     /// Returns the journal, the position of the first record, and all records.
     ///
@@ -247,7 +249,7 @@ impl Journal {
         }
         let (first, path, valid) = closed.pop_back().expect("there is a segment");
         let file = open_at(&path, valid)?;
-        file.set_len(valid).and_then(|()| file.sync_all()).map_err(io_at(&path))?;
+        file.sync_all().map_err(io_at(&path))?;
         let next = end.expect("there is a segment");
         let journal = Self {
             folder,
@@ -262,6 +264,7 @@ impl Journal {
             durable: JournalPosition(next.0 - 1),
             bytes: total,
             cut,
+            has_tail: true,
         };
         Ok((journal, start.expect("there is a segment"), records))
     }
@@ -289,6 +292,10 @@ impl Journal {
     /// # Errors
     /// When writing fails, or the journal was deleted.
     pub fn commit(&mut self) -> Result<JournalPosition, JournalFailed> {
+        if std::mem::take(&mut self.has_tail) {
+            let Current { file, path, bytes, .. } = &self.current;
+            file.set_len(*bytes).and_then(|()| file.sync_all()).map_err(io_at(path))?;
+        }
         if self.current.format != self.format {
             self.rotate()?;
         }
@@ -350,7 +357,7 @@ impl Journal {
         Ok(())
     }
 
-    /// The size of the incomplete records that were removed from the end when the journal was opened. A crash
+    /// The size of the incomplete records that were at the end when the journal was opened. A crash
     /// leaves some of them, which are not promises. Larger numbers mean that something else has changed the
     /// file.
     pub fn cut_bytes(&self) -> u64 {

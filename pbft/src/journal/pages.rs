@@ -18,7 +18,8 @@
 //!
 //! * *upon a copy*: write the pages that differ into new files. The journal commits the copy, with its end. Until then,
 //!   delete nothing, because a restart would need the copy before.
-//! * *at a restart*: delete the files of copies that the journal has not committed.
+//! * *at a restart*: ignore the files of copies that the journal has not committed. Delete them only with the first action,
+//!   because the replica may yet find that a part of its journal is missing.
 //! * *when a copy is committed*: delete the files in which no entry counts. While the files take more than one and a
 //!   half times the state, *clean* those with the most garbage: write what counts into a new file, and delete them. So
 //!   two bytes at most are written for each byte of garbage.
@@ -127,6 +128,8 @@ pub struct PageStore<F> {
     next: PageFile,
     /// Whether the journal has committed the last copy.
     is_committed: bool,
+    /// The files of copies that a crash has interrupted.
+    uncommitted: Vec<PageFile>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -148,7 +151,7 @@ struct Usage {
 
 impl<F: PageFiles> PageStore<F> {
     /// Opens the store that belongs to a journal with these records, and reads the last copy that they commit. If the
-    /// records have the pages of that copy themselves, the store begins empty.
+    /// records have the pages of that copy themselves, the store begins empty. Opening changes no file.
     ///
     /// # Errors
     /// When a file is damaged, or the disk fails.
@@ -162,13 +165,21 @@ impl<F: PageFiles> PageStore<F> {
         let committed = JournalPosition(apart.map_or(0, |copy| first.0 + copy.start as u64));
         let (mut kept, later): (Vec<_>, _) =
             files.list()?.into_iter().partition(|file| file.copy <= committed);
-        later.into_iter().try_for_each(|file| files.remove(file))?;
         files.sync()?;
         kept.sort_unstable();
         let next = PageFile { copy: committed, serial: kept.last().map_or(0, |last| last.serial + 1) };
         let (index, usage, outlines) = Default::default();
-        let mut store =
-            Self { files, scope, index, usage, outlines, state_bytes: 0, next, is_committed: true };
+        let mut store = Self {
+            files,
+            scope,
+            uncommitted: later,
+            index,
+            usage,
+            outlines,
+            state_bytes: 0,
+            next,
+            is_committed: true,
+        };
         for file in &kept {
             store.table(*file)?.iter().for_each(|entry| store.note(*file, entry.at, entry.length));
         }
@@ -182,6 +193,7 @@ impl<F: PageFiles> PageStore<F> {
     /// # Errors
     /// When a file is damaged, or the disk fails.
     pub fn carry_out(&mut self, action: PageAction) -> Result<Option<JournalPosition>, F::Error> {
+        self.remove_uncommitted()?;
         match action {
             PageAction::Store { position, copy } => self.store(position, &copy).map(|()| Some(position)),
             PageAction::Release => {
@@ -194,6 +206,14 @@ impl<F: PageFiles> PageStore<F> {
     /// The size of all files in bytes, without their headers.
     pub fn bytes(&self) -> u64 {
         self.usage.values().map(|usage| usage.all).sum()
+    }
+
+    fn remove_uncommitted(&mut self) -> Result<(), F::Error> {
+        if self.uncommitted.is_empty() {
+            return Ok(());
+        }
+        self.uncommitted.drain(..).try_for_each(|file| self.files.remove(file))?;
+        self.files.sync()
     }
 
     fn load(&mut self, files: &[PageFile]) -> Result<StateCopy, F::Error> {

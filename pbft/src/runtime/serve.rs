@@ -410,7 +410,7 @@ impl<S: Service> Shared<S> {
         };
         let cut_bytes = files.as_ref().map_or(0, |(journal, _)| journal.cut_bytes());
         if cut_bytes > 0 {
-            tracing::warn!(replica = %index, cut_bytes, "removed an incomplete record at the end of the journal");
+            tracing::warn!(replica = %index, cut_bytes, "ignoring an incomplete record at the end of the journal");
         }
         let count = records.len();
         let records = (first.0..).map(JournalPosition).zip(records);

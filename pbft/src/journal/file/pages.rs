@@ -72,7 +72,7 @@ impl Journal {
     fn read_copy(&self, positions: std::ops::Range<u64>, scope: &Scope) -> Result<StateCopy, JournalFailed> {
         let mut states: [State; 2] = Default::default();
         for path in self.closed.iter().map(|(_, path)| path).chain([&self.current.path]) {
-            let (_, segment) = read_segment(path, &self.owner, false)?;
+            let (_, segment) = read_segment(path, &self.owner, *path == self.current.path)?;
             for (position, record) in (segment.first.0..).zip(segment.records) {
                 if let (true, Record::SnapshotPages { pages }) = (positions.contains(&position), record) {
                     pages
