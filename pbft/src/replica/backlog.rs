@@ -198,6 +198,26 @@ impl<S: Service> Replica<S> {
         }
     }
 
+    /// Executes the backlog up to a batch without tasks, because the replay of the journal needs that state.
+    pub(super) fn replay_backlog(&mut self, until: Sequence) {
+        while self.executed() < until
+            && let Some((batch, _)) =
+                self.backlog.batches.pop_front_if(|(batch, _)| self.execution.admits(batch))
+        {
+            self.execute(&batch, None, false);
+        }
+        self.execute_committed();
+    }
+
+    /// Executes as much of the backlog as is needed to tell whether this build supports all of it.
+    pub(super) fn replay_switches(&mut self) {
+        let switch = self.backlog.batches.iter().rposition(|(batch, _)| batch.version > self.version());
+        self.replay_backlog(Sequence(self.executed().0 + switch.map_or(0, |index| index as u64 + 1)));
+        if let Some((batch, _)) = self.backlog.batches.front() {
+            self.execution.admits(batch);
+        }
+    }
+
     /// A batch that is committed, as it has to be executed.
     pub(super) fn committed_batch(&self, sequence: Sequence) -> Option<Batch> {
         let slot = self.log.slot(sequence)?;

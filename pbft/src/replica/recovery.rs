@@ -118,6 +118,7 @@ impl<S: Service> Replica<S> {
                 replayed.map_err(|error| replica.unknown_version().unwrap_or(error))?;
             }
         }
+        replica.replay_switches();
         replica.checkpoints.set_replaying(false);
         replica.outbox.resume(last);
         match initial {
@@ -134,8 +135,10 @@ impl<S: Service> Replica<S> {
         if let Some(version) = replica.missing_version().or(promised) {
             return Err(RecoveryFailed::Version { version });
         }
-        // Executed batches have durable prepared certificates, but the records of their commits may be lost.
-        let prepared = replica.log.slots().filter(|(_, slot)| slot.stored.is_prepared());
+        // Executed batches were learned or have durable prepared certificates, but the
+        // records of their commits may be lost.
+        let prepared =
+            replica.log.slots().filter(|(_, slot)| slot.stored.is_prepared() || slot.known.is_some());
         replica.reads_from = prepared.map(|(sequence, _)| sequence).max().unwrap_or_default();
         replica.log.forget_replayed();
         replica.record_failed_steps();
@@ -238,12 +241,14 @@ impl<S: Service> Replica<S> {
             // Skips checkpoints before the copy, because the copy may have replaced a wrong state.
             Record::Checkpoint { .. } if position < copied => {}
             Record::Checkpoint { sequence, state } => {
+                self.replay_backlog(sequence);
                 self.compare_image(sequence, state)?;
                 self.replay_checkpoint(sequence, &state);
             }
             Record::Stable(certificate) => {
                 let sequence = certificate.sequence;
                 if sequence > self.log.low() {
+                    self.replay_backlog(sequence);
                     if sequence > self.executed() {
                         return Err(RecoveryFailed::MissingBatch { position, sequence });
                     }
@@ -256,7 +261,10 @@ impl<S: Service> Replica<S> {
             Record::NewView(message) => {
                 self.replay_new_view(position, message).ok_or(RecoveryFailed::View { position })?;
             }
-            Record::Succession(succession) => self.replay_succession(*succession),
+            Record::Succession(succession) => {
+                self.replay_backlog(succession.start);
+                self.replay_succession(*succession);
+            }
             Record::Marks { bound, suspected } => self.replay_marks(&bound, &suspected),
             Record::SnapshotBegin { .. } | Record::SnapshotPages { .. } | Record::SnapshotEnd(_) => {}
         }

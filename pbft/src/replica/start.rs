@@ -64,7 +64,8 @@ impl Start {
     }
 
     /// Lets the replica call its service only for [quick](Service::is_quick) operations. It hands out all others as
-    /// [`Output::Task`](super::Output::Task), and continues to order and to respond while they run.
+    /// [`Output::Task`](super::Output::Task), and continues to order and to respond while they run. That includes the
+    /// batches after the last checkpoint in its journal, which [`Replica::open`] would otherwise execute.
     pub fn tasks(self) -> Self {
         Self { has_tasks: true, ..self }
     }
@@ -94,10 +95,9 @@ impl<S: Service> Replica<S> {
         if pages.is_some() {
             replica.copies.use_store();
         }
-        let mut replica = Self::replay_journal(replica, &chain, records, pages.unwrap_or_default(), initial)?;
         if has_tasks {
             replica.use_tasks();
         }
-        Ok(replica)
+        Self::replay_journal(replica, &chain, records, pages.unwrap_or_default(), initial)
     }
 }

@@ -82,11 +82,12 @@ pub struct ReplicaSetup {
     /// For a newcomer, it is an untrusted cache, from [`cached_state`](super::cached_state) for example. The replica
     /// fetches only the pages in which the group's state differs.
     pub state: Option<State>,
-    /// The longest time that a restart may need to execute the operations in the journal again, without reading
-    /// the state itself. The replica measures how long they take, and copies its state into the journal in time.
-    /// Smaller values make restarts shorter, but write pages that keep changing more often. A restart may take longer if single
-    /// batches do, or if the replicas are far apart: only a checkpoint can be copied, and each batch up to it takes a round of
-    /// messages. Default: 5 s.
+    /// The longest time that a restart may execute operations before the replica listens and votes, without reading the
+    /// state itself. Slow operations after the last checkpoint are executed afterwards, and until then it sends no results.
+    ///
+    /// The replica measures how long operations take, and copies its state in time. Smaller values make restarts shorter,
+    /// but write pages that keep changing more often. Only a stable checkpoint can be copied, so a restart between a
+    /// checkpoint and the end of its copy repeats all work since the copy before. Default: 5 s.
     pub replay_max: Duration,
     /// Changes the replica's messages, for tests with replicas that lie.
     #[cfg(feature = "sim")]
