@@ -81,6 +81,7 @@ mod normal;
 mod pace;
 mod reads;
 mod recovery;
+mod repair;
 mod separate;
 mod settings;
 mod start;
@@ -414,6 +415,9 @@ impl<S: Service> Replica<S> {
         if self.is_halted() && !matches!(body, Message::Status(_) | Message::Versions(_)) {
             return self.put_aside(Ignored::Halted);
         }
+        if self.checkpoints.is_lost() && !repair::is_for_repair(&body) {
+            return self.put_aside(Ignored::Stale);
+        }
         if !succession::is_for_learners(&body) {
             if matches!(sender, Principal::Replica(from) if !self.group.has(from)) {
                 return self.put_aside(Ignored::NotForUs);
@@ -604,7 +608,8 @@ impl<S: Service> Replica<S> {
     /// Checks what must hold after every step, whatever the input was.
     fn assert_invariants(&self) {
         let (low, high) = (self.log.low(), self.log.high());
-        assert!(self.executed() >= low || self.is_joining(), "what is stable was executed here, or fetched");
+        let is_fetching = self.is_joining() || self.checkpoints.is_lost();
+        assert!(self.executed() >= low || is_fetching, "what is stable was executed here, or fetched");
         assert!(self.committed() <= high, "nothing is executed above the high watermark");
         let way = self.succeeding.successions().last().map_or(0, |last| last.reconfigure.number);
         assert_eq!(way, self.configuration.number, "the proof of the configuration is known");

@@ -2,6 +2,7 @@
 #![cfg(feature = "runtime")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking, as tests do")]
 
+mod damage;
 mod refusals;
 
 use std::{fs, net::Ipv4Addr, path::PathBuf, sync::LazyLock, time::Duration};

@@ -34,17 +34,17 @@ impl Bench {
         Self { state: State::default(), position: 0, committed: Default::default(), changed: 0 }
     }
 
-    /// Opens the store, and checks that it has the committed copy.
+    /// Opens the store, and checks that it has the committed copy unless it reports damage.
     fn open(&mut self, files: &Files) -> Result<PageStore<Files>, FilesError> {
         let (position, committed) = self.committed.clone();
         let (sequence, votes) = (Sequence(0), [].into());
         let end = Record::SnapshotEnd(Certificate { sequence, state: Digest::ZERO, votes });
         let records = [Record::SnapshotBegin { sequence, successions: Vec::new() }, end];
         let (store, copy) = PageStore::open(files.clone(), SCOPE, JournalPosition(position), &records)?;
-        (0..END).for_each(|index| {
+        (0..END).filter(|_| !store.is_damaged()).for_each(|index| {
             assert!(copy.service().page(index) == committed.service().page(index), "page {index}")
         });
-        (self.state, self.position) = (copy.service().clone().into(), position);
+        (self.state, self.position) = (committed.service().clone().into(), position);
         Ok(store)
     }
 
@@ -70,6 +70,7 @@ impl Bench {
     /// Makes some copies of a state that grows and shrinks.
     fn churn(&mut self, files: &Files, seed: u64, copies: u64) -> Result<(), FilesError> {
         let (mut store, mut random) = (self.open(files)?, Random::new(seed));
+        assert!(!store.is_damaged());
         for _ in 0..copies {
             let (deleted, count) = (random.below(1000), 1 << random.below(7));
             for _ in 0..count {
@@ -101,7 +102,7 @@ fn a_crash_at_any_point_leaves_the_committed_copy() {
             files.fail_after(random.below(30));
             let _ = bench.churn(&files, operations, 5);
             files.crash(&mut random);
-            bench.open(&files).expect("nothing is damaged");
+            assert!(!bench.open(&files).expect("nothing fails").is_damaged());
             if ended.is_ok() {
                 assert!(operations > 80, "the store has cleaned");
                 break;
@@ -150,7 +151,7 @@ fn writes_follow_the_changes_and_files_the_size_of_the_state() {
             );
         }
         assert!(written <= 4 * bench.changed, "{name}: {written} bytes for changes of {}", bench.changed);
-        bench.open(&files).expect("nothing is damaged");
+        assert!(!bench.open(&files).expect("nothing fails").is_damaged());
     }
 }
 
@@ -168,7 +169,32 @@ fn every_damaged_byte_is_noticed() {
         flipped[at] ^= 1;
         for wrong in [flipped, bytes[..at].to_vec()] {
             disk.create(file, wrong).expect("nothing fails");
-            assert!(matches!(bench.open(&files), Err(FilesError::Damaged(..))), "byte {at}");
+            assert!(bench.open(&files).ok().is_none_or(|store| store.is_damaged()), "byte {at}");
         }
     }
+}
+
+#[test]
+fn the_next_copy_repairs_damage_that_a_start_or_a_scrub_has_found() {
+    let mut found = [0; 2];
+    for seed in 0..200 {
+        let (mut bench, files, mut random) = (Bench::new(), Files::default(), Random::new(seed));
+        bench.churn(&files, seed, 10).expect("nothing fails");
+        let mut store = bench.open(&files).expect("nothing fails");
+        files.flip_bit(&mut random);
+        let restarts = seed % 2 == 0;
+        if restarts {
+            store = bench.open(&files).expect("the format is known");
+        } else {
+            (0..store.file_count()).for_each(|_| store.scrub());
+        }
+        found[usize::from(restarts)] += u32::from(store.is_damaged());
+        (0..20).for_each(|_| bench.write(random.below(60), 0, &mut random));
+        bench.copy(&mut store, true).expect("nothing fails");
+        assert!(
+            !store.is_damaged() && !bench.open(&files).expect("nothing fails").is_damaged(),
+            "seed {seed}"
+        );
+    }
+    assert!(found.iter().all(|found| *found > 20), "{found:?}");
 }

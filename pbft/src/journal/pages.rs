@@ -26,9 +26,10 @@
 //! * *before a copy that would take the files beyond twice the state*: clean, too. That copy changes half of the state.
 //! * The entry of a deleted page counts for as long as any file has a former version of the page.
 
+mod damage;
 mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -44,18 +45,28 @@ const FILE_PARTS: u64 = 128;
 
 /// All pages of a replica's state at a checkpoint. Clones share their memory. The default has no pages.
 #[derive(Clone, Debug, Default)]
-pub struct StateCopy(pub(crate) [Snapshot; 2]);
+pub struct StateCopy {
+    pub(crate) spaces: [Snapshot; 2],
+    /// Whether it was read from damaged files, so that pages may be missing or outdated.
+    pub(crate) is_damaged: bool,
+}
+
+impl StateCopy {
+    pub(crate) fn new(spaces: [Snapshot; 2]) -> Self {
+        Self { spaces, is_damaged: false }
+    }
+}
 
 #[cfg(feature = "sim")]
 impl StateCopy {
     /// A copy of a service's pages alone, for tests of a store.
     pub fn of_service(state: &mut State, scope: &Scope) -> Self {
-        Self([Snapshot::default(), state.snapshot(scope).0])
+        Self::new([Snapshot::default(), state.snapshot(scope).0])
     }
 
     /// The service's pages.
     pub fn service(&self) -> &Snapshot {
-        &self.0[Space::Service as usize]
+        &self.spaces[Space::Service as usize]
     }
 }
 
@@ -107,6 +118,11 @@ pub trait PageFiles {
     /// Makes all creations and deletions durable.
     fn sync(&mut self) -> Result<(), Self::Error>;
 
+    /// Drops a file from all caches, so that the next read shows what the disk has.
+    fn evict(&mut self, file: PageFile) {
+        let _ = file;
+    }
+
     /// The error for a file with wrong content.
     fn damaged(&self, file: PageFile, damage: Damage) -> Self::Error;
 }
@@ -130,6 +146,10 @@ pub struct PageStore<F> {
     is_committed: bool,
     /// The files of copies that a crash has interrupted.
     uncommitted: Vec<PageFile>,
+    /// The files with wrong content, until the next copy has written their pages again.
+    damaged: BTreeSet<PageFile>,
+    /// The file that was scrubbed last.
+    scrubbed: Option<PageFile>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -153,8 +173,10 @@ impl<F: PageFiles> PageStore<F> {
     /// Opens the store that belongs to a journal with these records, and reads the last copy that they commit. If the
     /// records have the pages of that copy themselves, the store begins empty. Opening changes no file.
     ///
+    /// If files are [damaged](Self::is_damaged), the copy lacks their pages, and the replica fetches them from the others.
+    ///
     /// # Errors
-    /// When a file is damaged, or the disk fails.
+    /// When a file has an unknown format, or the disk fails.
     pub fn open(
         mut files: F,
         scope: Scope,
@@ -168,11 +190,13 @@ impl<F: PageFiles> PageStore<F> {
         files.sync()?;
         kept.sort_unstable();
         let next = PageFile { copy: committed, serial: kept.last().map_or(0, |last| last.serial + 1) };
-        let (index, usage, outlines) = Default::default();
+        let (index, usage, outlines, damaged, scrubbed) = Default::default();
         let mut store = Self {
             files,
             scope,
             uncommitted: later,
+            damaged,
+            scrubbed,
             index,
             usage,
             outlines,
@@ -181,7 +205,8 @@ impl<F: PageFiles> PageStore<F> {
             is_committed: true,
         };
         for file in &kept {
-            store.table(*file)?.iter().for_each(|entry| store.note(*file, entry.at, entry.length));
+            store.usage.insert(*file, Usage::default());
+            store.table(*file)?.iter().flatten().for_each(|entry| store.note(*file, entry.at, entry.length));
         }
         let copy = store.load(&kept)?;
         store.differences(&copy);
@@ -191,7 +216,7 @@ impl<F: PageFiles> PageStore<F> {
     /// Carries out an action; returns the position of a copy that is durable now.
     ///
     /// # Errors
-    /// When a file is damaged, or the disk fails.
+    /// When the disk fails.
     pub fn carry_out(&mut self, action: PageAction) -> Result<Option<JournalPosition>, F::Error> {
         self.remove_uncommitted()?;
         match action {
@@ -219,20 +244,30 @@ impl<F: PageFiles> PageStore<F> {
     fn load(&mut self, files: &[PageFile]) -> Result<StateCopy, F::Error> {
         let mut states: [State; 2] = Default::default();
         for file in files {
-            for entry in self.table(*file)? {
+            let table = self.table(*file)?;
+            let mut is_sound = table.is_some();
+            for entry in table.into_iter().flatten() {
                 if entry.length > 0 && self.counts(*file, &entry) {
-                    let Version { at, digest, bytes } = self.read(*file, &entry)?;
-                    states[at.space as usize].put(at.index, &bytes, digest);
+                    match self.read(*file, &entry)? {
+                        Some(Version { at, digest, bytes }) => {
+                            _ = states[at.space as usize].put(at.index, &bytes, digest)
+                        }
+                        None => is_sound = false,
+                    }
                 }
             }
+            self.damaged.extend((!is_sound).then_some(file));
         }
-        Ok(StateCopy(states.map(|mut state| state.snapshot(&self.scope).0)))
+        Ok(StateCopy {
+            spaces: states.map(|mut state| state.snapshot(&self.scope).0),
+            is_damaged: self.is_damaged(),
+        })
     }
 
     /// The pages in which a copy differs from the last one, which it replaces as such.
     fn differences(&mut self, copy: &StateCopy) -> Vec<PageCursor> {
         let mut pages = Vec::new();
-        for ((space, outline), snapshot) in SPACES.into_iter().zip(&mut self.outlines).zip(&copy.0) {
+        for ((space, outline), snapshot) in SPACES.into_iter().zip(&mut self.outlines).zip(&copy.spaces) {
             outline.follow(snapshot, &mut |index| pages.push(PageCursor { space, index }));
         }
         pages
@@ -240,19 +275,20 @@ impl<F: PageFiles> PageStore<F> {
 
     fn store(&mut self, position: JournalPosition, copy: &StateCopy) -> Result<(), F::Error> {
         assert!(position > self.next.copy, "copies come in order");
-        let pages = self.differences(copy);
-        let versions = pages.iter().map(|at| {
-            let snapshot = &copy.0[at.space as usize];
+        let mut pages = self.differences(copy);
+        let version = |at: &PageCursor| {
+            let snapshot = &copy.spaces[at.space as usize];
             let bytes = snapshot.page_bytes(at.index).unwrap_or_default();
             Version { at: *at, digest: snapshot.digest_at(0, at.index), bytes }
-        });
+        };
         if self.is_committed {
-            let added: u64 = versions.clone().map(|version| size(version.bytes.len())).sum();
+            let added: u64 = pages.iter().map(|at| size(version(at).bytes.len())).sum();
             self.clean((2 * self.state_bytes).saturating_sub(added))?;
         }
+        self.add_damaged(&mut pages);
         (self.next.copy, self.is_committed) = (position, false);
         let (mut part, mut bytes) = (Vec::new(), 0);
-        for version in versions {
+        for version in pages.iter().map(version) {
             bytes += size(version.bytes.len());
             part.push(version);
             if bytes >= self.files.file_bytes() {
@@ -272,7 +308,7 @@ impl<F: PageFiles> PageStore<F> {
         // Half a file more than necessary, so that cleaning is rare and merges many small files at once.
         let mut excess = if total > bytes_max + full { total - bytes_max - full / 2 } else { 0 };
         let mut files: Vec<_> = self.usage.iter().map(|(file, usage)| (*file, *usage)).collect();
-        files.retain(|(_, usage)| usage.live < weight(usage));
+        files.retain(|(file, usage)| usage.live < weight(usage) && !self.damaged.contains(file));
         files.sort_by_key(|(_, usage)| (usage.live << 16).div_ceil(weight(usage)));
         let (mut group, mut live) = (Vec::new(), 0);
         for (file, usage) in files {
@@ -290,20 +326,18 @@ impl<F: PageFiles> PageStore<F> {
         self.merge(&group)
     }
 
-    /// Replaces files by one with the entries that count.
+    /// Replaces files by one with the entries that count. Damaged ones stay.
     fn merge(&mut self, files: &[PageFile]) -> Result<(), F::Error> {
         if files.is_empty() {
             return Ok(());
         }
-        let (mut moved, mut gone) = (Vec::new(), Vec::new());
-        for file in files {
-            for entry in self.table(*file)? {
-                if self.counts(*file, &entry) {
-                    moved.push(self.read(*file, &entry)?);
-                }
-                gone.extend((entry.length > 0).then_some(entry.at));
-            }
-        }
+        let (mut moved, mut gone, mut files) = (Vec::new(), Vec::new(), files.to_vec());
+        files.retain(|file| {
+            let Some((table, versions)) = self.check(*file) else { return false };
+            moved.extend(versions);
+            gone.extend(table.iter().filter(|entry| entry.length > 0).map(|entry| entry.at));
+            true
+        });
         if !moved.is_empty() {
             self.write(&moved).and_then(|()| self.files.sync())?;
         }
@@ -359,21 +393,21 @@ impl<F: PageFiles> PageStore<F> {
         self.index.get(&entry.at).is_some_and(|placed| placed.file == file)
     }
 
-    fn table(&mut self, file: PageFile) -> Result<Vec<Entry>, F::Error> {
-        let header = self.files.read(file, 0, HEADER_BYTES)?;
-        let length = table::length(&header).map_err(|damage| self.files.damaged(file, damage))?;
-        let table = self.files.read(file, 0, length)?;
-        table::decode(&table).ok_or_else(|| self.files.damaged(file, Damage::Header))
+    /// Reads the table of a file; `None` if it is damaged.
+    fn table(&mut self, file: PageFile) -> Result<Option<Vec<Entry>>, F::Error> {
+        match table::length(&self.files.read(file, 0, HEADER_BYTES)?) {
+            Ok(length) => Ok(table::decode(&self.files.read(file, 0, length)?)),
+            Err(unknown @ Damage::Format(_)) => Err(self.files.damaged(file, unknown)),
+            Err(_) => Ok(None),
+        }
     }
 
-    /// Reads and checks a single page.
-    fn read(&mut self, file: PageFile, entry: &Entry) -> Result<Version, F::Error> {
+    /// Reads a single page; `None` if it is damaged.
+    fn read(&mut self, file: PageFile, entry: &Entry) -> Result<Option<Version>, F::Error> {
         let Entry { at, digest, offset, length } = *entry;
         let bytes = Bytes::from(self.files.read(file, offset, length)?);
-        if length > 0 && page_digest(&self.scope, &bytes) != digest {
-            return Err(self.files.damaged(file, Damage::Record { position: file.copy, offset }));
-        }
-        Ok(Version { at, digest, bytes })
+        let is_sound = length == 0 || page_digest(&self.scope, &bytes) == digest;
+        Ok(is_sound.then_some(Version { at, digest, bytes }))
     }
 }
 

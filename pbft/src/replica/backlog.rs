@@ -220,7 +220,7 @@ impl<S: Service> Replica<S> {
 
     /// A batch that is committed, as it has to be executed.
     pub(super) fn committed_batch(&self, sequence: Sequence) -> Option<Batch> {
-        let slot = self.log.slot(sequence)?;
+        let slot = self.log.slot(sequence).filter(|_| !self.checkpoints.is_lost())?;
         let batch = match (&slot.learned, &slot.proposal) {
             (Learned::Durable(batch), _) => batch,
             (_, Some(proposal)) if slot.committed => &proposal.pre_prepare.batch,

@@ -11,7 +11,7 @@ impl<S: Service> Replica<S> {
     /// progress.
     pub(super) fn propose(&mut self) {
         let may_lead = self.is_primary() && !self.is_changing() && !self.transfer.is_active();
-        if !may_lead || !self.can_compute_next() {
+        if !may_lead || self.checkpoints.is_lost() || !self.can_compute_next() {
             return;
         }
         while !self.admission.is_empty() || self.must_fill() {

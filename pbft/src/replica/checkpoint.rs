@@ -40,6 +40,8 @@ pub(super) struct Checkpoints {
     /// The last checkpoint at which this replica's state differed from the quorum's, until a later one
     /// matches.
     diverged: Option<Sequence>,
+    /// Whether it has no state at all, because its pages were damaged (`repair`).
+    is_lost: bool,
     /// A transferred state that is not in the journal yet.
     fetched: Option<Sequence>,
     /// Whether the journal is being replayed. Meanwhile, the replica sends and signs nothing.
@@ -70,6 +72,7 @@ impl Checkpoints {
             stable: None,
             ahead: None,
             diverged: None,
+            is_lost: false,
             fetched: None,
             replaying: false,
         }
@@ -97,13 +100,23 @@ impl Checkpoints {
         self.diverged.is_some()
     }
 
+    pub(super) fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    /// The replica starts without the state that it had stored.
+    pub(super) fn lose(&mut self, certificate: Certificate) {
+        (self.is_lost, self.diverged) = (true, Some(certificate.sequence));
+        self.move_up(certificate);
+    }
+
     /// The votes for states after a batch.
     pub(super) fn standings(&self, sequence: Sequence) -> &[(Digest, Voters)] {
         self.votes.get(&sequence).map_or(&[], Ballot::standings)
     }
 
     /// Stores a certificate for a state that this replica does not have.
-    fn note_ahead(&mut self, certificate: &Certificate) -> bool {
+    pub(super) fn note_ahead(&mut self, certificate: &Certificate) -> bool {
         let news = self.ahead.as_ref().is_none_or(|ahead| ahead.sequence < certificate.sequence);
         if news {
             self.ahead = Some(certificate.clone());
@@ -135,6 +148,7 @@ impl Checkpoints {
     pub(super) fn restart(&mut self, next: &NextState<'_>) {
         self.own.clear();
         self.diverged = None;
+        self.is_lost = false;
         self.fetched = (!next.durable).then_some(next.image.sequence);
         self.push(next.image.clone(), next.durable);
         self.move_up(next.certificate.clone());
@@ -484,11 +498,11 @@ impl<S: Service> Replica<S> {
     /// The certificate of a later state, if this replica needs it to follow the others. If its own state is
     /// wrong, the certificate may be for the same batch.
     pub(super) fn left_behind(&self) -> Option<Certificate> {
-        let wrong = self.checkpoints.diverged.map(|wrong| Sequence(wrong.0.saturating_sub(1)));
-        let right = wrong.unwrap_or_else(|| self.committed());
+        let first = self.checkpoints.diverged.unwrap_or_else(|| self.committed().next());
+        let right = Sequence(first.0.saturating_sub(1));
         let vouched = self.checkpoints.vouched(right, self.group.quorum());
         let vouched = vouched.map(|(sequence, state, voters)| self.certificate(sequence, state, voters));
-        let known = self.checkpoints.ahead.clone().filter(|ahead| ahead.sequence > right);
+        let known = self.checkpoints.ahead.clone().filter(|ahead| ahead.sequence >= first);
         vouched.into_iter().chain(known).max_by_key(|certificate| certificate.sequence)
     }
 

@@ -268,7 +268,7 @@ impl<S: Service> Replica<S> {
         if let Some(store) = &mut self.copies.store {
             assert!(!store.is_busy, "the store takes one copy at a time");
             (store.writes, store.is_busy) = (Some(begin), true);
-            let copy = StateCopy([image.protocol.clone(), image.service.clone()]);
+            let copy = StateCopy::new([image.protocol.clone(), image.service.clone()]);
             store.actions.push_back(PageAction::Store { position: begin, copy });
         }
         self.copies.asked = false;

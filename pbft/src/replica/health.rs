@@ -31,7 +31,7 @@ pub enum Readiness {
     /// It has not caught up: it does not know the progress of the others since its start, or it is fetching a
     /// state, or writing it to its journal, or has neither voted nor reached the others since.
     Transferring,
-    /// Its state differs from the group's, and it is repairing it.
+    /// Its state differs from the group's or was damaged on the disk, and it is repairing it.
     Diverged,
     /// Requests or batches are waiting, but nothing was executed for
     /// [`view_timeout_max`](crate::Settings::view_timeout_max), the longest time that any primary gets.
@@ -224,6 +224,9 @@ impl<S: Service> Replica<S> {
         match self.readiness(now) {
             Readiness::Transferring if !self.lacks_state() && self.health.fetched => "catching up",
             Readiness::Transferring if !self.lacks_state() => "starting",
+            Readiness::Diverged if self.checkpoints.is_lost() => {
+                "fetching pages that were damaged on the disk"
+            }
             Readiness::Halted if self.missing_version().is_some() => {
                 "outdated: the group runs a newer version of the service"
             }

@@ -9,7 +9,7 @@ use crate::crypto::Digest;
 use crate::group::{Sequence, View};
 use crate::journal::{JournalPosition, Record, StateCopy};
 use crate::membership::Chain;
-use crate::message::PrePrepare;
+use crate::message::{PrePrepare, Space};
 use crate::service::{Service, State};
 
 /// Why a journal can't be replayed. A replica with a damaged journal must not restart with its old key,
@@ -145,6 +145,7 @@ impl<S: Service> Replica<S> {
         replica.resume_view();
         replica.resume_proposing(&[]);
         replica.resume_checkpoints();
+        replica.seek_lost_state();
         replica.succeed_if_due();
         replica.assert_invariants();
         Ok(replica)
@@ -182,7 +183,8 @@ impl<S: Service> Replica<S> {
         if let Record::SnapshotBegin { successions, .. } = &records[begin].1 {
             successions.iter().cloned().for_each(|succession| self.replay_succession(succession));
         }
-        let mut states = stored.0.map(State::from);
+        let left = stored.is_damaged.then(|| stored.spaces[Space::Service as usize].clone());
+        let mut states = stored.spaces.map(State::from);
         for (index, (_, record)) in records.iter_mut().enumerate() {
             let Record::SnapshotPages { pages } = record else { continue };
             for page in std::mem::take(pages).into_iter().filter(|_| (begin..end).contains(&index)) {
@@ -191,7 +193,11 @@ impl<S: Service> Replica<S> {
         }
         let [protocol, service] = states;
         let image = self.execution.install(&self.configuration, certificate, protocol, service);
-        let image = image.ok_or_else(|| self.unknown_version().unwrap_or(damaged))?;
+        let Some(image) = image else {
+            self.unknown_version().map_or(Ok(()), Err)?;
+            self.lose_state(certificate, left.ok_or(damaged)?);
+            return Ok(records[begin].0);
+        };
         self.copies.resume(&image);
         self.begin_state(&NextState { image: &image, certificate, durable: true, end: self.boundary() });
         self.checkpoints.vote_again(self.me);
@@ -249,7 +255,7 @@ impl<S: Service> Replica<S> {
                 let sequence = certificate.sequence;
                 if sequence > self.log.low() {
                     self.replay_backlog(sequence);
-                    if sequence > self.executed() {
+                    if sequence > self.executed() && !self.checkpoints.is_lost() {
                         return Err(RecoveryFailed::MissingBatch { position, sequence });
                     }
                     self.compare_image(sequence, certificate.state)?;

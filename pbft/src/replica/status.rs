@@ -158,7 +158,7 @@ impl<S: Service> Replica<S> {
     fn settled(&self) -> Sequence {
         let executed = self.committed();
         if self.is_changing() {
-            return executed;
+            return executed.max(self.log.low());
         }
         let base = self.log.low().max(self.views.base().min(executed));
         let committed = |place: &u64| self.log.slot(Sequence(*place)).is_some_and(Slot::is_done);

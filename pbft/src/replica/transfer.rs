@@ -40,7 +40,7 @@ use super::execution::Image;
 use super::moments::{NextConfiguration, NextState};
 use super::{Ignored, Misbehaviour, Replica};
 use crate::crypto::{Digest, Principal};
-use crate::group::{ReplicaId, Sequence};
+use crate::group::{ReplicaId, Sequence, Voters};
 use crate::message::{Certificate, Data, Fetch, Message, MetaData, Page, PageCursor, Space};
 use crate::service::{Branch, LEVELS, Service, Snapshot, State};
 use crate::time::Instant;
@@ -67,6 +67,8 @@ pub(super) struct Transfer {
 struct Active {
     /// The certificate of the target state.
     certificate: Certificate,
+    /// The replicas that have signed it, or all for the state that the group began with.
+    holders: Voters,
     descent: Descent,
     /// At most `fetches_max`, and `fetches_per_source_max` for each source.
     asked: Vec<PendingFetch>,
@@ -111,7 +113,7 @@ impl Transfer {
         let active = self.active.as_ref().filter(|active| !active.stuck)?;
         let overdue = active.asked.iter().map(|asked| asked.due);
         let wants = !active.descent.is_idle();
-        let ready = wants.then(|| self.sources.next_ready(now, active.certificate.voters())).flatten();
+        let ready = wants.then(|| self.sources.next_ready(now, active.holders)).flatten();
         overdue.chain(ready).min()
     }
 
@@ -145,7 +147,10 @@ impl<S: Service> Replica<S> {
             }
         };
         descent.aim(state);
-        self.transfer.active = Some(Active { certificate, descent, asked: Vec::new(), stuck: false });
+        let holders =
+            if certificate.votes.is_empty() { self.group.replicas().collect() } else { certificate.voters() };
+        self.transfer.active =
+            Some(Active { certificate, holders, descent, asked: Vec::new(), stuck: false });
         self.ask();
     }
 
@@ -154,7 +159,7 @@ impl<S: Service> Replica<S> {
         let (now, me, settings) = (self.now, self.me, &self.settings);
         let Transfer { active, sources, .. } = &mut self.transfer;
         let Some(active) = active.as_mut().filter(|active| !active.stuck) else { return };
-        let (voters, sequence) = (active.certificate.voters(), active.certificate.sequence);
+        let (voters, sequence) = (active.holders, active.certificate.sequence);
         let patience = sources.patience(me, voters, settings.fetch_timeout);
         let mut fetches = Vec::new();
         while active.asked.len() < settings.fetches_max && !active.descent.is_idle() {

@@ -21,11 +21,27 @@ use crate::{
 /// The most time that a replica saves for syncs. Slower ones are always left to the journal's thread.
 const SPARE_MAX: Duration = Duration::from_millis(1);
 
+/// How often each file of pages is read again to find damage.
+const SCRUB_PERIOD: Duration = Duration::from_secs(24 * 3600);
+
 enum DiskCommand {
     Append(Vec<(JournalPosition, Record)>),
     Truncate(JournalPosition),
-    /// The page store has carried out an action: the copy that is durable now, and the size of its files.
-    Stored(Result<(Option<JournalPosition>, u64), JournalFailed>),
+    /// The page store has done some work: the copy that is durable now, and the condition of its files.
+    Stored(Result<(Option<JournalPosition>, PageUsage), JournalFailed>),
+}
+
+/// The condition of a page store's files.
+#[derive(Clone, Copy)]
+struct PageUsage {
+    bytes: u64,
+    is_damaged: bool,
+}
+
+impl PageUsage {
+    fn of(store: &PageStore<PageFolder>) -> Self {
+        Self { bytes: store.bytes(), is_damaged: store.is_damaged() }
+    }
 }
 
 /// How far the journal is.
@@ -37,6 +53,8 @@ pub(super) struct Progress {
     pub(super) stored: JournalPosition,
     /// The size of the journal and the pages on the disk in bytes.
     pub(super) bytes: u64,
+    /// Whether the page store needs a copy of the state to replace damaged files.
+    pub(super) is_damaged: bool,
 }
 
 /// A journal and its page store, each with its own thread.
@@ -86,10 +104,14 @@ pub(super) fn write_initial_state<S: Service>(
 impl Disk {
     pub(super) fn start(journal: Journal, store: PageStore<PageFolder>) -> std::io::Result<Self> {
         let last = JournalPosition(journal.next().0 - 1);
-        let (stored, page_bytes) = (JournalPosition(0), store.bytes());
-        let (progress_out, progress) =
-            watch::channel(Progress { durable: last, stored, bytes: journal.bytes() + page_bytes });
-        let writer = Writer { journal, progress: progress_out, took: Duration::ZERO, stored, page_bytes };
+        let (stored, pages) = (JournalPosition(0), PageUsage::of(&store));
+        let (progress_out, progress) = watch::channel(Progress {
+            durable: last,
+            stored,
+            bytes: journal.bytes() + pages.bytes,
+            is_damaged: pages.is_damaged,
+        });
+        let writer = Writer { journal, progress: progress_out, took: Duration::ZERO, stored, pages };
         let writer = Arc::new(Mutex::new(Ok(writer)));
         let (orders, orders_in) = mpsc::channel();
         let theirs = Arc::clone(&writer);
@@ -97,7 +119,8 @@ impl Disk {
             thread::Builder::new().name("pbft-journal".into()).spawn(move || keep(&theirs, &orders_in))?;
         let ((page_actions, actions_in), reports) = (mpsc::channel(), orders.clone());
         let page_thread = thread::Builder::new().name("pbft-pages".into());
-        let page_thread = page_thread.spawn(move || keep_pages(store, &actions_in, &reports))?;
+        let page_thread =
+            page_thread.spawn(move || keep_pages(store, SCRUB_PERIOD, &actions_in, &reports))?;
         Ok(Self {
             writer,
             progress,
@@ -156,7 +179,7 @@ struct Writer {
     took: Duration,
     /// What the page store has reported.
     stored: JournalPosition,
-    page_bytes: u64,
+    pages: PageUsage,
 }
 
 impl Writer {
@@ -173,8 +196,8 @@ impl Writer {
                 }
                 DiskCommand::Truncate(before) => truncate = Some(before),
                 DiskCommand::Stored(report) => {
-                    let (stored, bytes) = report?;
-                    (self.stored, self.page_bytes) = (stored.unwrap_or(self.stored), bytes);
+                    let (stored, pages) = report?;
+                    (self.stored, self.pages) = (stored.unwrap_or(self.stored), pages);
                 }
             }
         }
@@ -186,7 +209,8 @@ impl Writer {
         self.progress.send_replace(Progress {
             durable,
             stored: self.stored,
-            bytes: self.journal.bytes() + self.page_bytes,
+            bytes: self.journal.bytes() + self.pages.bytes,
+            is_damaged: self.pages.is_damaged,
         });
         Ok(())
     }
@@ -211,14 +235,27 @@ fn keep(writer: &Mutex<Result<Writer, JournalFailed>>, orders: &mpsc::Receiver<D
     }
 }
 
-/// Carries out the actions of the page store until one fails, and reports each to the journal's thread.
+/// Carries out the actions of the page store until one fails, and reports each to the journal's thread. Scrubs its
+/// files in between.
 fn keep_pages(
     mut store: PageStore<PageFolder>,
+    scrub_period: Duration,
     actions: &mpsc::Receiver<PageAction>,
     reports: &mpsc::Sender<DiskCommand>,
 ) {
-    for action in actions {
-        let report = store.carry_out(action).map(|stored| (stored, store.bytes()));
+    let mut scrubbed = Instant::now();
+    loop {
+        let pause = scrub_period / u32::try_from(store.file_count().max(1)).unwrap_or(u32::MAX);
+        let stored = match actions.recv_timeout(pause.saturating_sub(scrubbed.elapsed())) {
+            Ok(action) => store.carry_out(action),
+            Err(mpsc::RecvTimeoutError::Timeout) => {
+                store.scrub();
+                scrubbed = Instant::now();
+                Ok(None)
+            }
+            Err(mpsc::RecvTimeoutError::Disconnected) => return,
+        };
+        let report = stored.map(|stored| (stored, PageUsage::of(&store)));
         let has_failed = report.is_err();
         if reports.send(DiskCommand::Stored(report)).is_err() || has_failed {
             return;
@@ -314,5 +351,36 @@ mod tests {
         disk.append(vec![(JournalPosition(1), record)]);
         assert_eq!(disk.progress().borrow().durable, JournalPosition(1));
         disk.finish().unwrap();
+    }
+
+    #[test]
+    fn the_thread_of_the_pages_finds_damage_by_itself() {
+        use crate::{
+            Configuration, ReplicaId, State,
+            journal::{JournalSetup, Owner, StateCopy},
+        };
+        let (folder, configuration) = (tempfile::tempdir().unwrap(), Configuration::fixture(1, 0));
+        let (scope, setup) =
+            (configuration.scope(), JournalSetup { create: true, ..JournalSetup::new(folder.path()) });
+        let owner = Owner {
+            group: configuration.group,
+            configuration: configuration.digest(),
+            replica: ReplicaId(0),
+        };
+        let (mut store, mut state) =
+            (Journal::open_with_pages(&setup, owner, scope).unwrap().store, State::default());
+        state.write(0, b"page");
+        let copy = StateCopy::of_service(&mut state, &scope);
+        store.carry_out(PageAction::Store { position: JournalPosition(1), copy }).unwrap();
+        let ((_actions, actions_in), (reports_out, reports)) = (mpsc::channel(), mpsc::channel());
+        thread::spawn(move || keep_pages(store, Duration::from_millis(1), &actions_in, &reports_out));
+        let mut damage = reports
+            .iter()
+            .map(|report| matches!(report, DiskCommand::Stored(Ok((_, pages))) if pages.is_damaged));
+        assert_eq!(damage.next(), Some(false));
+        std::fs::read_dir(&folder)
+            .unwrap()
+            .for_each(|file| std::fs::write(file.unwrap().path(), "rot").unwrap());
+        assert!(damage.take(60_000).any(|is_damaged| is_damaged));
     }
 }

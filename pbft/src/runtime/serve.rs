@@ -474,7 +474,7 @@ async fn drive<S: Service + Send + Sync + 'static>(
     service: Arc<S>,
 ) -> Result<(), ServeFailed> {
     let (crew, mut results) = Crew::new(service);
-    let mut done = Vec::new();
+    let (mut done, mut was_damaged) = (Vec::new(), false);
     let mut progress = shared.inner.borrow().disk.as_ref().map(Disk::progress);
     let (mut published, mut executed) = (tokio::time::Instant::now(), Sequence(0));
     let (mut stale, mut warned, mut alarm) = (true, false, Alarm::new());
@@ -507,9 +507,15 @@ async fn drive<S: Service + Send + Sync + 'static>(
         tokio::task::yield_now().await;
         let inner = &mut *shared.inner.borrow_mut();
         if let Some(progress) = &mut progress {
-            let Progress { durable, stored, .. } = *progress.borrow_and_update();
+            let Progress { durable, stored, is_damaged, .. } = *progress.borrow_and_update();
             inner.replica.handle(shared.clock.now(), Input::Stored(stored));
             inner.feed(&shared.clock, Input::Durable(durable));
+            if !std::mem::replace(&mut was_damaged, is_damaged) && is_damaged {
+                tracing::warn!(replica = %inner.replica.id(), "repairing damaged pages; check this machine's disk");
+            }
+            if is_damaged {
+                inner.feed(&shared.clock, Input::CopyStateNow);
+            }
         }
         for (finished, took) in done.drain(..).chain(std::iter::from_fn(|| results.try_recv().ok())) {
             inner.replay.add(took);

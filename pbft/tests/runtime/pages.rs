@@ -6,7 +6,7 @@ use bytes::Buf as _;
 use quorate_pbft::{
     Action, Instant, Replica, Start,
     crypto::{Keychain, Principal},
-    journal::{Damage, Journal, JournalFailed, Owner},
+    journal::{Journal, JournalFailed, Owner},
     runtime::Exclusive,
     runtime::ServeFailed,
 };
@@ -186,16 +186,10 @@ async fn a_journal_with_its_pages_moves_them_into_a_store_that_other_drivers_ref
 
     let (path, _) = cluster.files(2, "pages").into_iter().nth(1).unwrap();
     let sound = fs::read(&path).unwrap();
-    fs::write(&path, &sound[..sound.len() - 1]).unwrap();
-    let damaged = cluster.start_filler(2, &KEYS.replicas[2], &[]).await.unwrap_err();
-    assert!(matches!(
-        damaged,
-        ServeFailed::Journal(JournalFailed::Damaged { source: Damage::Record { .. }, .. })
-    ));
     fs::remove_file(&path).unwrap();
     let incomplete = cluster.start_filler(2, &KEYS.replicas[2], &[]).await.unwrap_err();
     assert!(matches!(incomplete, ServeFailed::Recovery(_)), "{incomplete}");
-    fs::write(&path, sound).unwrap();
+    fs::write(&path, &sound[..sound.len() - 1]).unwrap(); // the replica fetches the page that is cut off
     cluster.start_filler(2, &KEYS.replicas[2], &[]).await.unwrap();
     cluster.stop(1).await;
     assert_eq!(fill(&client, 3..4, 9).await, 8);

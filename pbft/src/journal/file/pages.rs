@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{Read as _, Seek as _, SeekFrom, Write as _},
+    io::{ErrorKind, Read as _, Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -81,7 +81,7 @@ impl Journal {
                 }
             }
         }
-        Ok(StateCopy(states.map(|mut state| state.snapshot(scope).0)))
+        Ok(StateCopy::new(states.map(|mut state| state.snapshot(scope).0)))
     }
 }
 
@@ -94,7 +94,7 @@ impl Journal {
 pub fn cached_state(path: &Path, joined: &Configuration, replica: ReplicaId) -> Result<State, JournalFailed> {
     let setup = JournalSetup { path: path.to_owned(), sync: SyncPolicy::Process, create: false };
     let owner = Owner { group: joined.group, configuration: joined.digest(), replica };
-    let StateCopy([_, service]) = Journal::open_with_pages(&setup, owner, joined.scope())?.copy;
+    let [_, service] = Journal::open_with_pages(&setup, owner, joined.scope())?.copy.spaces;
     Ok(service.into())
 }
 
@@ -148,11 +148,22 @@ impl PageFiles for PageFolder {
     fn remove(&mut self, file: PageFile) -> Result<(), JournalFailed> {
         self.open = None; // an open file would keep its space
         let path = self.path(file);
-        fs::remove_file(&path).map_err(io_at(&path))
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(io_at(&path)),
+        }
     }
 
     fn sync(&mut self) -> Result<(), JournalFailed> {
         self.folder.file.sync_all().map_err(io_at(&self.folder.path))
+    }
+
+    #[cfg(all(target_os = "linux", feature = "runtime"))]
+    fn evict(&mut self, file: PageFile) {
+        self.open = None;
+        if let Ok(file) = File::open(self.path(file)) {
+            let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed); // it is only advice
+        }
     }
 
     fn damaged(&self, file: PageFile, source: Damage) -> JournalFailed {

@@ -1,0 +1,40 @@
+//! Tests replicas whose files of pages are damaged.
+
+use std::fs;
+
+use quorate_pbft::Readiness;
+
+use super::{Loopback, Pages};
+
+/// Flips a bit of replica 3 after some operations. The group is idle while the replica repairs itself.
+async fn check(operations: u8, offset: usize) {
+    let mut group = Loopback::new();
+    (group.genesis.limits.checkpoint_period, group.genesis.limits.window) = (8, 16);
+    group.begin(Pages, Some(Pages::state())).await;
+    let client = group.client(0).await;
+    for byte in 0..operations {
+        Pages::write(&client, vec![byte]).await;
+    }
+    group.stop(3).await;
+    let path = &group.files(3, "pages")[0];
+    let mut bytes = fs::read(path).unwrap();
+    bytes[offset] ^= 1;
+    fs::write(path, bytes).unwrap();
+    group.restart(3, Pages).await.unwrap();
+    group.until(3, |status| status.readiness == Readiness::Ready).await;
+    group.stop(3).await;
+    assert!(!path.exists(), "the damaged file was replaced");
+    group.stop(2).await;
+    group.restart(3, Pages).await.unwrap();
+    Pages::write(&client, vec![30]).await; // needs the vote of replica 3
+}
+
+#[tokio::test]
+async fn a_replica_with_a_damaged_page_fetches_it_and_keeps_its_key() {
+    check(26, 30_000).await;
+}
+
+#[tokio::test]
+async fn a_damaged_table_is_repaired_even_before_the_first_checkpoint() {
+    check(2, 20).await;
+}
