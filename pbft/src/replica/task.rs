@@ -155,10 +155,9 @@ impl Stage {
         }
         // A build without the first version can belong to a new group, whose state is empty.
         if self.pages.bytes() > 0 {
-            self.pages.begin();
-            let step = AssertUnwindSafe(|| service.migrate(from, to, &mut self.pages));
-            if catch_unwind(step).is_err() {
-                self.pages.undo();
+            let step =
+                |pages: &mut State| catch_unwind(AssertUnwindSafe(|| service.migrate(from, to, pages)));
+            if self.pages.lend(self.scope, step, Result::is_ok).is_err() {
                 self.failed = to;
                 return;
             }
@@ -169,14 +168,12 @@ impl Stage {
     /// Calls the service for an operation.
     pub(super) fn serve(&mut self, service: &impl Service, client: ClientId, operation: &[u8]) -> Served {
         let context = self.context(client);
-        self.pages.begin();
-        let execute = || service.execute_with_remark(&context, operation, &mut self.pages);
-        let executed = catch_unwind(AssertUnwindSafe(execute));
-        let served = self.served(executed.ok());
-        if served.ending != Ending::Done {
-            self.pages.undo();
-        }
-        served
+        let execute = |pages: &mut State| {
+            catch_unwind(AssertUnwindSafe(|| service.execute_with_remark(&context, operation, pages))).ok()
+        };
+        let fits = |(result, _): &(Bytes, Bytes)| result.len() <= self.reply_bytes_max;
+        let returned = self.pages.lend(self.scope, execute, |returned| returned.as_ref().is_some_and(fits));
+        self.served(returned)
     }
 
     /// Calls the service for a read.

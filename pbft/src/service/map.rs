@@ -317,7 +317,7 @@ impl SortedMap {
     }
 
     /// An empty page.
-    fn vacant(self, state: &State) -> u64 {
+    fn vacant(self, state: &mut State) -> u64 {
         let page = state.vacant(self.root + 1..self.end);
         page.unwrap_or_else(|| panic!("the map in pages {}..{} is full", self.root, self.end))
     }

@@ -22,6 +22,7 @@ use bytes::Bytes;
 
 use crate::crypto::{Digest, Domain, Kind, Scope};
 
+mod loan;
 mod outline;
 
 pub(crate) use outline::Outline;
@@ -46,6 +47,9 @@ pub(crate) const LEVELS: u32 = 8;
 /// a replica that lags fetches it, even if a single byte has changed: with pages of 64 KiB, small changes take
 /// four times as long. Smaller pages gain nothing, and each needs about 200 bytes of memory besides its own.
 /// [`SortedMap`](super::SortedMap) takes care of this by itself.
+///
+/// A service may also replace its whole state, with `*state = State::default()` or with a clone that it made earlier in the
+/// same call. A panic undoes that like any write.
 #[derive(Clone, Debug, Default)]
 pub struct State {
     tree: Snapshot,
@@ -53,8 +57,10 @@ pub struct State {
     pub(crate) version: Option<u32>,
     /// The agreed time of the backup that the pages come from, until a group begins with them.
     pub(crate) time: u64,
-    /// The former content of the pages that the current operation has written.
-    undo: Option<Vec<(u64, Option<Bytes>)>>,
+    /// The group whose service has it for a call (`loan`).
+    lender: Option<Scope>,
+    /// The writes of that call that are not in the tree yet, one for each page.
+    pending: Vec<(u64, Bytes)>,
     /// Written pages whose digests may be out of date.
     written: Vec<u64>,
 }
@@ -113,7 +119,8 @@ impl State {
     /// The bytes of a page; empty if it was never written.
     #[must_use]
     pub fn page(&self, index: u64) -> &[u8] {
-        self.tree.page(index)
+        let pending = self.pending.iter().find(|(page, _)| *page == index);
+        pending.map_or_else(|| self.tree.page(index), |(_, bytes)| bytes)
     }
 
     /// Replaces a page. Writing no bytes removes it.
@@ -128,14 +135,7 @@ impl State {
             bytes.len()
         );
         assert!(index < PAGES_MAX, "page {index} is over {}", PAGES_MAX - 1);
-        let new = PageSlot::new(Bytes::copy_from_slice(bytes), None);
-        let old = self.tree.replace(index, new);
-        if self.written.last() != Some(&index) {
-            self.written.push(index);
-        }
-        if let Some(undo) = &mut self.undo {
-            undo.push((index, old));
-        }
+        self.defer(index, Bytes::copy_from_slice(bytes));
     }
 
     /// A copy without what was noted about recent writes. It shares the pages.
@@ -144,7 +144,8 @@ impl State {
     }
 
     /// The first empty page of a range.
-    pub(crate) fn vacant(&self, pages: Range<u64>) -> Option<u64> {
+    pub(crate) fn vacant(&mut self, pages: Range<u64>) -> Option<u64> {
+        self.flush();
         let (from, depth) = (pages.start, self.tree.depth);
         let found = match &self.tree.root {
             Some(root) => root.vacant(depth, 0, from).unwrap_or(from.max(capacity(depth))),
@@ -169,26 +170,13 @@ impl State {
 
     /// Forgets all digests, because those of another group differ.
     pub(crate) fn forget_digests(&mut self) {
+        self.end_loan();
         self.tree.root.iter_mut().for_each(|root| Arc::make_mut(root).forget_digests());
     }
 
     /// The size of all pages in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.tree.bytes()
-    }
-
-    /// Starts to record writes, so that they can be undone.
-    pub(crate) fn begin(&mut self) {
-        // The vector is reused, which avoids an allocation for each operation.
-        self.undo.get_or_insert_default().clear();
-    }
-
-    /// Undoes all writes since [`State::begin`] in reverse order.
-    pub(crate) fn undo(&mut self) {
-        let mut undo = self.undo.take().unwrap_or_default();
-        while let Some((index, old)) = undo.pop() {
-            self.tree.replace(index, old.and_then(|bytes| PageSlot::new(bytes, None)));
-        }
     }
 
     /// Hashes the pages that were written since the last call, which saves work for the next snapshot.
@@ -200,9 +188,10 @@ impl State {
         }
     }
 
-    /// Hashes the changed pages and returns a snapshot of all pages. Earlier writes can't be undone any more.
+    /// Hashes the changed pages and returns a snapshot of all pages.
     pub(crate) fn snapshot(&mut self, scope: &Scope) -> (Snapshot, Digest) {
-        (self.undo, self.written) = Default::default();
+        self.end_loan();
+        self.written = Vec::new();
         let digest = self.tree.digest(scope);
         (self.tree.clone(), digest)
     }
@@ -644,20 +633,6 @@ mod tests {
     }
 
     #[test]
-    fn undo_brings_back_every_page_written_since_begin() {
-        let mut state = State::default();
-        state.write(1, b"a");
-        let before = state.snapshot(&SCOPE).1;
-        state.begin();
-        for (index, bytes) in [(1, &b"b"[..]), (2, b"c"), (1, b""), (1, b"d")] {
-            state.write(index, bytes);
-        }
-        state.undo();
-        assert_eq!((state.page(1), state.page(2), state.bytes()), (&b"a"[..], &b""[..], 1));
-        assert_eq!(state.snapshot(&SCOPE).1, before);
-    }
-
-    #[test]
     fn first_empty_page_of_a_range_is_found() {
         let mut state = State::default();
         assert_eq!((state.vacant(0..9), state.vacant(5..9)), (Some(0), Some(5)));
@@ -742,7 +717,6 @@ mod tests {
         let mut state = State::default();
         (0..5000).for_each(|page| state.write(page, b"x"));
         let page = state.tree.page_bytes(7).expect("it was written");
-        state.begin();
         (0..4096).for_each(|page| state.write(page, b""));
         (256..320).for_each(|partition| state.clear(1, partition));
         let (snapshot, _) = state.snapshot(&SCOPE);
