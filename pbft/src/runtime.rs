@@ -31,6 +31,7 @@ mod link;
 mod routes;
 mod secure;
 mod serve;
+mod tasks;
 mod useful_share;
 
 use std::{collections::BTreeMap, pin::Pin, time::Duration};

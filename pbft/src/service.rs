@@ -70,6 +70,17 @@ pub const REMARK_BYTES_MAX: usize = 16 << 10;
 ///     }
 /// }
 /// ```
+///
+/// # If a method panics
+///
+/// | method | consequence |
+/// | --- | --- |
+/// | `execute`, `read` and their forms with a remark | The writes are undone, and the response reports the panic. |
+/// | `migrate` | The writes are undone, and the group keeps its version. |
+/// | `permits` | The order is refused. |
+/// | `is_quick` | The operation counts as slow. |
+/// | `prepare` | The panic is ignored. |
+/// | `versions` | The panic reaches the driver. The `runtime` stops the replica, and reports `ServeFailed::Panicked`. |
 pub trait Service {
     /// The versions of the service that this code supports. [`Context::version`] tells which one applies to
     /// an operation.

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking, as tests do")]
 
 mod damage;
+mod panics;
 mod refusals;
 
 use std::{fs, net::Ipv4Addr, path::PathBuf, sync::LazyLock, time::Duration};

@@ -11,6 +11,7 @@
 //! * *when a state is installed or a configuration begins*: discard the backlog, and ignore the result of the task.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::Replica;
 use super::execution::NewlyExecuted;
@@ -163,7 +164,8 @@ impl<S: Service> Replica<S> {
 
     /// Whether this replica calls the service itself for an operation.
     pub(super) fn runs_at_once(&self, operation: &[u8]) -> bool {
-        self.tickets.is_none() || self.execution.service().is_quick(operation)
+        let is_quick = AssertUnwindSafe(|| self.execution.service().is_quick(operation));
+        self.tickets.is_none() || catch_unwind(is_quick).unwrap_or(false)
     }
 
     fn is_quick(&self, batch: &Batch) -> bool {

@@ -14,7 +14,6 @@ use std::{
 use tokio::{
     net::{TcpListener, tcp::OwnedReadHalf},
     sync::Notify,
-    task::spawn_local,
     time::{Instant, sleep, timeout_at},
 };
 
@@ -23,6 +22,7 @@ use super::{
     dial::Dialler as _,
     frame::{self, Frame, GENESIS_UNKNOWN, GREETING_BYTES_MAX, Hello, Refusal},
     serve::Shared,
+    tasks::Tasks,
     useful_share::UsefulShare,
 };
 use crate::{
@@ -77,8 +77,9 @@ impl Incoming {
 /// Accepts connections in an endless loop.
 pub(super) async fn accept<S: Service + 'static>(shared: Rc<Shared<S>>, listener: TcpListener) {
     let moved = Rc::clone(&shared.inner.borrow().incoming.moved);
+    let mut tasks = Tasks::default();
     loop {
-        match listener.accept().await {
+        match tasks.beside(listener.accept()).await {
             Ok((stream, _)) => {
                 let connections_max = shared.transport.connections_max;
                 let make_room = || shared.inner.borrow_mut().incoming.make_room(connections_max);
@@ -90,7 +91,7 @@ pub(super) async fn accept<S: Service + 'static>(shared: Rc<Shared<S>>, listener
                     ConnectionWriter::new(stream, session, shared.transport.queue_bytes_max);
                 let stranger = (Instant::now(), Rc::clone(&outgoing));
                 shared.inner.borrow_mut().incoming.strangers.push_back(stranger);
-                spawn_local(came_in(Rc::clone(&shared), outgoing, read));
+                tasks.spawn(came_in(Rc::clone(&shared), outgoing, read));
             }
             Err(error) => {
                 // Usually the process has no more file descriptors. Some will become free again.

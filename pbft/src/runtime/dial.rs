@@ -6,7 +6,6 @@ use bytes::Bytes;
 use tokio::{
     net::TcpStream,
     sync::watch,
-    task::JoinSet,
     time::{Instant, sleep, timeout},
 };
 
@@ -14,6 +13,7 @@ use super::{
     AddressBook, Backoff, TransportSettings,
     connection::{self, ConnectionWriter, Reader},
     frame::{self, Frame, GREETING_BYTES_MAX, Hello, Refusal, SUCCESSION_BYTES_MAX},
+    tasks::Tasks,
     useful_share::UsefulShare,
 };
 use crate::{
@@ -73,13 +73,13 @@ pub(super) async fn dial_all<D: Dialler + 'static>(
     mut wanted: watch::Receiver<Voters>,
     peers: watch::Receiver<AddressBook>,
 ) {
-    let (mut tasks, mut dialled) = (JoinSet::new(), Voters::default()); // the tasks end with the set
+    let (mut tasks, mut dialled) = (Tasks::default(), Voters::default());
     loop {
         let now = *wanted.borrow_and_update();
         for peer in now.iter().filter(|peer| dialled.insert(*peer)) {
-            tasks.spawn_local(dial(Rc::clone(&dialler), peer, wanted.clone(), peers.clone()));
+            tasks.spawn(dial(Rc::clone(&dialler), peer, wanted.clone(), peers.clone()));
         }
-        wanted.changed().await.expect("the dialler has the sender");
+        tasks.beside(wanted.changed()).await.expect("the dialler has the sender");
     }
 }
 

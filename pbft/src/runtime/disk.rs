@@ -5,6 +5,7 @@
 //! replica goes on. The page store has a thread of its own, so that no promise waits for a copy of the state.
 
 use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex, PoisonError, mpsc},
     thread,
     time::{Duration, Instant},
@@ -216,10 +217,18 @@ impl Writer {
     }
 }
 
+/// Turns a panic into an error, which stops the replica. It would otherwise wait for its disk for ever.
+fn guarded<T>(work: impl FnOnce() -> Result<T, JournalFailed>) -> Result<T, JournalFailed> {
+    catch_unwind(AssertUnwindSafe(work)).map_err(|_| JournalFailed::Io {
+        path: "disk".into(),
+        source: std::io::Error::other("writing has panicked, which is a defect"),
+    })?
+}
+
 /// Carries out orders, unless writing has failed before.
 fn write(writer: &mut Result<Writer, JournalFailed>, orders: impl IntoIterator<Item = DiskCommand>) {
     if let Ok(working) = writer
-        && let Err(error) = working.write(orders)
+        && let Err(error) = guarded(|| working.write(orders))
     {
         *writer = Err(error);
     }
@@ -247,11 +256,13 @@ fn keep_pages(
     loop {
         let pause = scrub_period / u32::try_from(store.file_count().max(1)).unwrap_or(u32::MAX);
         let stored = match actions.recv_timeout(pause.saturating_sub(scrubbed.elapsed())) {
-            Ok(action) => store.carry_out(action),
+            Ok(action) => guarded(|| store.carry_out(action)),
             Err(mpsc::RecvTimeoutError::Timeout) => {
-                store.scrub();
                 scrubbed = Instant::now();
-                Ok(None)
+                guarded(|| {
+                    store.scrub();
+                    Ok(None)
+                })
             }
             Err(mpsc::RecvTimeoutError::Disconnected) => return,
         };

@@ -21,6 +21,7 @@ use super::{
     connection::ConnectionWriter,
     dial::{Dialler, accept_key, dial_all, same_group},
     frame::{self, Hello, Refusal},
+    tasks::Tasks,
 };
 use crate::{
     client::{self, ClientAction, ClientSettings, RequestId, SubmitRefused},
@@ -49,7 +50,7 @@ pub(super) struct Start {
     pub(super) status: watch::Sender<ClientStatus>,
 }
 
-/// Runs links until all their handles are dropped.
+/// Runs links until all their handles are dropped. A panic ends one link, whose callers get the error `Ended`.
 pub(super) async fn run(mut starts: mpsc::UnboundedReceiver<Start>) {
     let mut links = JoinSet::new();
     while let Some(start) = starts.recv().await {
@@ -63,10 +64,10 @@ pub(super) async fn run(mut starts: mpsc::UnboundedReceiver<Start>) {
 async fn run_one(start: Start) {
     let Start { configuration, seed, transport, peers, orders, status } = start;
     let shared = Rc::new(Shared::new(configuration, seed, transport, status));
-    let mut tasks = JoinSet::new(); // the tasks end with the set
-    tasks.spawn_local(dial_all(Rc::clone(&shared), shared.members.subscribe(), peers));
-    tasks.spawn_local(renew_keys(Rc::clone(&shared)));
-    drive(&shared, orders).await;
+    let mut tasks = Tasks::default();
+    tasks.spawn(dial_all(Rc::clone(&shared), shared.members.subscribe(), peers));
+    tasks.spawn(renew_keys(Rc::clone(&shared)));
+    tasks.beside(drive(&shared, orders)).await;
 }
 
 /// The state that the tasks of a link's thread share. They run one at a time, and no borrow lasts across an

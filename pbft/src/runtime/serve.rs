@@ -18,7 +18,7 @@ use thiserror::Error;
 use tokio::{
     net::TcpListener,
     sync::{Notify, oneshot, watch},
-    task::{LocalSet, spawn_local},
+    task::LocalSet,
     time::sleep,
 };
 
@@ -30,6 +30,7 @@ use super::{
     disk::{Disk, Progress, write_initial_state},
     frame::{self, GENESIS_UNKNOWN, Hello, Refusal},
     routes::{Route, Routes},
+    tasks::Tasks,
 };
 use crate::{
     backup::Backup,
@@ -235,7 +236,7 @@ impl ReplicaHandle {
         backup.await.ok()?
     }
 
-    /// Waits until the replica stops by itself, which happens only when writing to its disk fails.
+    /// Waits until the replica stops by itself, because writing to its disk has failed or one of its tasks has panicked.
     ///
     /// # Errors
     /// The reason why it stopped.
@@ -322,17 +323,18 @@ fn run<S: Service + Send + Sync + 'static>(
     let local = LocalSet::new();
     let ended = local.block_on(&runtime, async {
         let listener = TcpListener::from_std(listener)?;
-        spawn_local(accept(Rc::clone(shared), listener));
-        spawn_local(dial_all(Rc::clone(shared), shared.members.subscribe(), peers.clone()));
-        spawn_local(renew_keys(Rc::clone(shared)));
+        let mut tasks = Tasks::default();
+        tasks.spawn(accept(Rc::clone(shared), listener));
+        tasks.spawn(dial_all(Rc::clone(shared), shared.members.subscribe(), peers.clone()));
+        tasks.spawn(renew_keys(Rc::clone(shared)));
         let giving = Rc::clone(shared);
-        spawn_local(async move {
+        tasks.spawn(async move {
             while let Some(out) = asked.recv().await {
                 let _ = out.send(giving.inner.borrow().replica.backup()); // the caller may have given up
             }
         });
         tokio::select! {
-            ended = drive(shared, service) => ended,
+            ended = tasks.beside(drive(shared, service)) => ended,
             _ = stopped => Ok(()), // stopped, or the handle was dropped
         }
     });
@@ -364,6 +366,8 @@ pub(super) struct Inner<S> {
     disk: Option<Disk>,
     replay: Replay,
     wall: Wall,
+    /// Whether the state machine is handling an input. After a panic, that stays so, and it must not go on.
+    is_handling: bool,
     /// Records that were not passed to the journal's thread yet.
     records: Vec<(JournalPosition, Record)>,
     pub(super) incoming: Incoming,
@@ -442,6 +446,7 @@ impl<S: Service> Shared<S> {
             disk,
             replay: Replay::new(setup.replay_max, replayed),
             wall: Wall::new(crate::Instant::default(), clock.unix_at_start, wall::suspended()),
+            is_handling: false,
             records: Vec::new(),
             incoming: Incoming::default(),
             refused: BTreeMap::new(),
@@ -518,6 +523,7 @@ async fn drive<S: Service + Send + Sync + 'static>(
             }
         }
         for (finished, took) in done.drain(..).chain(std::iter::from_fn(|| results.try_recv().ok())) {
+            let finished = finished.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             inner.replay.add(took);
             inner.feed(&shared.clock, Input::Finished(finished));
         }
@@ -575,14 +581,22 @@ impl<S: Service> Inner<S> {
     fn feed(&mut self, clock: &Clock, input: Input) {
         let (now, executed) = (clock.now(), self.replica.executed());
         self.replica.handle(now, Input::Clock(self.wall.read(now, Clock::unix(), wall::suspended)));
+        self.assert_whole();
+        self.is_handling = true;
         self.replica.handle(now, input);
+        self.is_handling = false;
         if self.replica.executed() > executed {
             self.replay.add(clock.now().since(now));
         }
     }
 
+    fn assert_whole(&self) {
+        assert!(!self.is_handling, "the state machine has panicked in another task");
+    }
+
     /// Carries out what the state machine wants, and returns its tasks.
     fn step(&mut self, now: crate::time::Instant) -> Vec<Task> {
+        self.assert_whole();
         if self.replica.poll_timeout() <= now {
             if !self.routes.replicas.get(self.replica.primary().index()).is_some_and(Route::is_connected) {
                 self.replica.on_primary_disconnected();

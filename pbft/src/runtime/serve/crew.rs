@@ -6,6 +6,7 @@
 use std::{
     collections::VecDeque,
     num::NonZero,
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
@@ -23,7 +24,12 @@ const STANDSTILL: Duration = Duration::from_millis(1);
 const READERS_PER_PROCESSOR: usize = 8;
 
 /// A task's result. For a batch, with the time that it took.
-pub(super) type Done = (Finished, Duration);
+pub(super) type Done = (std::thread::Result<Finished>, Duration);
+
+/// Runs a task. It catches the service's panics, so any other one is a defect, which has to stop the replica.
+fn run(task: Task, service: &impl Service) -> std::thread::Result<Finished> {
+    catch_unwind(AssertUnwindSafe(|| task.run(service)))
+}
 
 /// Runs tasks on tokio's threads for blocking work, which end when they are idle.
 pub(super) struct Crew<S> {
@@ -63,7 +69,7 @@ impl<S: Service + Send + Sync + 'static> Crew<S> {
         let (service, done) = (Arc::clone(&self.service), self.done.clone());
         spawn_blocking(move || {
             let began = Instant::now();
-            let _ = done.send((task.run(&service), began.elapsed())); // the replica may have stopped
+            let _ = done.send((run(task, &service), began.elapsed())); // the replica may have stopped
         });
     }
 
@@ -87,7 +93,7 @@ impl<S: Service + Send + Sync + 'static> Crew<S> {
                 (Arc::clone(&self.service), Arc::clone(&self.reads), self.done.clone());
             spawn_blocking(move || {
                 while let Some(task) = next(&reads, done.is_closed()) {
-                    let _ = done.send((task.run(&service), Duration::ZERO));
+                    let _ = done.send((run(task, &service), Duration::ZERO));
                 }
             });
         }
