@@ -8,7 +8,8 @@
 //!   hand out a [`Task`] with a snapshot of the state, which runs beside batches and other reads.
 //! * *while it takes long*: tell the client from time to time which state is being read. So the client waits, and
 //!   learns early whether the answers can match (`client/reads`).
-//! * *while reads are out, and for a while after a slow one*: keep the states after the last L batches.
+//! * *while reads are out*: keep the states since the oldest of them began, and all for a while after a slow read. Discard
+//!   the oldest ones beyond L states or [`STAGE_BYTES_MAX`].
 //! * *upon a read that is pinned to a batch*: read the state after that batch, as soon as it exists. A client pins a
 //!   slow read that the replicas began in different states. Ordering it would hold up all writes.
 
@@ -34,6 +35,9 @@ const PINNING: Duration = Duration::from_secs(1);
 /// The open reads of a client may have this many times the bytes of its waiting requests, because they stay longer.
 const QUEUES: usize = 4;
 
+/// The most bytes of replaced pages that are kept for pinned reads, besides those that the last batch has replaced.
+const STAGE_BYTES_MAX: u64 = 16 << 20;
+
 /// An operation of a client.
 type ReadId = (ClientId, Incarnation, Timestamp);
 
@@ -49,8 +53,8 @@ pub(super) struct Reads {
     /// The pinned reads whose batch is not executed yet.
     early: Vec<Ticket>,
     tasks: VecDeque<Task>,
-    /// The states before the current one, oldest first; at most L.
-    stages: VecDeque<Stage>,
+    /// The states before the current one, oldest first, each with the bytes that the next one here does not share.
+    stages: VecDeque<(Stage, u64)>,
     /// Until when they are kept without an open read.
     keeps_until: Instant,
     /// When a client has to hear of a read, at the earliest.
@@ -132,7 +136,8 @@ impl<S: Service> Replica<S> {
     }
 
     fn stage_after(&self, sequence: Sequence) -> Option<&Stage> {
-        let all = std::iter::once(self.execution.stage()).chain(self.reads.stages.iter().rev());
+        let all = std::iter::once(self.execution.stage())
+            .chain(self.reads.stages.iter().rev().map(|(stage, _)| stage));
         all.take_while(|stage| stage.sequence >= sequence).find(|stage| stage.sequence == sequence)
     }
 
@@ -183,10 +188,22 @@ impl<S: Service> Replica<S> {
         if reads.open.is_empty() && self.now >= reads.keeps_until {
             return reads.stages.clear();
         }
-        if reads.stages.len() as u64 >= self.configuration.limits.window {
+        let current = self.execution.stage().fork();
+        if let Some((last, bytes)) = reads.stages.back_mut() {
+            *bytes = last.pages.bytes_apart_from(&current.pages);
+        }
+        reads.stages.push_back((current, 0));
+        let oldest =
+            reads.open.values().next().filter(|_| self.now >= reads.keeps_until).map(|read| read.position);
+        let mut bytes: u64 = reads.stages.iter().map(|(_, bytes)| bytes).sum();
+        while let Some((first, own)) = reads.stages.front()
+            && (Some(first.sequence) < oldest
+                || bytes > STAGE_BYTES_MAX
+                || reads.stages.len() as u64 > self.configuration.limits.window)
+        {
+            bytes -= own;
             reads.stages.pop_front();
         }
-        reads.stages.push_back(self.execution.stage().fork());
     }
 
     pub(super) fn on_read_finished(&mut self, ticket: Ticket, served: Served) {

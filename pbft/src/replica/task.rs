@@ -91,6 +91,15 @@ impl Task {
         matches!(self.work, Work::Read(..))
     }
 
+    /// The client of a read. A driver that queues reads should let their clients take turns.
+    #[must_use]
+    pub fn reader(&self) -> Option<ClientId> {
+        match self.work {
+            Work::Read(client, _) => Some(client),
+            Work::Batch { .. } => None,
+        }
+    }
+
     /// The batch that it executes, or whose state it reads.
     #[must_use]
     pub fn sequence(&self) -> Sequence {

@@ -24,6 +24,7 @@ use crate::crypto::{Digest, Domain, Kind, Scope};
 
 mod loan;
 mod outline;
+mod sharing;
 
 pub(crate) use outline::Outline;
 
