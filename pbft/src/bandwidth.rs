@@ -12,3 +12,8 @@ const FREE_BYTES: usize = 64 << 10;
 pub(crate) fn transit_time(bytes: usize) -> Duration {
     Duration::from_secs(bytes.saturating_sub(FREE_BYTES) as u64) / BYTES_PER_SECOND_MIN
 }
+
+/// Whether a message of this size would hold up the votes behind it.
+pub(crate) fn is_large(bytes: usize) -> bool {
+    bytes > FREE_BYTES
+}

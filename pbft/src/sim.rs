@@ -548,7 +548,8 @@ impl<S: Service + Clone> Cluster<S> {
                 Output::Action(Action::Append { position, record }) => {
                     self.check_committed(id, &record);
                     if let (Record::PrePrepared(accepted), true) = (&record, is_honest) {
-                        self.times.accepts(self.now, accepted);
+                        let is_primary = self.nodes[node].replica.as_ref().is_some_and(Replica::is_primary);
+                        self.times.accepts(self.now, accepted, is_primary);
                     }
                     self.nodes[node].disk.append(position, record);
                 }
@@ -721,7 +722,7 @@ impl<S: Service + Clone> Cluster<S> {
         }
         let [first, second] = self.network.fate(&mut self.random, from, to);
         let bytes = message.bytes.len() + message.body.beside_bytes();
-        let now = self.network.enqueue(self.now + held_back, from, to, bytes);
+        let now = self.network.enqueue(self.now, from, to, bytes) + held_back;
         self.counts.lost += u64::from(first.is_none());
         if let Some(delay) = second {
             self.counts.duplicated += 1;

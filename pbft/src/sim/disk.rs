@@ -28,7 +28,7 @@ pub(super) struct Disk {
     last: JournalPosition,
     /// Where the record behind each promise is, or was before something superseded it.
     promises: BTreeMap<(u64, Promise, View, Sequence), JournalPosition>,
-    files: Files,
+    pub(super) files: Files,
     /// The page store of the running replica, if it has one, and the actions that it has not carried out yet.
     store: Option<(PageStore<Files>, VecDeque<PageAction>)>,
 }

@@ -20,6 +20,15 @@ use crate::service::{Context, NotReadOnly, Service, State};
 pub struct Ledger;
 
 impl Ledger {
+    /// An operation of at least `size` bytes whose result has at least `result` bytes. A read ends in `all?`.
+    #[must_use]
+    pub fn sized(name: u64, size: u32, result: u32, is_read: bool) -> Bytes {
+        let mut operation = [&name.to_be_bytes()[..], b"long", &result.to_be_bytes()].concat();
+        operation.resize((size as usize).saturating_sub(4).max(operation.len()), b'.');
+        operation.extend(if is_read { b"all?" } else { b"...." });
+        operation.into()
+    }
+
     /// How often an operation was executed.
     #[must_use]
     pub fn count(state: &State, client: ClientId, name: u64) -> u64 {
@@ -40,7 +49,15 @@ fn read(operation: &[u8], state: &State) -> Option<Bytes> {
         [.., b'o', b'd', b'd', b'?'] => all % 2,
         _ => return None,
     };
-    Some(Bytes::copy_from_slice(&number.to_be_bytes()))
+    Some(padded(operation, number.to_be_bytes()[..].into()))
+}
+
+/// Gives a result the size that its operation asks for.
+fn padded(operation: &[u8], mut result: BytesMut) -> Bytes {
+    if let Some(size) = operation.get(8..).and_then(|rest| rest.strip_prefix(b"long")?.first_chunk()) {
+        result.resize(result.len().max(u32::from_be_bytes(*size) as usize), 0);
+    }
+    result.freeze()
 }
 
 fn number(page: &[u8], name: u64) -> u64 {
@@ -86,7 +103,7 @@ impl Service for Ledger {
         if operation.ends_with(b"say") {
             result.put_bytes(0, 32); // so long that most replicas send only its digest
         }
-        result.freeze()
+        padded(operation, result)
     }
 
     fn execute_with_remark(&self, context: &Context, operation: &[u8], state: &mut State) -> (Bytes, Bytes) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::Cluster;
 use super::byzzfuzz::Fuzz;
 use super::random::Random;
+use crate::bandwidth::is_large;
 use crate::crypto::Principal;
 use crate::service::Service;
 use crate::time::Instant;
@@ -43,8 +44,21 @@ pub(super) struct Network {
     cut: BTreeSet<(Principal, Principal)>,
     /// The additional delays of slow links.
     slow: BTreeMap<(Principal, Principal), Duration>,
-    /// The links with a limited rate: their bytes per second, and when their queues are empty.
-    rates: BTreeMap<(Principal, Principal), (u32, Instant)>,
+    /// The bytes per second of all links without a rate of their own; `None` for no limit.
+    pub(super) rate: Option<u32>,
+    pub(super) links: BTreeMap<(Principal, Principal), Link>,
+}
+
+/// A link in one direction.
+#[derive(Debug, Default)]
+pub(super) struct Link {
+    rate: Option<u32>,
+    /// When all queued messages have left, and when the small ones have.
+    empty: Instant,
+    small_empty: Instant,
+    /// The bytes that it has carried, and the most that have waited at once.
+    pub(super) bytes: u64,
+    pub(super) queued_max: u128,
 }
 
 impl Network {
@@ -55,7 +69,8 @@ impl Network {
             distance: Default::default(),
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
-            rates: BTreeMap::new(),
+            rate: None,
+            links: BTreeMap::new(),
         }
     }
 
@@ -68,14 +83,31 @@ impl Network {
     }
 
     pub(super) fn set_rate(&mut self, from: Principal, to: Principal, bytes_per_second: u32) {
-        self.rates.entry((from, to)).or_default().0 = bytes_per_second.max(1);
+        self.links.entry((from, to)).or_default().rate = Some(bytes_per_second.max(1));
     }
 
     /// Queues a message, and returns when its last byte leaves the sender.
     pub(super) fn enqueue(&mut self, now: Instant, from: Principal, to: Principal, bytes: usize) -> Instant {
-        let Some((rate, empty)) = self.rates.get_mut(&(from, to)) else { return now };
-        *empty = now.max(*empty) + Duration::from_secs(bytes as u64) / *rate;
-        *empty
+        if self.is_cut(from, to) {
+            return now;
+        }
+        let link = self.links.entry((from, to)).or_default();
+        link.bytes += bytes as u64;
+        let Some(rate) = link.rate.or(self.rate) else { return now };
+        let time = Duration::from_secs(bytes as u64) / rate;
+        link.empty = now.max(link.empty) + time;
+        link.queued_max = link.queued_max.max(link.empty.since(now).as_millis() * u128::from(rate) / 1000);
+        if is_large(bytes) || !matches!((from, to), (Principal::Replica(_), Principal::Replica(_))) {
+            return link.empty;
+        }
+        // Two connections share the link.
+        link.small_empty = link.empty.min(now.max(link.small_empty) + 2 * time);
+        link.small_empty
+    }
+
+    /// Whether no message waits for a link.
+    pub(super) fn is_idle(&self, now: Instant) -> bool {
+        self.links.values().all(|link| link.empty <= now)
     }
 
     pub(super) fn mend(&mut self) {
@@ -118,9 +150,15 @@ impl<S: Service + Clone> Cluster<S> {
     }
 
     /// Limits the rate of the link from one principal to another, which then carries one message after the other.
+    /// Between replicas, small messages pass those above 64 KiB, as they do in the `runtime`.
     /// [`mend`](Self::mend) does not undo this.
     pub fn set_rate(&mut self, from: Principal, to: Principal, bytes_per_second: u32) {
         self.network.set_rate(from, to, bytes_per_second);
+    }
+
+    /// The most bytes that any link has carried since the last call.
+    pub fn take_traffic(&mut self) -> u64 {
+        self.network.links.values_mut().map(|link| std::mem::take(&mut link.bytes)).max().unwrap_or(0)
     }
 
     /// Cuts the link from one principal to another.

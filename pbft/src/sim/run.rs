@@ -14,6 +14,7 @@ use crate::client::Options;
 use crate::group::{ClientId, Incarnation, ReplicaId, Sequence};
 use crate::message::Ending;
 
+mod budgets;
 mod operator;
 
 use operator::Operator;
@@ -214,6 +215,8 @@ struct Host {
     backlog: VecDeque<Wanted>,
     /// The open operations since its last restart by timestamp: the name, and whether it is a read.
     waiting: BTreeMap<u64, (u64, bool)>,
+    /// The bytes of the large results that it has asked for since it last had nothing to wait for.
+    result_bytes: u64,
 }
 
 /// The driver of a run.
@@ -245,11 +248,18 @@ const TICKS_PER_ORDER: u64 = 60;
 impl Run {
     fn new(course: &Course) -> Self {
         let Course { terms, events } = course;
-        let host = || Host { incarnation: 1, life: 0, backlog: VecDeque::new(), waiting: BTreeMap::new() };
+        let host = || Host {
+            incarnation: 1,
+            life: 0,
+            backlog: VecDeque::new(),
+            waiting: BTreeMap::new(),
+            result_bytes: 0,
+        };
         let mut report = Report::default();
         report.faults.add("runs on real keys", u64::from(terms.real_keys));
         let newest = events.iter().filter_map(|event| match event {
             Event::Step(_) | Event::Distance(_) | Event::Work(_) | Event::Calm => None,
+            Event::Rate(_) | Event::Large { .. } | Event::Rot(_) | Event::Budgets => None,
             Event::Build { newest, .. } => Some(*newest),
             _ => Some(0),
         });
@@ -298,7 +308,12 @@ impl Run {
             self.cluster.run_for(self.tick());
             self.collect()?;
             if self.open() == 0 && self.operator.waiting() == 0 && self.is_converged() {
-                return self.finish();
+                self.check_states()?;
+                if course.events.contains(&Event::Budgets) {
+                    self.check_budgets()?;
+                }
+                self.add_counts();
+                return Ok(self.report);
             }
             // If f replicas are down, a replica that is behind may have to wait for the next request, because
             // the others only change the view if a client's request is waiting. So may one that has not heard of
@@ -425,6 +440,21 @@ impl Run {
         self.hosts[client.index()].backlog.push_back(wanted);
     }
 
+    /// Submits an operation with these sizes, as soon as the client's window has room.
+    fn submit_sized(&mut self, client: ClientId, name: u64, size: u32, result: u32, is_read: bool) {
+        let (host, options) =
+            (&mut self.hosts[client.index()], Options { read_only: is_read, receipt: false });
+        host.result_bytes += u64::from(result);
+        // These names have no remark, and are quick if the given one is.
+        let name = 2 * OWN_NAMES.next_multiple_of(20) + 5 * name + 4;
+        host.backlog.push_back(Wanted {
+            name,
+            operation: Ledger::sized(name, size, result, is_read),
+            options,
+        });
+        self.submit(client);
+    }
+
     fn submit_all(&mut self) {
         for index in 0..self.hosts.len() {
             self.submit(ClientId(u32::try_from(index).expect("few")));
@@ -507,6 +537,12 @@ impl Run {
             let Some((name, is_read)) = host.waiting.remove(&outcome.request.0.0) else { continue };
             self.report.answered += 1;
             self.has_lost_result |= outcome.ending == Ending::Done && outcome.result().is_none();
+            // Beyond this limit, replicas discard the results that the client has not confirmed.
+            let may_lose =
+                host.result_bytes + 1024 > self.cluster.setup.configuration.limits.reply_bytes_max.into();
+            if host.waiting.is_empty() && host.backlog.is_empty() {
+                host.result_bytes = 0;
+            }
             if is_read {
                 continue;
             }
@@ -519,7 +555,7 @@ impl Run {
             }
             let count = outcome.result().and_then(|result| result.get(..8)?.try_into().ok());
             let count = count.map_or(0, u64::from_be_bytes);
-            if outcome.ending == Ending::Done && count != 1 {
+            if outcome.ending == Ending::Done && count != 1 && !(may_lose && outcome.result().is_none()) {
                 return Err(Reason::Count { client: client.0, name, count });
             }
             if let Some(receipt) = &outcome.receipt {
@@ -546,6 +582,8 @@ impl Run {
         // Clocks whose speed is wrong add to the limit.
         let (error, limit) = (self.cluster.times.error, self.cluster.setup.settings.time_ahead_max * 3 / 2);
         assert!(error <= limit + self.unaware, "the agreed time was off by {error:?}");
+        let error = self.cluster.times.error_of_primaries;
+        assert!(error <= limit, "a correct primary proposed a time that was off by {error:?}");
         let counts = self.cluster.counts();
         self.report.hash ^= self.cluster.hash();
         self.report.events += counts.events;
@@ -559,7 +597,7 @@ impl Run {
         }
     }
 
-    fn finish(mut self) -> Result<Report, Reason> {
+    fn check_states(&mut self) -> Result<(), Reason> {
         for id in self.good().collect::<Vec<_>>() {
             let replica = self.cluster.replica(id).expect("all others are up");
             self.report.batches = replica.executed().0;
@@ -570,8 +608,7 @@ impl Run {
                 }
             }
         }
-        self.add_counts();
-        Ok(self.report)
+        Ok(())
     }
 }
 

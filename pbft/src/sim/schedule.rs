@@ -46,6 +46,11 @@
 //! work 900000us                  operations are executed as tasks, which take up to this long, or twice as long
 //! calm                           nothing has failed so far: waits for all answers, and checks that they have their
 //!                                remarks, that the first primary leads, and that the agreed time is right
+//! rate 1250000                   every link carries this many bytes per second
+//! large c0 19 size=9 result=99   client 0 submits an operation with these sizes; `read` at the end makes it a read
+//! rot 2                          this replica restarts with a flipped bit in its page store
+//! budgets                        at the end of the run: checks the traffic for large operations, the longest queue of a
+//!                                link, and the time without progress after the primary has crashed
 //! ```
 //!
 //! A failing course is [shortened](super::shorten) and printed in this form, so that it can be run again.
@@ -60,6 +65,7 @@ use crate::group::{ClientId, Limits, Permutation, ReplicaId};
 use crate::replica::Settings;
 
 mod draw;
+mod strain;
 mod text;
 
 pub(super) use draw::Draw;
@@ -187,6 +193,25 @@ pub enum Event {
     Work(Duration),
     /// Nothing has failed so far, which the group has to show.
     Calm,
+    /// Every link carries this many bytes per second from now on.
+    Rate(u32),
+    /// A client submits an operation with these sizes ([`Ledger::sized`](super::Ledger::sized)).
+    Large {
+        /// The client.
+        client: ClientId,
+        /// The operation's unique name.
+        name: u64,
+        /// Its bytes.
+        size: u32,
+        /// The bytes of its result.
+        result: u32,
+        /// Whether it is a read.
+        is_read: bool,
+    },
+    /// A replica restarts with a flipped bit in its page store, if it has one.
+    Rot(ReplicaId),
+    /// When the faults have ended, the group has to keep its budgets for traffic, queues and failover.
+    Budgets,
 }
 
 /// The parameters of a run's group.

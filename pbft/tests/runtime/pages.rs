@@ -6,7 +6,7 @@ use bytes::Buf as _;
 use quorate_pbft::{
     Action, Instant, Replica, Start,
     crypto::{Keychain, Principal},
-    journal::{Journal, JournalFailed, Owner},
+    journal::{Journal, Owner},
     runtime::Exclusive,
     runtime::ServeFailed,
 };

@@ -15,6 +15,8 @@ pub(in crate::sim) struct Times {
     accepted: BTreeSet<(u64, u64)>,
     /// The largest distance of such a time from these clocks.
     pub(in crate::sim) error: Duration,
+    /// The same for the batches of correct primaries.
+    pub(in crate::sim) error_of_primaries: Duration,
 }
 
 impl Times {
@@ -26,14 +28,23 @@ impl Times {
     }
 
     /// A correct replica has accepted a batch.
-    pub(in crate::sim) fn accepts(&mut self, now: Instant, PrePrepare { sequence, batch, .. }: &PrePrepare) {
+    pub(in crate::sim) fn accepts(
+        &mut self,
+        now: Instant,
+        PrePrepare { sequence, batch, .. }: &PrePrepare,
+        is_primary: bool,
+    ) {
         if let Some((least, most)) = self.clocks
             && !batch.requests.is_empty()
             && self.accepted.insert((sequence.0, batch.time))
         {
             let ahead = i128::from(batch.time) - i128::from(now.0);
             let error = (ahead - ahead.clamp(least, most)).unsigned_abs();
-            self.error = self.error.max(Duration::from_nanos(u64::try_from(error).unwrap_or(u64::MAX)));
+            let error = Duration::from_nanos(u64::try_from(error).unwrap_or(u64::MAX));
+            self.error = self.error.max(error);
+            if is_primary {
+                self.error_of_primaries = self.error_of_primaries.max(error);
+            }
         }
     }
 }

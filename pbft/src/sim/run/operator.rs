@@ -157,6 +157,21 @@ impl Run {
                 self.cluster.set_work(Duration::ZERO, *most);
                 "slow operations"
             }
+            Event::Budgets => return Ok(()),
+            Event::Rate(rate) => {
+                self.cluster.network.rate = Some(*rate);
+                "slow links"
+            }
+            &Event::Large { client, name, size, result, is_read } => {
+                self.submit_sized(client, name, size, result, is_read);
+                "large operations"
+            }
+            Event::Rot(id) => {
+                self.cluster.crash(*id);
+                self.cluster.nodes[id.index()].disk.files.flip_bit(&mut self.cluster.random);
+                self.restart(*id);
+                "flipped bits"
+            }
             Event::Calm => {
                 self.check_calm()?;
                 "calm periods"
@@ -265,12 +280,12 @@ impl Run {
         let is_liar =
             |id: &ReplicaId| id.0 < setup.configuration.n() && self.cluster.adversary(*id).is_some();
         let liars: Vec<_> = self.cluster.replica_ids().filter(is_liar).collect();
-        let weather = self.cluster.network.weather.clone();
+        let (weather, rate) = (self.cluster.network.weather.clone(), self.cluster.network.rate);
         let (distance, work) = (self.cluster.network.distance, self.cluster.work);
         let builds: Vec<_> = self.cluster.nodes.iter().map(|node| node.versions.clone()).collect();
         self.cluster = Cluster::begin_with(setup, Ledger, Some(backup.clone().into_state()));
         self.cluster.set_weather(weather);
-        self.cluster.network.distance = distance;
+        (self.cluster.network.distance, self.cluster.network.rate) = (distance, rate);
         work.into_iter().for_each(|(least, most)| self.cluster.set_work(least, most));
         liars.into_iter().for_each(|id| self.cluster.corrupt(id));
         for (id, versions) in self.cluster.replica_ids().zip(builds) {

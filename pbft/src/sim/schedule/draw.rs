@@ -47,7 +47,10 @@ pub(super) fn faults(seed: u64, operations: u64) -> Course {
         draw.pause();
     }
     draw.away();
-    changes.among(draw.end())
+    let spare = draw.some_faulty(1).pop();
+    let mut course = changes.among(draw.end());
+    super::strain::add(&mut course, spare);
+    course
 }
 
 /// Changes of the group that are being generated. They have random numbers of their own.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{Course, Event, Fault, Schedule, Step, Terms, Weather};
 use crate::crypto::Principal;
-use crate::group::{ClientId, ReplicaId};
+use crate::group::{ClientId, Limits, ReplicaId};
 
 /// The largest number of replicas or clients in a schedule's text.
 const PRINCIPALS_MAX: u32 = 64;
@@ -56,6 +56,14 @@ impl fmt::Display for Event {
             Self::Distance(delay) => write!(f, "distance {}", Micros(*delay)),
             Self::Work(most) => write!(f, "work {}", Micros(*most)),
             Self::Calm => write!(f, "calm"),
+            Self::Budgets => write!(f, "budgets"),
+            Self::Rate(rate) => write!(f, "rate {rate}"),
+            Self::Rot(id) => write!(f, "rot {id}"),
+            Self::Large { client, name, size, result, is_read } => write!(
+                f,
+                "large c{client} {name} size={size} result={result}{}",
+                if *is_read { " read" } else { "" }
+            ),
             Self::Backup(id) => write!(f, "backup {id}"),
             Self::Begin(id) => write!(f, "begin {id}"),
             Self::Spoil { client, replicas } => write!(f, "spoil c{client} {}", List(replicas)),
@@ -247,6 +255,20 @@ fn change(terms: &Terms, line: &str) -> Option<Event> {
             return Some(Event::Resize { f: f.parse().ok()?, has_liar: !liar.is_empty() });
         }
         ["calm"] => return Some(Event::Calm),
+        ["budgets"] => return Some(Event::Budgets),
+        ["rate", rate] => return rate.parse().ok().filter(|rate| *rate > 0).map(Event::Rate),
+        ["large", who, name, _, _, ref read @ ..] if matches!(read, [] | ["read"]) => {
+            let (limits, bytes) = (Limits::default(), |key, most| {
+                value(&words, key)?.parse().ok().filter(|bytes| *bytes <= most)
+            });
+            return Some(Event::Large {
+                client: terms.client(who)?,
+                name: name.parse().ok()?,
+                size: bytes("size", limits.operation_bytes_max)?,
+                result: bytes("result", limits.reply_bytes_max)?,
+                is_read: !read.is_empty(),
+            });
+        }
         _ => {}
     }
     let (verb, rest) = words.split_first()?;
@@ -262,6 +284,7 @@ fn change(terms: &Terms, line: &str) -> Option<Event> {
     Some(match (*verb, rest) {
         ("replace", []) => Event::Replace(replica),
         ("renew", []) => Event::Renew(replica),
+        ("rot", []) => Event::Rot(replica),
         ("lose", []) => Event::Lose(replica),
         ("build", [newest]) => {
             Event::Build { replica, newest: newest.strip_prefix("newest=")?.parse().ok()? }

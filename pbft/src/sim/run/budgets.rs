@@ -1,0 +1,80 @@
+//! What a group may spend after the faults of a run have ended: bytes on its links, memory for their queues, and time
+//! for a failover. The memory of the replicas themselves is checked throughout the run (`checker/memory`).
+
+use std::time::Duration;
+
+use super::{OWN_NAMES, Reason, Run};
+use crate::group::{ClientId, Limits};
+
+/// The `runtime` drops messages beyond this.
+const QUEUE_BYTES_MAX: u128 = 32 << 20;
+/// The bytes of votes and other small messages on a link, for one operation.
+const OVERHEAD_BYTES: u64 = 64 << 10;
+/// How long a group gets to come to rest, in ticks.
+const TICKS_MAX: u32 = 600;
+
+impl Run {
+    /// Checks the budgets, which hold for a group without faulty replicas.
+    pub(super) fn check_budgets(&mut self) -> Result<(), Reason> {
+        if self.good().count() < self.cluster.replica_ids().count() {
+            return Ok(());
+        }
+        self.report.faults.add("checked budgets", 1);
+        let queued = self.cluster.network.links.values().map(|link| link.queued_max).max().unwrap_or(0);
+        assert!(queued <= QUEUE_BYTES_MAX, "memory budget: {queued} bytes waited for a link");
+        // Orders and versions that were pending take effect.
+        self.probe(0, 0, false)?;
+        if let Some(rate) = self.cluster.network.rate {
+            self.check_traffic(rate)?;
+        }
+        self.check_failover()
+    }
+
+    /// A large operation or result crosses each link at most twice.
+    fn check_traffic(&mut self, rate: u32) -> Result<(), Reason> {
+        let large = Limits::default().operation_bytes_max;
+        for (size, result, is_read) in
+            [(large, 0, false), (large, 0, true), (0, 4 * large, true), (0, 4 * large, false)]
+        {
+            self.cluster.take_traffic();
+            self.probe(size, result, is_read)?;
+            let (sent, bytes) = (self.cluster.take_traffic(), u64::from(size + result));
+            assert!(
+                sent <= 2 * bytes + OVERHEAD_BYTES,
+                "traffic budget: {sent} bytes at {rate} a second for size={size} result={result} read={is_read}"
+            );
+        }
+        Ok(())
+    }
+
+    /// A crashed primary gets no more than the longest view timeout, and the time until it counts as silent.
+    fn check_failover(&mut self) -> Result<(), Reason> {
+        let replicas = self.good().filter_map(|id| self.cluster.replica(id));
+        let primary = replicas.max_by_key(|replica| replica.view()).expect("all are up").primary();
+        self.cluster.crash(primary);
+        self.away.insert(primary);
+        let pause = self.probe(0, 0, false)?;
+        let (settings, client) = (&self.cluster.setup.settings, &self.cluster.setup.client_settings);
+        let budget =
+            settings.view_timeout_max + 2 * settings.status_idle + client.retry_max + 10 * self.tick();
+        assert!(pause <= budget, "failover budget: no progress for {pause:?}");
+        Ok(())
+    }
+
+    /// Submits a quick operation, waits until the group is at rest, and returns how long the response took.
+    fn probe(&mut self, size: u32, result: u32, is_read: bool) -> Result<Duration, Reason> {
+        self.submit_sized(ClientId(0), OWN_NAMES + 4 * self.report.submitted, size, result, is_read);
+        let mut took = Duration::ZERO;
+        for _ in 0..TICKS_MAX {
+            took += self.tick() * u32::from(self.open() > 0);
+            self.upgrade();
+            self.cluster.run_for(self.tick());
+            self.collect()?;
+            if self.open() == 0 && self.is_converged() && self.cluster.network.is_idle(self.cluster.now()) {
+                break;
+            }
+        }
+        assert!(self.open() == 0, "liveness: an operation is not answered after all faults");
+        Ok(took)
+    }
+}
