@@ -29,7 +29,7 @@
 //!
 //! * A client always waits for 2f+1 answers. With the paper's f+1 for ordered requests, a later read could
 //!   miss an acknowledged write.
-//! * Timestamps have no gaps, and each request carries the lowest unanswered one. So many operations can be
+//! * Each request carries the lowest unanswered timestamp of an ordered operation. So many operations can be
 //!   in flight, and replicas know which replies they can discard.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -61,6 +61,7 @@ mod shown;
 mod succession;
 mod tally;
 mod uploads;
+mod window;
 
 pub use settings::ClientSettings;
 
@@ -71,6 +72,7 @@ use repliers::Repliers;
 use shown::Shown;
 use tally::{Sealed, Tally, Verdict};
 use uploads::Uploads;
+use window::Window;
 
 /// Options for an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -89,7 +91,7 @@ pub struct RequestId(pub Timestamp);
 /// Why an operation was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitRefused {
-    /// Too many operations are in flight, counted from the oldest one without an answer.
+    /// Too many operations are in flight. For an ordered one, they are counted from the oldest ordered one without an answer.
     #[error(
         "{in_flight} operations since the oldest unanswered one fill client_window ({limit}); wait for outcomes"
     )]
@@ -189,11 +191,7 @@ pub struct Client {
     settings: ClientSettings,
     keychain: Keychain,
 
-    /// The operations from the lowest unanswered one on; at most `client_window`.
-    operations: VecDeque<Option<Operation>>,
-    /// The number of unanswered ones.
-    open: usize,
-    floor: Timestamp,
+    window: Window,
     /// Operations that are not in a bundle yet, by timestamp.
     unsent: VecDeque<Timestamp>,
     /// Bundles with unanswered operations that are to be ordered, by first timestamp.
@@ -227,6 +225,8 @@ pub struct Client {
 
 #[derive(Debug)]
 struct Operation {
+    /// Its first timestamp. A read gets another one if it has to be ordered.
+    id: RequestId,
     bytes: Bytes,
     options: Options,
     /// Whether it is the operator's order to replace members.
@@ -302,9 +302,7 @@ impl Client {
             incarnation,
             settings,
             keychain,
-            operations: VecDeque::new(),
-            open: 0,
-            floor: Timestamp::FIRST,
+            window: Window::default(),
             unsent: VecDeque::new(),
             bundles: BTreeMap::new(),
             due: BTreeSet::new(),
@@ -318,7 +316,7 @@ impl Client {
     /// Number of operations without an outcome.
     #[must_use]
     pub fn in_flight(&self) -> usize {
-        self.open
+        self.window.len()
     }
 
     /// Number of messages that were ignored, because they were not authentic or not expected.
@@ -374,24 +372,24 @@ impl Client {
         if options.receipt && !self.configuration.history {
             return Err(SubmitRefused::NoHistory);
         }
-        let in_flight = self.operations.len() as u64;
+        let reading = options.read_only && !options.receipt;
+        let in_flight = if reading { 0 } else { self.window.span() }.max(self.in_flight() as u64);
         if in_flight >= u64::from(limits.client_window) {
             return Err(SubmitRefused::WindowFull { in_flight, limit: limits.client_window });
         }
-        let timestamp = self.floor.plus(in_flight);
-        self.operations.push_back(Some(Operation {
+        let timestamp = self.window.push(Operation {
+            id: RequestId(self.window.next()),
             bytes: operation,
             options,
             reconfigure,
-            reading: options.read_only && !options.receipt,
+            reading,
             tally: Tally::default(),
             remarks: Vec::new(),
             seals: Vec::new(),
             read: None,
             bundle: None,
-        }));
+        });
         self.unsent.push_back(timestamp);
-        self.open += 1;
         Ok(RequestId(timestamp))
     }
 
@@ -477,13 +475,11 @@ impl Client {
     }
 
     fn operation(&self, timestamp: Timestamp) -> Option<&Operation> {
-        let offset = usize::try_from(timestamp.0.checked_sub(self.floor.0)?).ok()?;
-        self.operations.get(offset)?.as_ref()
+        self.window.get(timestamp)
     }
 
     fn operation_mut(&mut self, timestamp: Timestamp) -> Option<&mut Operation> {
-        let offset = usize::try_from(timestamp.0.checked_sub(self.floor.0)?).ok()?;
-        self.operations.get_mut(offset)?.as_mut()
+        self.window.get_mut(timestamp)
     }
 
     /// Bundles consecutive operations with the same options.
@@ -524,7 +520,7 @@ impl Client {
         Request {
             client: self.me,
             incarnation: self.incarnation,
-            floor: self.floor,
+            floor: self.window.floor().min(first),
             first,
             named: operations.iter().filter(|_| named).map(|one| operation_digest(scope, one)).collect(),
             operations,
@@ -553,7 +549,7 @@ impl Client {
         }
         let shows = is_due || self.shown.has_to_show();
         // The primary keeps one answer of each replica for a client.
-        let may_gather = self.open == 1 && !(shows || named);
+        let may_gather = self.in_flight() == 1 && !(shows || named);
         // The operator may need the answer to an order before the new member starts. After the boundary, the
         // others may be too few to give one.
         let replier = self.repliers.choose(self.primary(), first, !reconfigure, may_gather);
@@ -658,7 +654,8 @@ impl Client {
         };
         let disagreed = operation.tally.disagreed(&verdict);
         let remark = tally::remark(&operation.remarks, agreed, self.group.weak_quorum());
-        let (wants_receipt, is_order) = (operation.options.receipt, operation.reconfigure);
+        let (request, wants_receipt, is_order) =
+            (operation.id, operation.options.receipt, operation.reconfigure);
         let ordered = self.bundle_of(timestamp).map(|bundle| self.now.since(bundle.sent));
         let read = operation.read.as_ref().and_then(|read| read.round_trip(self.now));
         let receipt = wants_receipt.then(|| self.receipt(timestamp, &verdict)).flatten().map(Box::new);
@@ -666,14 +663,13 @@ impl Client {
             return;
         }
         let Verdict { sequence, ending, .. } = verdict;
-        let request = RequestId(timestamp);
         if is_order
             && let Content::Full(result) = &content
             && Reconfigure::outcome(result).is_ok_and(|boundary| boundary > self.configuration.start)
         {
             self.seeking = Some((self.now + self.settings.retry_after, self.settings.retry_after));
         }
-        self.keep(timestamp, verdict, remark);
+        self.keep(timestamp, request, verdict, remark);
         ordered.into_iter().for_each(|took| self.ordered_latency.note(took, self.settings.retry_after / 2));
         read.into_iter().for_each(|took| self.read_latency.note(took, took));
         self.repliers.heard(agreed);
@@ -695,9 +691,7 @@ impl Client {
 
     /// Removes a finished operation and advances the floor.
     fn close(&mut self, timestamp: Timestamp) {
-        let offset = usize::try_from(timestamp.0 - self.floor.0).expect("in the window");
-        let Some(operation) = self.operations[offset].take() else { return };
-        self.open -= 1;
+        let Some(operation) = self.window.remove(timestamp) else { return };
         if let Some(read) = operation.read {
             self.reads_due.remove(&(read.due, timestamp));
         }
@@ -710,10 +704,7 @@ impl Client {
                 self.bundles.remove(&first);
             }
         }
-        while self.operations.front().is_some_and(Option::is_none) {
-            self.operations.pop_front();
-            self.floor = self.floor.plus(1);
-        }
+        self.order_waiting_reads();
     }
 
     /// The highest view that f+1 replicas have reached. At least one of them is correct.

@@ -4,11 +4,11 @@ use super::{Client, RequestId};
 use crate::time::Instant;
 
 impl Client {
-    /// The oldest operation without an outcome. The window begins there: when it is full, this operation has
+    /// The oldest ordered operation without an outcome, or else the oldest read. When the window is full, it has
     /// to finish or be [abandoned](Self::abandon) before the client accepts another one.
     #[must_use]
     pub fn oldest(&self) -> Option<RequestId> {
-        (!self.operations.is_empty()).then_some(RequestId(self.floor))
+        self.window.iter().next().map(|(_, operation)| operation.id)
     }
 
     /// Abandons an operation, which will then have no outcome. The group may or may not execute it, but no
@@ -16,13 +16,11 @@ impl Client {
     /// unfinished.
     pub fn abandon(&mut self, now: Instant, request: RequestId) -> bool {
         self.now = now;
-        let is_open = request.0 >= self.floor && self.operation_mut(request.0).is_some();
-        if is_open {
-            // An operation that was not sent yet is not in a bundle.
-            self.unsent.retain(|timestamp| *timestamp != request.0);
-            self.close(request.0);
-        }
-        is_open
+        let Some(timestamp) = self.window.find(request) else { return false };
+        // An operation that was not sent yet is not in a bundle.
+        self.unsent.retain(|unsent| *unsent != timestamp);
+        self.close(timestamp);
+        true
     }
 }
 

@@ -55,7 +55,7 @@ impl Client {
     }
 
     /// Keeps the outcome of an operation.
-    pub(super) fn keep(&mut self, timestamp: Timestamp, verdict: Verdict, remark: Bytes) {
+    pub(super) fn keep(&mut self, timestamp: Timestamp, id: RequestId, verdict: Verdict, remark: Bytes) {
         let Decided { places, remarks } = &mut self.decided;
         if places.len() <= index(timestamp) {
             places.resize_with(index(timestamp) + 1, Place::default);
@@ -69,7 +69,7 @@ impl Client {
             remarks.drain(..remarks.len().saturating_sub(KEPT));
         }
         if !remark.is_empty() {
-            remarks.push_back((timestamp, remark));
+            remarks.push_back((id.0, remark));
         }
     }
 

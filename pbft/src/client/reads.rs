@@ -158,16 +158,15 @@ impl Client {
     fn order_read(&mut self, timestamp: Timestamp) {
         // If all reads time out, the group has moved away, and only ordered operations tell how far.
         self.read_latency = super::Latency::default();
-        self.operation_mut(timestamp).expect("it has no outcome").reading = false;
-        self.send_again(timestamp);
+        self.forget_read(timestamp);
+        self.order_later(timestamp);
     }
 
-    /// Forgets what became of a read, and sends it with the next bundle.
-    pub(super) fn send_again(&mut self, timestamp: Timestamp) {
+    /// Forgets what became of a read, so that it can be sent again.
+    pub(super) fn forget_read(&mut self, timestamp: Timestamp) {
         let Some(operation) = self.operation_mut(timestamp) else { return };
         let Some(read) = operation.read.take() else { return };
         (operation.tally, operation.remarks) = (Tally::default(), Vec::new());
         self.reads_due.remove(&(read.due, timestamp));
-        self.unsent.push_back(timestamp);
     }
 }

@@ -113,7 +113,7 @@ impl Client {
 
     /// Notes how long the client has waited for the answer that decides an operation, and for the operation.
     pub(super) fn compare(&mut self, from: ReplicaId, timestamp: Timestamp) {
-        let in_flight = u32::try_from(self.open).unwrap_or(u32::MAX).max(1);
+        let in_flight = u32::try_from(self.in_flight()).unwrap_or(u32::MAX).max(1);
         let Some(operation) = self.operation(timestamp) else { return };
         let Some(entry) = operation.tally.winner(self.group.quorum()) else { return };
         let Some(bundle) = operation.bundle.and_then(|first| self.bundles.get(&first)) else { return };
@@ -133,7 +133,7 @@ impl Client {
 
     /// Notes which replicas have not answered in time, if the operations of a bundle lack only one answer.
     pub(super) fn blame(&mut self, first: Timestamp) {
-        let in_flight = u32::try_from(self.open).unwrap_or(u32::MAX).max(1);
+        let in_flight = u32::try_from(self.in_flight()).unwrap_or(u32::MAX).max(1);
         let Some(bundle) = self.bundles.get(&first) else { return };
         if bundle.attempts > 1 {
             return;

@@ -64,7 +64,8 @@ impl Client {
             self.uploads = super::Uploads::default();
         }
         let needed = self.group.weak_quorum();
-        let executed = self.operations.iter().flatten().filter(|one| one.tally.winner(needed).is_some());
+        let executed =
+            self.window.iter().map(|(_, one)| one).filter(|one| one.tally.winner(needed).is_some());
         for first in executed.filter_map(|operation| operation.bundle) {
             self.uploads.acknowledge(self.now, first, false);
         }

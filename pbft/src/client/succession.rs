@@ -92,7 +92,7 @@ impl Client {
             self.follow_size();
         }
         self.seeking = None;
-        for operation in self.operations.iter_mut().flatten() {
+        for operation in self.window.ordered_mut() {
             operation.tally = Tally::default();
             operation.seals.clear();
         }
@@ -103,7 +103,8 @@ impl Client {
             bundle.attempts = 1;
         }
         let reads: Vec<_> = self.reads_due.iter().map(|(_, timestamp)| *timestamp).collect();
-        reads.into_iter().for_each(|timestamp| self.send_again(timestamp));
+        reads.iter().for_each(|timestamp| self.forget_read(*timestamp));
+        self.unsent.extend(reads);
         let open: Vec<_> = self.bundles.keys().copied().collect();
         for first in open {
             self.transmit(first, true);

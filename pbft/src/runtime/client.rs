@@ -364,6 +364,12 @@ pub(super) enum Invocation {
     Reconfigure(Box<Reconfigure>),
 }
 
+impl Invocation {
+    pub(super) fn is_read(&self) -> bool {
+        matches!(self, Self::Operation(_, Options { read_only: true, receipt: false }))
+    }
+}
+
 /// A caller that waits for an outcome.
 #[derive(Debug)]
 pub(super) struct Caller {

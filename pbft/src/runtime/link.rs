@@ -115,6 +115,7 @@ struct Inner {
 struct LinkClient {
     client: client::Client,
     /// Operations that are not submitted yet, because the window is full or no quorum is connected.
+    /// Reads are at the front, because they do not depend on the window.
     queue: VecDeque<(Invocation, Caller)>,
     waiting: BTreeMap<RequestId, Caller>,
     /// When the client is woken, which may be earlier than its next timer.
@@ -275,7 +276,8 @@ impl Inner {
         // If the client could not be added, its operations are dropped, and the callers get the error
         // `Ended`.
         let Some(member) = self.clients.get_mut(id.index()).and_then(Option::as_mut) else { return };
-        member.queue.push_back((asks, waiting));
+        let end = member.queue.partition_point(|(queued, _)| queued.is_read() || !asks.is_read());
+        member.queue.insert(end, (asks, waiting));
         self.in_flight += 1;
         self.touch(id);
     }

@@ -63,12 +63,9 @@ impl Service for Gate {
 
 /// A group whose replicas share a gate, and a client that is connected to all of them.
 async fn group() -> (Cluster, Client, Arc<Gate>) {
-    let (mut cluster, gate) = (Cluster::new(false, TransportSettings::default()), Arc::<Gate>::default());
-    for (index, identity) in (0..).map(ReplicaId).zip(KEYS.replicas.clone()) {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        cluster.book.send_modify(|book| book.set(index, listener.local_addr().unwrap()));
-        let (peers, seed) = (cluster.book.subscribe(), cluster.rng.next_seed());
-        let setup = ReplicaSetup::new(configuration(), index, identity, listener, peers, seed);
+    let (mut cluster, gate) = (Cluster::new(true, TransportSettings::default()), Arc::<Gate>::default());
+    for (index, identity) in (0..).zip(KEYS.replicas.clone()) {
+        let setup = cluster.member_setup(index, identity, &[], true).await;
         cluster.replicas.push(Some(setup.start(Arc::clone(&gate)).await.unwrap()));
     }
     let mut setup = cluster.client_setup(0);
@@ -133,4 +130,34 @@ async fn a_service_sees_operations_before_it_executes_them_and_may_panic_at_that
     gate.open();
     assert_eq!(slow.await.unwrap().0, [1][..]);
     assert_eq!(ask(&client, "panic", Options::default()).await.unwrap().0, [2][..]);
+}
+
+#[tokio::test]
+async fn a_read_does_not_wait_for_the_reads_of_another_client() {
+    let (mut cluster, greedy, gate) = group().await;
+    let threads = 8 * thread::available_parallelism().unwrap().get();
+    let _slow: Vec<_> = (0..3 * threads).map(|_| ask(&greedy, "wait", READ)).collect();
+    gate.has(4 * threads).await;
+    let mut setup = cluster.client_setup(1);
+    setup.settings.read_timeout = PATIENCE;
+    let other = Client::connect(setup).unwrap();
+    assert_eq!(ask(&other, "quick", READ).await.unwrap(), (Bytes::new(), false, "quick".into()));
+    assert_eq!(*gate.came.borrow(), 4 * threads);
+    gate.open();
+}
+
+#[tokio::test]
+async fn a_replica_listens_before_it_has_executed_its_backlog() {
+    let (mut cluster, client, gate) = group().await;
+    gate.open();
+    ask(&client, "wait", Options::default()).await.unwrap();
+    cluster.until(3, |status| status.last_executed == Sequence(1)).await;
+    cluster.stop(3).await;
+    let (setup, closed) =
+        (cluster.member_setup(3, KEYS.replicas[3].clone(), &[], false).await, Arc::<Gate>::default());
+    cluster.replicas[3] = Some(setup.start(Arc::clone(&closed)).await.unwrap());
+    assert_eq!(cluster.until(3, |status| status.connected.len() == 3).await.last_executed, Sequence(0));
+    closed.open();
+    cluster.stop(2).await;
+    assert_eq!(ask(&client, "quick", Options::default()).await.unwrap().0, [2][..]);
 }

@@ -1,0 +1,117 @@
+//! A client's unanswered operations.
+//!
+//! Replicas remember `client_window` timestamps of a client, from its lowest unanswered ordered operation on. They
+//! remember nothing of reads, so a read neither has to be in that window nor holds it back.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::{Client, Operation, RequestId};
+use crate::group::Timestamp;
+
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    /// The last timestamp that was assigned.
+    last: Timestamp,
+    /// The ordered operations from the lowest unanswered one on, and its timestamp.
+    ordered: VecDeque<Option<Operation>>,
+    first: Timestamp,
+    reads: BTreeMap<Timestamp, Box<Operation>>,
+    /// The reads that have to be ordered as soon as there is room.
+    waiting: BTreeSet<Timestamp>,
+    len: usize,
+}
+
+impl Window {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn next(&self) -> Timestamp {
+        self.last.plus(1)
+    }
+
+    /// No ordered operation below this timestamp is unanswered, now or later.
+    pub(super) fn floor(&self) -> Timestamp {
+        if self.ordered.is_empty() { self.next() } else { self.first }
+    }
+
+    /// How far the next timestamp is above the floor.
+    pub(super) fn span(&self) -> u64 {
+        self.next().0 - self.floor().0
+    }
+
+    /// Adds an operation with the next timestamp.
+    pub(super) fn push(&mut self, operation: Operation) -> Timestamp {
+        let timestamp = self.next();
+        if operation.reading {
+            self.reads.insert(timestamp, Box::new(operation));
+        } else {
+            self.first = self.floor();
+            self.ordered.resize_with(self.offset(timestamp), || None);
+            self.ordered.push_back(Some(operation));
+        }
+        (self.last, self.len) = (timestamp, self.len + 1);
+        timestamp
+    }
+
+    /// The index in `ordered`, or one beyond its end.
+    fn offset(&self, timestamp: Timestamp) -> usize {
+        usize::try_from(timestamp.0.wrapping_sub(self.first.0)).unwrap_or(usize::MAX)
+    }
+
+    pub(super) fn get(&self, timestamp: Timestamp) -> Option<&Operation> {
+        let ordered = self.ordered.get(self.offset(timestamp)).and_then(Option::as_ref);
+        ordered.or_else(|| self.reads.get(&timestamp).map(Box::as_ref))
+    }
+
+    pub(super) fn get_mut(&mut self, timestamp: Timestamp) -> Option<&mut Operation> {
+        let offset = self.offset(timestamp);
+        let ordered = self.ordered.get_mut(offset).and_then(Option::as_mut);
+        ordered.or_else(|| self.reads.get_mut(&timestamp).map(Box::as_mut))
+    }
+
+    pub(super) fn remove(&mut self, timestamp: Timestamp) -> Option<Operation> {
+        let offset = self.offset(timestamp);
+        let ordered = self.ordered.get_mut(offset).and_then(Option::take);
+        let operation = ordered.or_else(|| self.reads.remove(&timestamp).map(|read| *read))?;
+        self.waiting.remove(&timestamp);
+        self.len -= 1;
+        while self.ordered.pop_front_if(|first| first.is_none()).is_some() {
+            self.first = self.first.plus(1);
+        }
+        Some(operation)
+    }
+
+    /// The operations with their timestamps: the ordered ones, and then the reads.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Timestamp, &Operation)> {
+        let ordered =
+            (self.first.0..).zip(&self.ordered).filter_map(|(at, one)| Some((Timestamp(at), one.as_ref()?)));
+        ordered.chain(self.reads.iter().map(|(timestamp, read)| (*timestamp, &**read)))
+    }
+
+    pub(super) fn ordered_mut(&mut self) -> impl Iterator<Item = &mut Operation> {
+        self.ordered.iter_mut().flatten()
+    }
+
+    /// The current timestamp of an operation.
+    pub(super) fn find(&self, id: RequestId) -> Option<Timestamp> {
+        self.iter().find(|(_, operation)| operation.id == id).map(|(timestamp, _)| timestamp)
+    }
+}
+
+impl Client {
+    /// Turns a read into an ordered operation with a new timestamp, as soon as the window has room.
+    pub(super) fn order_later(&mut self, read: Timestamp) {
+        self.window.waiting.insert(read);
+        self.order_waiting_reads();
+    }
+
+    pub(super) fn order_waiting_reads(&mut self) {
+        while let Some(&read) = self.window.waiting.first()
+            && self.window.span() < self.configuration.limits.client_window.into()
+        {
+            let read = self.window.remove(read).expect("only unanswered reads wait");
+            self.unsent.push_back(self.window.push(Operation { reading: false, ..read }));
+        }
+    }
+}
