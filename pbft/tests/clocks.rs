@@ -152,6 +152,33 @@ fn a_batch_that_leaves_the_time_as_it_is_is_accepted_after_clocks_were_set_back(
 }
 
 #[test]
+fn operations_see_the_right_time_after_a_suspension() {
+    for (count, stop) in
+        (1..=4).flat_map(|count| [Cluster::suspend, Cluster::pause].map(|stop| (count, stop)))
+    {
+        let (mut group, time) = (Group::new(0), Duration::from_secs(300));
+        (0..count).for_each(|id| stop(&mut group.cluster, ReplicaId(id), time));
+        group.cluster.run_for(Duration::from_secs(10));
+        // Nothing more fits into the buffers of the primary's connections.
+        (1..4).for_each(|id| group.cluster.cut(replica(id), replica(0)));
+        group.cluster.run_for(time - Duration::from_secs(10));
+        group.cluster.mend();
+        group.work(STEP);
+        assert!(group.ahead().abs() <= SECOND / 10, "{count} replicas: {} ns ahead", group.ahead());
+        assert_eq!(group.view(), View(0));
+    }
+}
+
+#[test]
+fn a_status_that_was_long_under_way_does_not_set_the_time_back() {
+    let mut group = Group::new(0);
+    (1..3).for_each(|id| group.cluster.slow(replica(id), replica(0), Duration::from_secs(60)));
+    group.cluster.run_for(Duration::from_secs(70));
+    group.work(Duration::from_millis(200));
+    assert!(group.ahead().abs() <= SECOND, "{} ns ahead", group.ahead());
+}
+
+#[test]
 fn replicas_show_whose_clock_is_wrong() {
     let mut group = Group::new(0);
     group.cluster.set_system_clock(ReplicaId(3), group.now().saturating_add_signed(-DAY), true);

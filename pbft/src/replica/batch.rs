@@ -17,7 +17,8 @@ impl<S: Service> Replica<S> {
         while !self.admission.is_empty() || self.must_fill() {
             let sequence = self.last_proposed.max(self.committed()).next();
             let in_flight = sequence.0 - self.committed().0;
-            if in_flight > self.settings.batches_in_flight || !self.log.has(sequence) {
+            if in_flight > self.settings.batches_in_flight || !self.log.has(sequence) || self.awaits_clocks()
+            {
                 return;
             }
             let batch = self.next_batch();

@@ -5,6 +5,10 @@
 //! others lie between clocks of correct replicas. The rules, as events:
 //!
 //! * *with every STATUS*: tell the others what this replica's clock shows. Only a fresh one counts (`distance`).
+//! * *upon a STATUS that sets its sender's clock back*: believe it only if it echoes a recent stamp. It may have waited
+//!   in a buffer.
+//! * *when this replica's clock jumps forward, or its process has not run for some seconds*: it may have been suspended,
+//!   so what it knows of other clocks may be old. Ask for them, and propose nothing until 2f others have responded.
 //! * *when the primary makes a batch*: the batch carries what its clock shows, but at least the earliest remaining time
 //!   and at most 100 ms more. Others' clocks seem late by the time that messages take.
 //! * *upon a PRE-PREPARE*: ignore it if its time is too far after the latest remaining one, and after this replica's
@@ -25,8 +29,9 @@
 use std::time::Duration;
 
 use super::Replica;
+use super::distance::{ECHO_TIME, Freshness};
 use super::moments::{OfMembers, reset};
-use crate::group::{Group, ReplicaId, Sequence};
+use crate::group::{Group, ReplicaId, Sequence, Voters};
 use crate::message::Batch;
 use crate::service::Service;
 use crate::time::Instant;
@@ -66,6 +71,10 @@ impl Reading {
 pub(super) struct Clocks {
     readings: Vec<Option<Reading>>,
     me: ReplicaId,
+    /// The replicas whose readings may be from before a suspension.
+    unconfirmed: Voters,
+    /// Whether the driver has told what the clock shows.
+    is_read: bool,
 }
 
 /// The earliest and the latest time without the f earliest and the f latest clocks.
@@ -77,7 +86,12 @@ struct Span {
 
 impl Clocks {
     pub(super) fn new(group: &Group, me: ReplicaId, unix_at_zero: u64) -> Self {
-        let mut clocks = Self { readings: vec![None; group.members().len()], me };
+        let mut clocks = Self {
+            readings: vec![None; group.members().len()],
+            me,
+            unconfirmed: Voters::default(),
+            is_read: false,
+        };
         clocks.note(me, unix_at_zero, Instant::default());
         clocks
     }
@@ -97,12 +111,20 @@ impl Clocks {
     }
 
     fn span(&self, group: &Group, now: Instant) -> Span {
-        self.span_of(group, |reading| reading.now(now))
+        self.span_of(group, Voters::default(), |reading| reading.now(now))
     }
 
-    fn span_of(&self, group: &Group, show: impl Fn(Reading) -> u64) -> Span {
-        let mut shown: Vec<_> =
-            self.readings[..group.n() as usize].iter().flatten().copied().map(&show).collect();
+    /// The readings of the voters, except for some.
+    fn known(&self, group: &Group, except: Voters) -> impl Iterator<Item = Reading> {
+        group
+            .replicas()
+            .zip(&self.readings)
+            .filter(move |(id, _)| !except.has(*id))
+            .filter_map(|(_, reading)| *reading)
+    }
+
+    fn span_of(&self, group: &Group, except: Voters, show: impl Fn(Reading) -> u64) -> Span {
+        let mut shown: Vec<_> = self.known(group, except).map(&show).collect();
         if shown.len() < group.quorum() as usize {
             let own = show(self.readings[self.me.index()].expect("its own clock is always known"));
             return Span { earliest: own, latest: own };
@@ -124,7 +146,25 @@ impl OfMembers for Clocks {
 impl<S: Service> Replica<S> {
     /// Notes what the system's clock shows.
     pub(super) fn on_clock(&mut self, now: Instant, unix: u64) {
+        let last = self.clocks.readings[self.me.index()].expect("its own clock is always known");
         self.clocks.note(self.me, unix, now);
+        let was_away = now.since(last.at) > self.settings.status_idle.saturating_add(ECHO_TIME);
+        let may_be_old = was_away || unix >= last.now(now).saturating_add(STEP_MIN);
+        if std::mem::replace(&mut self.clocks.is_read, true)
+            && may_be_old
+            && !self.is_retired()
+            && !self.is_halted()
+        {
+            self.clocks.unconfirmed = self.group.members().filter(|id| *id != self.me).collect();
+            self.ask_for_clocks();
+        }
+    }
+
+    /// Whether this replica knows 2f+1 clocks only from before a suspension.
+    pub(super) fn awaits_clocks(&self) -> bool {
+        let is_quorum =
+            |except| self.clocks.known(&self.group, except).count() >= self.group.quorum() as usize;
+        !is_quorum(self.clocks.unconfirmed) && is_quorum(Voters::default())
     }
 
     /// By how many milliseconds the clock of each replica is ahead of the time that the group's clocks agree on;
@@ -142,12 +182,19 @@ impl<S: Service> Replica<S> {
         self.clocks.own(self.now) / NANOS_PER_MS
     }
 
-    /// Notes what another replica's clock shows. A STATUS of an earlier build is not known to be fresh, so it counts only
-    /// if its time is later than the last one.
-    pub(super) fn hear_clock(&mut self, from: ReplicaId, unix_ms: u64, is_fresh: bool) {
+    /// Notes what another replica's clock shows.
+    pub(super) fn hear_clock(&mut self, from: ReplicaId, unix_ms: u64, freshness: Freshness) {
         let unix = unix_ms.saturating_mul(NANOS_PER_MS);
-        if is_fresh || self.clocks.readings[from.index()].is_none_or(|last| unix > last.unix) {
+        let counts = |last: Reading| match freshness {
+            Freshness::Unknown => unix > last.unix,
+            Freshness::Latest => unix >= last.now(self.now),
+            Freshness::Recent => true,
+        };
+        if self.clocks.readings[from.index()].is_none_or(counts) {
             self.clocks.note(from, unix, self.now);
+            if freshness != Freshness::Latest {
+                self.clocks.unconfirmed.remove(from);
+            }
         }
     }
 
@@ -161,7 +208,8 @@ impl<S: Service> Replica<S> {
 
     /// The time that a batch of this replica carries.
     pub(super) fn agreed_time(&self) -> u64 {
-        let Span { earliest, .. } = self.clocks.span(&self.group, self.now);
+        let Span { earliest, .. } =
+            self.clocks.span_of(&self.group, self.clocks.unconfirmed, |reading| reading.now(self.now));
         self.clocks.own(self.now).clamp(earliest, earliest.saturating_add(AHEAD_MAX))
     }
 
@@ -176,7 +224,7 @@ impl<S: Service> Replica<S> {
     pub(super) fn is_old(&self, batch: &Batch) -> bool {
         let before_steps =
             |reading: Reading| reading.now(self.now).saturating_sub(reading.recent_step(self.now));
-        let Span { earliest, .. } = self.clocks.span_of(&self.group, before_steps);
+        let Span { earliest, .. } = self.clocks.span_of(&self.group, Voters::default(), before_steps);
         !batch.requests.is_empty() && batch.time.saturating_add(self.time_apart_max()) < earliest
     }
 

@@ -8,6 +8,7 @@
 //!   hold back the agreed time, and its sender's real ones would exceed their rate limit.
 //! * *upon the first stamp of a replica, or of its next process*: echo it at once.
 //! * *upon an echo of this replica's stamp*: the time since then is a round trip to the sender.
+//! * *after a suspension*: let the stamps jump, and send a STATUS. *Upon such a jump*: echo it at once, with the clock.
 //!
 //! Time-outs follow from the round trip to the nearest 2f other replicas, which f faulty ones can't make longer than
 //! that to a correct one. Until it is known, the replica assumes the longest one. A primary that is much farther away
@@ -29,7 +30,20 @@ use crate::time::Instant;
 /// The longest round trip that time-outs follow at once. Beyond it, they double with each view that is left.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
 /// Older stamps are not echoed, and later echoes belong to an earlier process or one that was suspended.
-const ECHO_TIME: Duration = Duration::from_secs(4);
+pub(super) const ECHO_TIME: Duration = Duration::from_secs(4);
+/// By how many microseconds the stamps jump after a suspension. An echo of an earlier one is then too late.
+const SKIP: u64 = 3 * ECHO_TIME.as_secs() * 1_000_000;
+
+/// What is known about the age of a STATUS.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Freshness {
+    /// It has no stamp, because it comes from an earlier build.
+    Unknown,
+    /// No later one of its sender has arrived.
+    Latest,
+    /// It also echoes a stamp of the last seconds.
+    Recent,
+}
 
 /// The stamps of all replicas, and the round trips to them.
 #[derive(Debug)]
@@ -37,6 +51,8 @@ pub(super) struct Distances {
     peers: Vec<Peer>,
     /// The microseconds of this replica's last stamp.
     stamped: u64,
+    /// By how many microseconds its stamps have jumped.
+    skipped: u64,
     /// The replica whose stamp is echoed next.
     turn: usize,
     /// The round trip to the nearest 2f others, once it is known.
@@ -52,7 +68,13 @@ struct Peer {
 
 impl Distances {
     pub(super) fn new(group: &Group) -> Self {
-        Self { peers: vec![Peer::default(); group.members().len()], stamped: 0, turn: 0, quorum: None }
+        Self {
+            peers: vec![Peer::default(); group.members().len()],
+            stamped: 0,
+            skipped: 0,
+            turn: 0,
+            quorum: None,
+        }
     }
 
     /// The round trip to the nearest 2f other replicas, if it is known.
@@ -78,10 +100,23 @@ fn wrapped(micros: u64) -> u32 {
 }
 
 impl<S: Service> Replica<S> {
+    /// Makes the others tell their clocks, in a way that no earlier STATUS can be mistaken for.
+    pub(super) fn ask_for_clocks(&mut self) {
+        self.distances.skipped += SKIP;
+        self.distances.stamped += SKIP;
+        self.tell_status();
+    }
+
+    /// How far the stamps are ahead of the driver's time.
+    #[cfg(feature = "sim")]
+    pub(crate) fn skipped(&self) -> Duration {
+        Duration::from_micros(self.distances.skipped)
+    }
+
     /// The timing for the next STATUS.
     pub(super) fn timing(&mut self) -> Timing {
         let (now, distances) = (self.now, &mut self.distances);
-        distances.stamped = (now.0 / 1000).max(distances.stamped + 1);
+        distances.stamped = (now.0 / 1000 + distances.skipped).max(distances.stamped + 1);
         let epoch = self.keychain.announcement().map_or(0, |key| key.epoch);
         let stamp = Some(Stamp { epoch, micros: distances.stamped });
         let peers = self.group.members().zip(&distances.peers).collect::<Vec<_>>();
@@ -106,11 +141,13 @@ impl<S: Service> Replica<S> {
             }
             peer.stamp = Some((stamp, now));
         }
+        let mut freshness = if timing.stamp.is_some() { Freshness::Latest } else { Freshness::Unknown };
         if let Some((_, echo)) = timing.echoes.iter().find(|(id, _)| *id == self.me) {
             // It is negative if the sender's clock runs faster.
-            let micros = wrapped(now.0 / 1000).wrapping_sub(*echo).cast_signed();
+            let micros = wrapped(now.0 / 1000 + self.distances.skipped).wrapping_sub(*echo).cast_signed();
             let length = Duration::from_micros(micros.unsigned_abs().into());
             if length < ECHO_TIME {
+                freshness = Freshness::Recent;
                 let trip = if micros < 0 { Duration::ZERO } else { length.min(ROUND_TRIP_MAX) };
                 peer.round_trip = Some(peer.round_trip.map_or(trip, |before| (before + trip) / 2));
                 let voters = &self.distances.peers[..self.group.n() as usize];
@@ -120,20 +157,23 @@ impl<S: Service> Replica<S> {
             }
         }
         if timing.stamp.is_some_and(|stamp| last.is_none_or(|last| last.epoch < stamp.epoch)) {
-            self.echo(from);
+            self.echo(from, false);
+        } else if timing.stamp.zip(last).is_some_and(|(stamp, last)| stamp.micros - last.micros >= SKIP) {
+            self.echo(from, true);
         }
         if let Some(clock_ms) = timing.clock_ms {
-            self.hear_clock(from, clock_ms, timing.stamp.is_some());
+            self.hear_clock(from, clock_ms, freshness);
         }
         timing.clock_ms.is_some() || timing.stamp.is_none()
     }
 
-    /// Sends a replica a STATUS only for its echo, which has no clock.
-    fn echo(&mut self, to: ReplicaId) {
+    /// Sends a replica a STATUS for its echo. Without a clock, the receiver looks at nothing else.
+    fn echo(&mut self, to: ReplicaId, has_clock: bool) {
         let (now, period) = (self.now, self.settings.status_period);
-        if !self.is_halted() && self.allowances[to.index()].echo.take(now, period, 1, 1) {
+        if !self.is_halted() && self.allowances[to.index()].echo.take(now, period, 1, 2) {
             self.distances.turn = to.index();
-            let timing = Timing { clock_ms: None, ..self.timing() };
+            let mut timing = self.timing();
+            timing.clock_ms.take_if(|_| !has_clock);
             let message = self.status_with(&timing);
             self.actions.push_back(Action::Send { to: Principal::Replica(to), message });
         }

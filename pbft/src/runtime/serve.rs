@@ -528,6 +528,7 @@ async fn drive<S: Service + Send + Sync + 'static>(
             inner.feed(&shared.clock, Input::Finished(finished));
         }
         let now = shared.clock.now();
+        inner.read_clock(now);
         if let Some(input) = inner.replay.limit(&inner.replica) {
             inner.replica.handle(now, input);
         }
@@ -580,7 +581,7 @@ impl<S: Service> Inner<S> {
     /// it executes.
     fn feed(&mut self, clock: &Clock, input: Input) {
         let (now, executed) = (clock.now(), self.replica.executed());
-        self.replica.handle(now, Input::Clock(self.wall.read(now, Clock::unix(), wall::suspended)));
+        self.read_clock(now);
         self.assert_whole();
         self.is_handling = true;
         self.replica.handle(now, input);
@@ -588,6 +589,10 @@ impl<S: Service> Inner<S> {
         if self.replica.executed() > executed {
             self.replay.add(clock.now().since(now));
         }
+    }
+
+    fn read_clock(&mut self, now: crate::time::Instant) {
+        self.replica.handle(now, Input::Clock(self.wall.read(now, Clock::unix(), wall::suspended)));
     }
 
     fn assert_whole(&self) {

@@ -34,6 +34,11 @@ impl Clock {
         *self = Self { since: now, shown: self.read(now) + leap, ticks };
     }
 
+    /// Moves the clock forward.
+    pub(super) fn skip(&mut self, duration: Duration) {
+        self.shown = self.shown + duration;
+    }
+
     /// Stops the clock for a while.
     pub(super) fn suspend(&mut self, now: Instant, duration: Duration) {
         *self = Self { since: now + duration, shown: self.read(now), ticks: self.ticks };
@@ -60,6 +65,13 @@ pub(super) enum SystemClock {
 }
 
 impl SystemClock {
+    /// Moves a running clock by this many nanoseconds.
+    pub(super) fn shift(&mut self, nanos: i128) {
+        if let Self::Runs(ahead) = self {
+            *ahead += nanos;
+        }
+    }
+
     /// A clock that shows `unix` when the process's clock shows `shown`.
     pub(super) fn set(unix: u64, shown: Instant) -> Self {
         Self::Runs(i128::from(unix) - i128::from(shown.0))

@@ -199,7 +199,10 @@ impl<S: Service + Clone> Cluster<S> {
     pub fn crash(&mut self, id: ReplicaId) {
         for node in self.places(id) {
             let node = &mut self.nodes[node];
-            if node.replica.take().is_some() {
+            if let Some(replica) = node.replica.take() {
+                // Fast keys have no epochs, so the stamps of the next process have to be higher by themselves.
+                node.clock.skip(replica.skipped());
+                node.system_clock.shift(-nanos(replica.skipped()));
                 node.life += 1;
                 node.syncing = false;
                 node.wake = None;
@@ -277,9 +280,7 @@ impl<S: Service + Clone> Cluster<S> {
         for node in self.places(id) {
             let node = &mut self.nodes[node];
             node.clock.suspend(self.now, duration);
-            if let SystemClock::Runs(ahead) = &mut node.system_clock {
-                *ahead += i128::try_from(duration.as_nanos()).unwrap_or(i128::MAX / 2);
-            }
+            node.system_clock.shift(nanos(duration));
         }
     }
 
@@ -289,4 +290,8 @@ impl<S: Service + Clone> Cluster<S> {
             self.nodes[node].disk.sync_time = sync;
         }
     }
+}
+
+fn nanos(duration: Duration) -> i128 {
+    duration.as_nanos().cast_signed()
 }
