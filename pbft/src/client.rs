@@ -12,7 +12,7 @@
 //! * *while nobody is late*: let one backup stay silent, except for requests that go to all replicas (`repliers`).
 //! * *when answers are late*: send the identical bundle with new MACs to all replicas; wait twice as long,
 //!   with jitter. The first time-out follows from how long the group needs (`latency`). A large request is not
-//!   late while it may still be in transit (`uploads`).
+//!   late while it may still be in transit (`bandwidth`).
 //! * *when a read gets no matching answers*: submit it as an ordered operation, unless it is merely slow (`reads`).
 //! * *upon an answer after the outcome*: report its sender if it contradicts the outcome (`decided`).
 //! * *upon BUSY*: from the primary or from f+1 replicas (fewer could all be faulty), wait longer than for an
@@ -37,6 +37,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::bandwidth::{Link, Offset, transit_time};
 use crate::crypto::{Domain, Keychain, Kind, Principal, Signature};
 use crate::group::{
     ClientId, Configuration, Group, Incarnation, ReplicaId, Sequence, Timestamp, View, Voters,
@@ -60,7 +61,6 @@ mod settings;
 mod shown;
 mod succession;
 mod tally;
-mod uploads;
 mod window;
 
 pub use settings::ClientSettings;
@@ -71,7 +71,6 @@ use reads::Read;
 use repliers::Repliers;
 use shown::Shown;
 use tally::{Sealed, Tally, Verdict};
-use uploads::Uploads;
 use window::Window;
 
 /// Options for an operation.
@@ -199,7 +198,10 @@ pub struct Client {
     bundles: BTreeMap<Timestamp, Box<Bundle>>,
     /// The times at which to send bundles again.
     due: BTreeSet<(Instant, Timestamp)>,
-    uploads: Uploads,
+    /// The requests that may still be in transit. A second copy would only queue behind the first one.
+    uploads: Link,
+    /// The last read whose large result was announced, and until when later ones may wait behind it.
+    download: (Timestamp, Instant),
 
     /// The times at which to look at reads again.
     reads_due: BTreeSet<(Instant, Timestamp)>,
@@ -261,6 +263,8 @@ struct Bundle {
     put_off: bool,
     /// Computed once, because retransmissions have the same bytes.
     signature: Option<Signature>,
+    /// Its first and its last copy on the link. A response proves only that the first one has arrived.
+    copies: Option<[Offset; 2]>,
     due: Instant,
 }
 
@@ -306,7 +310,8 @@ impl Client {
             unsent: VecDeque::new(),
             bundles: BTreeMap::new(),
             due: BTreeSet::new(),
-            uploads: Uploads::default(),
+            uploads: Link::default(),
+            download: Default::default(),
             actions: VecDeque::new(),
             now: Instant::default(),
             ignored: 0,
@@ -562,8 +567,20 @@ impl Client {
         let (attempts, busy, put_off, signature) = (1, Voters::default(), false, None);
         let silent = request.spared(&self.group).filter(|_| !shows);
         let sent = self.now;
-        let bundle =
-            Bundle { request, bytes, open, sent, shows, attempts, silent, busy, put_off, signature, due };
+        let bundle = Bundle {
+            request,
+            bytes,
+            open,
+            sent,
+            shows,
+            attempts,
+            silent,
+            busy,
+            put_off,
+            signature,
+            copies: None,
+            due,
+        };
         self.bundles.insert(first, Box::new(bundle));
         self.transmit(first, shows);
     }
@@ -580,7 +597,8 @@ impl Client {
         } else {
             Proof::Authenticator(self.keychain.authenticator(domain, &bytes))
         };
-        self.uploads.send(self.now, first, bundle.request.beside_bytes());
+        let copy = self.uploads.send(self.now, bytes.len() + bundle.request.beside_bytes());
+        bundle.copies.get_or_insert([copy; 2])[1] = copy;
         let named = !bundle.request.named.is_empty();
         let body = Message::Request(bundle.request.clone());
         let message = Unverified { sender: Principal::Client(self.me), body, bytes, proof };
@@ -601,7 +619,13 @@ impl Client {
             self.ignored += 1;
             return;
         }
-        self.views[from.index()] = reply.view;
+        if self.views[from.index()] != reply.view {
+            let before = self.view();
+            self.views[from.index()] = reply.view;
+            if self.view() > before {
+                self.uploads.clear(); // they went to the former primary
+            }
+        }
         for answer in reply.answers {
             self.on_answer(from, answer);
         }
@@ -632,21 +656,26 @@ impl Client {
             Content::Digest(digest) => (digest, None),
         };
         operation.tally.record(now, from, Verdict { sequence, position, ending, digest }, result, quorum);
-        if let Some(first) = operation.bundle.filter(|_| operation.tally.winner(quorum).is_some()) {
-            self.acknowledge(first);
-        }
         self.compare(from, timestamp);
         self.settle(timestamp);
     }
 
     /// Reports the outcome once 2f+1 answers match and all requested parts have arrived.
     fn settle(&mut self, timestamp: Timestamp) {
-        let Some(operation) = self.operation(timestamp) else { return };
+        let Some(operation) = self.window.get(timestamp) else { return };
         let Some(entry) = operation.tally.winner(self.group.quorum()) else {
             return self.review(timestamp, false);
         };
         let patient = entry.asked_again < ATTEMPTS_FOR_EXTRAS;
         let (verdict, agreed) = (entry.verdict, entry.voters);
+        let bundle = operation.bundle.and_then(|first| self.bundles.get(&first));
+        let upload = bundle
+            .and_then(|bundle| Some(bundle.copies?[0]))
+            .or(operation.read.as_ref().map(|read| read.upload));
+        self.uploads.acknowledge(self.now, upload.unwrap_or_default());
+        if operation.reading && entry.result.is_none() {
+            self.download = (timestamp, entry.times[1] + self.result_time());
+        }
         let content = match &entry.result {
             Some(result) => Content::Full(result.clone()),
             None if patient => return,
@@ -656,7 +685,7 @@ impl Client {
         let remark = tally::remark(&operation.remarks, agreed, self.group.weak_quorum());
         let (request, wants_receipt, is_order) =
             (operation.id, operation.options.receipt, operation.reconfigure);
-        let ordered = self.bundle_of(timestamp).map(|bundle| self.now.since(bundle.sent));
+        let ordered = bundle.map(|bundle| self.now.since(bundle.sent));
         let read = operation.read.as_ref().and_then(|read| read.round_trip(self.now));
         let receipt = wants_receipt.then(|| self.receipt(timestamp, &verdict)).flatten().map(Box::new);
         if wants_receipt && receipt.is_none() && patient {
@@ -685,8 +714,9 @@ impl Client {
         }));
     }
 
-    fn bundle_of(&self, timestamp: Timestamp) -> Option<&Bundle> {
-        self.bundles.get(&self.operation(timestamp)?.bundle?).map(Box::as_ref)
+    /// The transit time of the largest result.
+    fn result_time(&self) -> Duration {
+        transit_time(self.configuration.limits.reply_bytes_max as usize)
     }
 
     /// Removes a finished operation and advances the floor.
@@ -703,6 +733,12 @@ impl Client {
                 self.due.remove(&(bundle.due, first));
                 self.bundles.remove(&first);
             }
+        }
+        if self.download.0 == timestamp {
+            self.download.1 = self.now + self.settings.read_timeout;
+        }
+        if self.in_flight() == 0 {
+            self.uploads.clear();
         }
         self.order_waiting_reads();
     }

@@ -81,6 +81,7 @@ mod normal;
 mod pace;
 mod reads;
 mod recovery;
+mod relay;
 mod repair;
 mod separate;
 mod settings;
@@ -131,7 +132,7 @@ use status::Retransmission;
 use succession::SuccessionState;
 use task::Ticket;
 use transfer::Transfer;
-use transit::Transit;
+use transit::{Repairs, Transit};
 use versions::{FailedSteps, PeerVersions};
 use view_change::Views;
 use vouching::Vouching;
@@ -183,6 +184,7 @@ pub struct Replica<S> {
     excuses: Excuses,
     /// Large operations that may occupy the links.
     transit: Transit,
+    repairs: Repairs,
     log: Log,
     /// Up to this batch, a backup expects the primary to leave it out.
     left_out: Sequence,
@@ -257,6 +259,7 @@ impl<S: Service> Replica<S> {
             distances: Distances::new(&group),
             excuses: Excuses::default(),
             transit: Transit::default(),
+            repairs: Repairs::new(&group),
             left_out: Sequence(0),
             succeeding: SuccessionState::default(),
             log: Log::new(&configuration),
@@ -465,7 +468,7 @@ impl<S: Service> Replica<S> {
                         self.on_new_view(from, Unverified { sender, body, bytes, proof });
                     }
                     Message::Want(message) => self.on_want(from, message),
-                    Message::Body(message) => self.on_body(from, message),
+                    Message::Body(message) => self.on_body(message),
                     Message::Committed(message) => self.on_committed(from, message),
                     Message::Versions(message) => {
                         self.on_versions(from, message, wire::added::reached_in_versions(&bytes));
@@ -553,6 +556,7 @@ impl<S: Service> Replica<S> {
     /// Sends a PRE-PREPARE for the batch with this digest to all replicas.
     fn broadcast_proposal(&mut self, pre_prepare: PrePrepare, digest: &Digest) {
         let pre_prepare = pre_prepare.in_brief();
+        self.begin_proposal(pre_prepare.sequence, pre_prepare.batch.bytes.len());
         let domain = Domain::new(Kind::PrePrepare, pre_prepare.view.0);
         let tags = self.keychain.authenticator(domain, &placed(pre_prepare.sequence, digest));
         let body = Message::PrePrepare(pre_prepare);

@@ -35,6 +35,7 @@ impl Group {
         for from in (0..4).map(replica).chain([CLIENT]) {
             (0..4).for_each(|to| cluster.set_rate(from, replica(to), rate));
         }
+        (0..4).for_each(|from| cluster.set_rate(replica(from), CLIENT, rate));
         cluster.run_for(2 * SECOND);
         cluster.take_sent();
         Self { cluster, names: 0 }
@@ -62,6 +63,15 @@ impl Group {
 
     fn view(&self) -> View {
         self.cluster.replica(ReplicaId(1)).expect("it is up").view()
+    }
+
+    /// Checks the highest view that any replica has wanted.
+    fn assert_wishes(&mut self, view: View) {
+        let wishes = self.cluster.take_sent().into_iter().filter_map(|sent| match sent.message {
+            Message::Status(status) => Some(status.view),
+            _ => None,
+        });
+        assert_eq!(wishes.max(), Some(view));
     }
 
     /// Checks that no replica has wanted another primary, and that no large operation has crossed a link twice.
@@ -182,4 +192,62 @@ fn a_lost_want_does_not_excuse_the_primary_later() {
     group.cluster.crash(ReplicaId(0));
     group.submit(0, 8);
     assert!(group.finish(false) < TRANSIT / 2);
+}
+
+#[test]
+fn large_reads_and_results_cross_each_link_at_most_twice() {
+    for (size, result, is_read) in [(BYTES, 0, true), (0, BYTES, true), (0, BYTES, false)] {
+        let (mut group, options) = (Group::new(SLOW), Options { read_only: is_read, receipt: false });
+        for name in 0..3 {
+            group
+                .cluster
+                .submit(ClientId(0), Ledger::sized(name, size, result, is_read), options)
+                .expect("there is room");
+        }
+        let (took, sent) = (group.finish(false), group.cluster.take_traffic());
+        let what = format!("{sent} bytes in {took:?} for {size}, {result}, {is_read}");
+        assert!(
+            sent < if is_read { 4 } else { 3 } * u64::from(BYTES) && took < 4 * SECOND * BYTES / SLOW,
+            "{what}"
+        );
+        assert!(
+            group.cluster.take_outcomes().iter().all(|(_, outcome)| outcome.result().is_some()),
+            "{what}"
+        );
+    }
+}
+
+#[test]
+fn a_burst_of_smaller_operations_crosses_each_link_at_most_twice() {
+    for (count, size, rate) in [(1000, 1000, SLOW), (1000, 1000, FAST), (100, 40_000, SLOW)] {
+        let mut group = Group::new(SLOW);
+        (0..4).for_each(|id| group.cluster.set_rate(CLIENT, replica(id), rate));
+        for burst in 0..10 {
+            let one = |name: u32| {
+                (Ledger::sized((burst * count + name).into(), size, 0, false), Options::default())
+            };
+            match size > 1000 {
+                true => (0..count).for_each(|name| _ = group.cluster.submit_all(ClientId(0), &[one(name)])),
+                false => _ = group.cluster.submit_all(ClientId(0), &(0..count).map(one).collect::<Vec<_>>()),
+            }
+            let (took, sent, bytes) = (group.finish(true), group.cluster.take_traffic(), count * size);
+            let what = format!("{sent} bytes in {took:?} for burst {burst} of {count} at {rate}");
+            assert!(sent < 21 * u64::from(bytes) / 10 && took < 3 * SECOND * bytes / SLOW, "{what}");
+            assert_eq!(group.view(), View(0), "{what}");
+        }
+    }
+}
+
+#[test]
+fn a_new_primary_stays_while_a_backup_fetches_a_large_batch_of_the_former_view() {
+    let mut group = Group::new(SLOW);
+    (0..3).map(replica).chain([CLIENT]).for_each(|from| group.cluster.cut(from, replica(3)));
+    group.submit(0, BYTES);
+    group.finish(false);
+    group.cluster.run_for(2 * TRANSIT);
+    group.cluster.crash(ReplicaId(0));
+    group.cluster.mend();
+    group.submit(0, 8);
+    group.finish(false);
+    group.assert_wishes(View(1));
 }

@@ -5,6 +5,7 @@
 //! * *when the answers can't match any more, or f+1 replicas refuse the read*: submit it as an ordered operation.
 //! * *when answers are late*: the same, unless replicas tell that they are still reading. Wait for as long as f+1 of them
 //!   do. For fewer, which may all be faulty, wait until the read has taken four times as long as the last answer.
+//! * *while the read, or a large result that 2f+1 digests have announced, may be in transit*: answers are not late.
 //! * *when a slow read can't be answered from one state*: pin it to a batch, and send it to all replicas again. This is
 //!   the earliest batch that is not before the states of 2f+1 replicas, so it includes every write that was
 //!   acknowledged before the read began. Replicas that are reading its state just go on.
@@ -12,6 +13,7 @@
 use std::time::Duration;
 
 use super::{Client, ClientAction, Tally};
+use crate::bandwidth::Offset;
 use crate::crypto::{Domain, Kind, Principal};
 use crate::group::{ReplicaId, Sequence, Timestamp};
 use crate::message::wire::added::{self, READING_PERIOD};
@@ -28,6 +30,7 @@ const SILENCE: Duration = READING_PERIOD.saturating_mul(10);
 pub(super) struct Read {
     /// When it was last sent.
     sent: Instant,
+    pub(super) upload: Offset,
     /// When to look at it again.
     pub(super) due: Instant,
     /// The replicas that are reading, with the batch of their state and when they said so; at most n.
@@ -69,11 +72,14 @@ impl Client {
     /// Sends reads to all replicas.
     pub(super) fn send_reads(&mut self, request: Request, pinned: Option<Sequence>) {
         let (sent, due) = (self.now, self.now + self.read_timeout());
+        let upload =
+            self.uploads.send(sent, request.operations.iter().map(|operation| operation.len()).sum());
         for timestamp in request.timestamps() {
             let read = &mut self.operation_mut(timestamp).expect("an unsent operation has no answer").read;
-            let new = || Read { sent, due, readers: Vec::new(), answered: None, is_slow: false, pinned };
+            let new =
+                || Read { sent, upload, due, readers: Vec::new(), answered: None, is_slow: false, pinned };
             let read = read.get_or_insert_with(new);
-            (read.sent, read.answered, read.pinned) = (sent, None, pinned);
+            (read.sent, read.upload, read.answered, read.pinned) = (sent, upload, None, pinned);
             self.look_again(timestamp, due);
         }
         let bytes = match pinned {
@@ -121,6 +127,10 @@ impl Client {
         let (Some(read), tally) = (&operation.read, &operation.tally) else { return };
         if tally.not_read_only() >= weak_quorum {
             return self.order_read(timestamp);
+        }
+        let is_behind_result = timestamp >= self.download.0 && self.now < self.download.1;
+        if is_late && (is_behind_result || self.uploads.is_in_transit(self.now, read.upload)) {
+            return self.look_again(timestamp, self.now + self.read_timeout());
         }
         if read.is_slow && read.pinned.is_none() {
             let mut states: Vec<_> =

@@ -14,7 +14,8 @@ impl Client {
     }
 
     pub(super) fn on_late(&mut self, first: Timestamp) {
-        if self.uploads.is_in_transit(self.now, first) {
+        let copies = self.bundles.get(&first).and_then(|bundle| bundle.copies);
+        if copies.is_some_and(|[_, last]| self.uploads.is_in_transit(self.now, last)) {
             return self.reschedule(first, 1);
         }
         self.blame(first);
@@ -50,24 +51,18 @@ impl Client {
         self.due.insert((due, first));
     }
 
-    /// A bundle has arrived, so it can be sent again if that is needed.
-    pub(super) fn acknowledge(&mut self, first: Timestamp) {
-        let was_sent_once = self.bundles.get(&first).is_some_and(|bundle| bundle.attempts == 1);
-        self.uploads.acknowledge(self.now, first, was_sent_once);
-    }
-
     /// A connection to a replica is new, so nothing is in transit on it. The primary may lack any large request. A backup
     /// gets them from the primary, but its answers to those that were executed may be lost.
     #[cfg(feature = "runtime")]
     pub(crate) fn on_connected(&mut self, replica: ReplicaId) {
         if replica == self.primary() {
-            self.uploads = super::Uploads::default();
+            self.uploads.clear();
         }
         let needed = self.group.weak_quorum();
         let executed =
             self.window.iter().map(|(_, one)| one).filter(|one| one.tally.winner(needed).is_some());
         for first in executed.filter_map(|operation| operation.bundle) {
-            self.uploads.acknowledge(self.now, first, false);
+            self.bundles.entry(first).and_modify(|bundle| bundle.copies = None);
         }
     }
 
@@ -94,7 +89,7 @@ impl Client {
         }
         bundle.put_off = true;
         let attempt = bundle.attempts + 1;
-        self.acknowledge(first);
+        self.uploads.acknowledge(self.now, bundle.copies.take().unwrap_or_default()[0]);
         self.reschedule(first, attempt);
     }
 

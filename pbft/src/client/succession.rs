@@ -110,7 +110,7 @@ impl Client {
             self.transmit(first, true);
         }
         // Replicas that have not switched yet discard these copies, so the next attempt must not wait for them.
-        self.uploads = super::Uploads::default();
+        self.uploads.clear();
     }
 
     /// Forgets what depends on the number of voters. That includes the repliers in a request.

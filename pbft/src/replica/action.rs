@@ -10,7 +10,8 @@ use crate::message::{Message, Unverified};
 /// Carry out actions in the order in which they come. Messages may overtake one another and may be lost, and
 /// an [`Action::Append`] may be written later: a message that depends on a record is held back inside the
 /// replica until [`Input::Durable`] reports the record as durable. So a driver can send at once and sync
-/// whenever it likes.
+/// whenever it likes. On slow links, it should let small messages pass those above 64 KiB, with a second connection for
+/// example, because a primary whose messages wait for two seconds counts as silent.
 ///
 /// [`Input::Durable`]: super::Input::Durable
 #[derive(Clone, Debug, PartialEq, Eq)]

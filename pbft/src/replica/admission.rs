@@ -9,11 +9,11 @@ use std::time::Duration;
 use super::allowance::Allowance;
 use super::moments::NextConfiguration;
 use super::table::Known;
-use super::turns::{Since, Turns, order_of};
+use super::turns::{OperationOrder, Since, Turns, order_of};
 use super::{Ignored, Replica, Settings};
 use bytes::Bytes;
 
-use crate::bandwidth::transit_time;
+use crate::bandwidth::{Deliveries, Link, Offset, transit_time};
 use crate::crypto::{Digest, Principal};
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Timestamp};
 use crate::message::{Answer, Batch, Busy, LeafPath, Message, Request, Seal, Unverified};
@@ -31,6 +31,8 @@ pub(super) struct Admission {
     /// On a backup: the clients that the primary has served since.
     pub(super) turns_taken: Turns,
     window: u64,
+    /// The link to the primary.
+    relays: Link,
 }
 
 /// One client's requests.
@@ -55,6 +57,8 @@ pub(super) struct Lane {
     relayed: Allowance,
     /// The latest seals for the client, for retransmission.
     seals: VecDeque<StoredSeal>,
+    /// The answers that were sent again; at most two windows of them.
+    repeated: Deliveries<OperationOrder>,
 }
 
 /// A stored seal.
@@ -75,8 +79,9 @@ struct Waiting {
     unvouched: Option<Digest>,
     /// Since when every correct primary can order it.
     since: Instant,
-    /// Until when a copy of its operations may be in transit to the primary.
+    /// Until when the client's copy may be in transit to the primary, and this replica's last copy.
     arrival: Instant,
+    relayed: Offset,
 }
 
 /// How many new requests of a client a backup relays in a status period. A client that floods all replicas would
@@ -95,6 +100,7 @@ impl Admission {
             turns: VecDeque::new(),
             expected: 0,
             turns_taken: Turns::default(),
+            relays: Link::default(),
             window: limits.client_window.into(),
         }
     }
@@ -200,7 +206,8 @@ impl Admission {
         let before = lane.waiting.partition_point(|one| order_of(&one.request.body) <= order);
         // A request that starts the view timer has to be relayed at once.
         let arrival = unvouched.map_or(now, |_| now + transit_time(request.body.beside_bytes()));
-        lane.waiting.insert(before, Waiting { request, unvouched, since: now, arrival });
+        lane.waiting
+            .insert(before, Waiting { request, unvouched, since: now, arrival, relayed: Offset::default() });
         true
     }
 
@@ -288,7 +295,7 @@ impl Admission {
     }
 
     /// A request to relay again, preferably one that every correct primary can order.
-    fn oldest(&self) -> Option<&Unverified<Request>> {
+    pub(super) fn oldest(&self) -> Option<&Unverified<Request>> {
         let first = || self.clients[self.turns.front()?.index()].waiting.front();
         self.expected().or_else(|| Some(&first()?.request))
     }
@@ -303,23 +310,33 @@ impl Admission {
         self.find(request).is_some()
     }
 
-    /// Until when a copy of a waiting request may be in transit to the primary.
-    pub(super) fn arrival_at_primary(&mut self, request: &Unverified<Request>) -> Option<&mut Instant> {
-        let waiting = &mut self.clients[request.body.client.index()].waiting;
-        waiting.iter_mut().find(|one| one.request.bytes == request.bytes).map(|one| &mut one.arrival)
+    /// Notes that a waiting request is relayed. Returns `false` instead if a copy may be in transit to the primary.
+    pub(super) fn begin_relay(&mut self, now: Instant, request: &Unverified<Request>) -> Option<bool> {
+        let index = self.index_of(request)?;
+        let waiting = &mut self.clients[request.body.client.index()].waiting[index];
+        let is_due = waiting.arrival <= now && !self.relays.is_in_transit(now, waiting.relayed);
+        if is_due {
+            waiting.relayed = self.relays.send(now, request.batched_bytes());
+        }
+        Some(is_due)
     }
 
     fn find(&self, request: &Unverified<Request>) -> Option<&Waiting> {
+        self.index_of(request).map(|index| &self.clients[request.body.client.index()].waiting[index])
+    }
+
+    fn index_of(&self, request: &Unverified<Request>) -> Option<usize> {
         let waiting = &self.clients.get(request.body.client.index())?.waiting;
         let order = order_of(&request.body);
         let start = waiting.partition_point(|one| order_of(&one.request.body) < order);
         let mut alike = waiting.range(start..).take_while(|one| order_of(&one.request.body) == order);
-        alike.find(|one| one.request.bytes == request.bytes)
+        Some(start + alike.position(|one| one.request.bytes == request.bytes)?)
     }
 
     /// Removes and returns all waiting requests, and forgets which ones have sequence numbers.
     fn take_all(&mut self) -> Vec<Unverified<Request>> {
         self.turns.clear();
+        self.relays.clear();
         self.expected = 0;
         let mut waiting = Vec::new();
         for lane in &mut self.clients {
@@ -346,13 +363,18 @@ impl Admission {
     }
 
     /// Removes finished requests of these clients.
-    fn prune(&mut self, clients: impl IntoIterator<Item = ClientId>, is_open: impl Fn(&Request) -> bool) {
-        clients.into_iter().for_each(|client| self.prune_lane(client, &is_open));
+    fn prune(
+        &mut self,
+        now: Instant,
+        clients: impl IntoIterator<Item = ClientId>,
+        is_open: impl Fn(&Request) -> bool,
+    ) {
+        clients.into_iter().for_each(|client| self.prune_lane(now, client, &is_open));
         let lanes = &self.clients;
         self.turns.retain(|client| !lanes[client.index()].waiting.is_empty());
     }
 
-    fn prune_lane(&mut self, client: ClientId, is_open: impl Fn(&Request) -> bool) {
+    fn prune_lane(&mut self, now: Instant, client: ClientId, is_open: impl Fn(&Request) -> bool) {
         let Some(lane) = self.clients.get_mut(client.index()) else { return };
         if lane.waiting.is_empty() {
             return;
@@ -360,12 +382,24 @@ impl Admission {
         let mut expected = 0;
         lane.waiting.retain(|one| {
             let stays = is_open(&one.request.body);
+            if !stays {
+                self.relays.acknowledge(now, one.relayed);
+            }
             expected += usize::from(stays && one.unvouched.is_none());
             stays
         });
         self.expected -= lane.expected - expected;
         lane.expected = expected;
         lane.waiting_bytes = lane.waiting.iter().map(|one| one.request.batched_bytes()).sum();
+    }
+
+    /// Keeps those answers to a repeated request that were not just sent again.
+    fn drop_answers_in_transit(&mut self, now: Instant, request: &Request, answers: &mut Vec<Answer>) {
+        let (incarnation, repeated) =
+            (request.incarnation, &mut self.clients[request.client.index()].repeated);
+        let floor = request.floor.max(Timestamp(request.first.0.saturating_sub(self.window)));
+        repeated.acknowledge(now, |order| *order < (incarnation, floor));
+        answers.retain(|answer| repeated.begin(now, (incarnation, answer.timestamp), answer.weight()));
     }
 
     pub(super) fn keep_seal(&mut self, seal: &Seal) {
@@ -474,6 +508,7 @@ impl<S: Service> Replica<S> {
             answers.clear();
         }
         let seals = if receipt { self.admission.seals(client, incarnation, &answers) } else { Vec::new() };
+        self.admission.drop_answers_in_transit(self.now, &request.body, &mut answers);
         self.send_answers(client, answers);
         for StoredSeal { mut seal, signed } in seals {
             if !signed {
@@ -561,15 +596,6 @@ impl<S: Service> Replica<S> {
         self.send_to_client(client, Message::Busy(Busy { client, incarnation, first, sign }));
     }
 
-    /// Relays the oldest waiting request again, because it may have been lost.
-    pub(super) fn relay_oldest(&mut self) {
-        let oldest = self.admission.oldest().filter(|_| !self.is_leading());
-        let Some(request) = oldest.cloned() else { return };
-        if self.admission.may_relay(request.body.client, self.now, self.settings.status_period) {
-            self.relay(request);
-        }
-    }
-
     /// Removes the requests of the batch's clients that are committed by now. The primary's queue contains
     /// only requests without a sequence number.
     pub(super) fn prune_requests(&mut self, batch: &Batch) {
@@ -579,14 +605,14 @@ impl<S: Service> Replica<S> {
         let table = self.execution.table();
         let clients = batch.requests.iter().map(|request| request.body.client);
         let clients: BTreeSet<_> = clients.collect();
-        self.admission.prune(clients, |request| self.backlog.is_open(table, request));
+        self.admission.prune(self.now, clients, |request| self.backlog.is_open(table, request));
     }
 
     /// After a state transfer, removes all requests that are executed in the new state.
     pub(super) fn prune_all_requests(&mut self) {
         let table = self.execution.table();
         let clients = (0..).map(ClientId).take(self.configuration.clients.len());
-        self.admission.prune(clients, |request| self.backlog.is_open(table, request));
+        self.admission.prune(self.now, clients, |request| self.backlog.is_open(table, request));
     }
 
     /// Sorts the requests when a view begins: those that the view has already ordered are marked, and the
@@ -614,32 +640,6 @@ impl<S: Service> Replica<S> {
                 bytes_left -= bytes;
                 self.pass_on(request);
             }
-        }
-    }
-
-    /// Relays a client's request to the primary, and vouches for it unless it is signed.
-    pub(super) fn relay(&mut self, request: Unverified<Request>) {
-        let is_due = self.begin_relay(&request);
-        if !is_due && self.now < self.primary_silent_from() {
-            return; // VOUCHes would start the view timers before the primary can have it
-        }
-        if !request.is_signed() {
-            let digest = self.request_digest(&request);
-            self.vouch(request.body.client, digest);
-        }
-        if is_due {
-            self.pass_on(request);
-        }
-    }
-
-    /// Relays a client's request to the primary unchanged. The client's authenticator includes a MAC for the
-    /// primary.
-    fn pass_on(&mut self, request: Unverified<Request>) {
-        let primary = self.primary();
-        if primary != self.me {
-            let to = Principal::Replica(primary);
-            self.actions
-                .push_back(super::Action::Send { to, message: request.into_message(Message::Request) });
         }
     }
 

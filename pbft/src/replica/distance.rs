@@ -157,6 +157,7 @@ impl<S: Service> Replica<S> {
             }
         }
         if timing.stamp.is_some_and(|stamp| last.is_none_or(|last| last.epoch < stamp.epoch)) {
+            self.repairs.forget(from); // they went to its former process
             self.echo(from, false);
         } else if timing.stamp.zip(last).is_some_and(|(stamp, last)| stamp.micros - last.micros >= SKIP) {
             self.echo(from, true);

@@ -58,6 +58,12 @@ impl Excuses {
 }
 
 impl<S: Service> Replica<S> {
+    /// When the primary counts as silent, unless it is heard before. A correct one sends a STATUS in each idle period.
+    pub(super) fn primary_silent_from(&self) -> Instant {
+        let heard = self.health.last_heard(self.primary());
+        heard.map_or(Instant(0), |heard| heard + self.settings.status_idle.saturating_mul(2))
+    }
+
     /// Notes whether the primary was excused up to the current step.
     pub(super) fn excuse_primary(&mut self) {
         let (now, committed, limits) = (self.now, self.committed(), &self.configuration.limits);

@@ -188,6 +188,7 @@ table! {
     distances:      stays,            of_members,                 stays,                lost;
     excuses:        stays,            stays,                      stays,                lost;
     transit:        forgotten,        forgotten,                  stays,                lost;
+    repairs:        stays,            of_members,                 stays,                lost;
     left_out:       forgotten,        forgotten,                  stays,                lost;
     log:            Log::clear_votes, Log::renew,                 Log::follow,          kept;
     admission:      stays,            Admission::keep_seals,      stays,                lost;

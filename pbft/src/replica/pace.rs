@@ -6,7 +6,8 @@
 //! message delay, and the agreement on the batch at least two. The rules, as events:
 //!
 //! * *upon a proposal with a request that has waited here for more than twice the usual time of an agreement*:
-//!   the request was late. Time in which the primary was excused (`excuses`) does not count.
+//!   the request was late. Time in which the primary was excused (`excuses`) does not count, nor that for large
+//!   operations (`transit`).
 //! * *when most requests were late, and the primary could have proposed more batches while they waited*: want the next
 //!   view.
 //! * *when most are in batches with a wrong time* (`clock`): the same.
@@ -28,6 +29,7 @@
 use std::time::Duration;
 
 use super::Replica;
+use crate::bandwidth::transit_time;
 use crate::group::{Sequence, View};
 use crate::message::Batch;
 use crate::service::Service;
@@ -154,12 +156,17 @@ impl<S: Service> Replica<S> {
             self.pace = Pace { view, began, since, stepped: since, doublings, before, ..Pace::default() };
         }
         let is_mistimed = self.is_mistimed(sequence, batch.time);
+        let in_flight = u32::try_from(self.settings.batches_in_flight).unwrap_or(u32::MAX);
+        let transit =
+            self.transit.longest(self.now).max(transit_time(batch.bytes.len()).saturating_mul(in_flight));
         for request in batch.requests.iter() {
             if let Some(waited) = self.admission.waited(self.now, request) {
-                self.pace.order(waited.min(self.now.since(self.excuses.latest())), is_mistimed);
+                self.pace.order(
+                    waited.saturating_sub(transit).min(self.now.since(self.excuses.latest())),
+                    is_mistimed,
+                );
             }
         }
-        let in_flight = u32::try_from(self.settings.batches_in_flight).unwrap_or(u32::MAX);
         self.pace.judge(self.now, self.shortest_view_timeout(), in_flight);
     }
 
@@ -181,7 +188,6 @@ impl<S: Service> Replica<S> {
         let next = self.log.slot(self.committed().next());
         let most = self.group.quorum() - 1;
         let awaits_one = next.is_some_and(|slot| slot.prepared_durable && slot.has_commit_quorum(most));
-        let awaits_one = awaits_one && !self.transit.may_block_primary(self.now);
         self.pace.pass(self.now, unfinished, awaits_one, self.settings.view_timeout_max);
         self.pace.agreed.1 += u32::from(committed);
     }

@@ -20,10 +20,11 @@ use bytes::Bytes;
 
 use super::task::{Served, Stage, Task, Ticket, Work};
 use super::{Action, Ignored, Replica};
+use crate::bandwidth::is_large;
 use crate::crypto::Principal;
 use crate::group::{ClientId, Incarnation, Sequence, Timestamp};
 use crate::message::wire::added::{self, READING_PERIOD};
-use crate::message::{Answer, Content, Message, Reply, Request, Unverified};
+use crate::message::{Answer, Content, Message, Reply, Request, Unverified, outcome_digest};
 use crate::service::Service;
 use crate::time::Instant;
 
@@ -216,9 +217,17 @@ impl<S: Service> Replica<S> {
     fn answer_read(&mut self, (client, incarnation, timestamp): ReadId, position: Sequence, served: Served) {
         let Served { ending, result, remark } = served;
         self.send_remark(client, incarnation, timestamp, &remark);
-        let (sequence, content) = (Sequence(0), Content::Full(result));
-        let answer = Answer { timestamp, sequence, position: position.0, ending, content };
-        self.reads.answers.entry((client, incarnation)).or_default().push(answer);
+        let answer =
+            |content| Answer { timestamp, sequence: Sequence(0), position: position.0, ending, content };
+        if is_large(result.len()) {
+            // The digest tells the client that the result is worth waiting for.
+            let answers = vec![answer(Content::Digest(outcome_digest(self.keychain.scope(), &result)))];
+            self.send_to_client(
+                client,
+                Message::Reply(Reply { view: self.views.active(), client, incarnation, answers }),
+            );
+        }
+        self.reads.answers.entry((client, incarnation)).or_default().push(answer(Content::Full(result)));
     }
 
     /// Sends the answers since the last call, in few messages.

@@ -149,7 +149,6 @@ impl<S: Service> Replica<S> {
             return self.broadcast(want);
         }
         let primary = self.group.primary(kept.pre_prepare.view);
-        self.transit.ask(sequence);
         self.send(Principal::Replica(primary), want);
     }
 }

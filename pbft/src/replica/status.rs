@@ -93,7 +93,6 @@ impl<S: Service> Replica<S> {
             self.retransmission.due = self.now + self.retransmission.idle;
             return;
         }
-        self.transit.expire(self.now, self.committed());
         self.ask_for_operations();
         self.relay_overdue();
         // A learner hears of batches only when it asks.
@@ -189,6 +188,7 @@ impl<S: Service> Replica<S> {
     pub(super) fn on_status(&mut self, from: ReplicaId, message: &Status) {
         let (halted, committed) = (self.is_halted(), self.committed());
         self.health.hear_progress(from, message.executed);
+        self.hear_batches(from, message);
         let both_vote = self.group.has(from) && !self.is_learner();
         if both_vote && !halted {
             self.hear_wish(from, message.view, message.active);
@@ -251,7 +251,7 @@ impl<S: Service> Replica<S> {
         let (promised, prepared) = (slot.proposal_durable, slot.prepared_durable);
         let lacks_batch = promised && self.is_primary() && has == Progress::Empty as u8;
         let pre_prepare = lacks_batch.then(|| proposal.pre_prepare.clone().in_brief());
-        let to = Principal::Replica(to);
+        let (peer, to) = (to, Principal::Replica(to));
         let votes = !self.is_primary() || sequence <= self.views.decided();
         if promised && votes && has < Progress::Prepared as u8 {
             self.send(to, Message::Prepare(Prepare { view, sequence, digest }));
@@ -261,7 +261,9 @@ impl<S: Service> Replica<S> {
             // At least one batch is sent, because a single one may exceed the limit.
             if bytes <= *bytes_left || *bytes_left == PRE_PREPARE_BYTES {
                 *bytes_left = bytes_left.saturating_sub(bytes.max(1));
-                self.send(to, Message::PrePrepare(pre_prepare));
+                if self.begin_repair(peer, sequence, digest, bytes) {
+                    self.send(to, Message::PrePrepare(pre_prepare));
+                }
             }
         }
         if prepared && has < Progress::Committed as u8 {

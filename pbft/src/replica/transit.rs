@@ -1,38 +1,53 @@
-//! Large operations take time on a link, and votes may queue behind them. That time is not counted against the primary.
+//! Large operations take time on a link. That time is not counted against the primary, and nothing is sent again meanwhile.
 //!
 //! The transit time of operations follows from their size (`bandwidth`). The rules, as events:
 //!
 //! * *upon a large request*, on a backup: relay it only after its transit time, because the client's copy may still be on
-//!   its way to the primary. Wait as long before relaying it again.
-//! * *upon a WANT for a large batch*: send it to the same replica at most once in its transit time. A backup sends its own
-//!   COMMIT first, unless the batch is overdue.
+//!   its way to the primary.
+//! * *when a replica lacks a batch*: send it unless a copy may be in transit. A backup sends its own COMMIT before a large
+//!   batch, unless the batch is overdue.
 //! * *when this replica accepts, relays or begins to expect large operations*: extend the view timer until they can have
 //!   arrived everywhere. However many there are, a timer gains at most the transit time of the largest batch or request.
-//! * *while the operations of the next batch are missing*: their size is unknown, so assume the largest one. Once they
+//! * *while the next batch or its operations are missing*: their size is unknown, so assume the largest one. Once they
 //!   arrive, their real size counts. So a primary that trickles them is replaced.
-//! * *when the primary has been silent for two idle periods*: extend nothing, unless a batch that this replica has asked for
-//!   may block the primary's link. So a crashed primary does not gain the whole transit time.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Replica;
-use crate::bandwidth::transit_time;
-use crate::group::{ReplicaId, Sequence};
-use crate::message::{Batch, Request, Unverified};
+use super::moments::{OfMembers, reset};
+use crate::bandwidth::{Deliveries, is_large, transit_time};
+use crate::crypto::Digest;
+use crate::group::{Group, ReplicaId, Sequence};
+use crate::message::{Batch, Progress, Status};
 use crate::service::Service;
 use crate::time::Instant;
 
-/// The large operations that may be in transit.
+/// The large operations that may be in transit in this view.
 #[derive(Debug, Default)]
 pub(super) struct Transit {
     /// When all of them have arrived, and the transit time of the largest.
     until: Instant,
     longest: Duration,
-    /// The highest batch that this replica has asked the primary for, until the primary's copy arrives.
-    asked: Option<Sequence>,
-    /// When the batches that this replica has sent to others have arrived; at most L for each member.
-    served: BTreeMap<(ReplicaId, Sequence), Instant>,
+    /// On a backup: the last batch that the primary claims to have proposed.
+    announced: Sequence,
+    /// On the primary: its PRE-PREPAREs, until they are committed.
+    proposals: Deliveries<Sequence>,
+}
+
+/// The batches above the low watermark that each replica was sent on request, with the size of their messages.
+#[derive(Debug)]
+pub(super) struct Repairs(Vec<Deliveries<(Sequence, Digest, usize)>>);
+
+impl Repairs {
+    pub(super) fn new(group: &Group) -> Self {
+        Self(group.members().map(|_| Deliveries::default()).collect())
+    }
+}
+
+impl OfMembers for Repairs {
+    fn forget(&mut self, replaced: ReplicaId) {
+        reset(&mut self.0, replaced);
+    }
 }
 
 impl Transit {
@@ -45,105 +60,76 @@ impl Transit {
         }
     }
 
-    /// Whether any large operations may be in transit.
-    fn is_active(&self, now: Instant) -> bool {
-        now < self.until
-    }
-
-    /// Whether the primary's votes may queue behind a large batch that this replica has asked for.
-    pub(super) fn may_block_primary(&self, now: Instant) -> bool {
-        self.asked.is_some() && self.is_active(now)
-    }
-
     /// The transit time of the largest ones.
     pub(super) fn longest(&self, now: Instant) -> Duration {
-        if self.is_active(now) { self.longest } else { Duration::ZERO }
-    }
-
-    /// This replica asks the primary for a batch.
-    pub(super) fn ask(&mut self, sequence: Sequence) {
-        self.asked = self.asked.max(Some(sequence));
-    }
-
-    /// The primary has sent a batch.
-    pub(super) fn receive(&mut self, sequence: Sequence) {
-        self.asked.take_if(|asked| *asked <= sequence);
-    }
-
-    /// Stops waiting for the primary's copy of a committed batch when its time is over. The WANT may have been lost.
-    pub(super) fn expire(&mut self, now: Instant, committed: Sequence) {
-        if !self.is_active(now) {
-            self.receive(committed);
-        }
+        if now < self.until { self.longest } else { Duration::ZERO }
     }
 }
 
 impl<S: Service> Replica<S> {
     /// How much longer a view timer runs that was started at this time.
     pub(super) fn transit_extension(&self, since: Instant) -> Duration {
-        let known = self.transit.until.since(since).min(self.transit.longest);
-        let extension = known.max(self.time_for_missing_operations());
-        if extension.is_zero() || self.is_primary() || self.transit.asked.is_some() {
-            return extension;
+        self.transit.until.since(since).min(self.transit.longest).max(transit_time(self.next_batch_bytes()))
+    }
+
+    /// The most bytes of the next batch that may be in transit.
+    fn next_batch_bytes(&self) -> usize {
+        let (next, limits) = (self.committed().next(), &self.configuration.limits);
+        let largest = limits.batch_bytes_max.max(limits.operation_bytes_max) as usize;
+        if let Some(kept) = self.log.kept_back(next) {
+            let missing: usize = kept.lacking().map(|request| request.body.count()).sum();
+            return missing.saturating_mul(limits.operation_bytes_max as usize).min(largest);
         }
-        extension.min(self.primary_silent_from().since(since))
-    }
-
-    /// There is no connection to the primary, so no batch of it is in transit.
-    #[cfg(feature = "runtime")]
-    pub(crate) fn on_primary_disconnected(&mut self) {
-        self.transit.asked = None;
-    }
-
-    /// The transit time of the most bytes that the next batch can lack.
-    fn time_for_missing_operations(&self) -> Duration {
-        let Some(kept) = self.log.kept_back(self.committed().next()) else { return Duration::ZERO };
-        let limits = &self.configuration.limits;
-        let missing: usize = kept.lacking().map(|request| request.body.count()).sum();
-        let bytes = missing.saturating_mul(limits.operation_bytes_max as usize);
-        transit_time(bytes.min(limits.batch_bytes_max.max(limits.operation_bytes_max) as usize))
-    }
-
-    /// When the primary counts as silent, unless it is heard before. A correct one sends a STATUS in each idle period.
-    pub(super) fn primary_silent_from(&self) -> Instant {
-        let heard = self.health.last_heard(self.primary());
-        heard.map_or(Instant(0), |heard| heard + self.settings.status_idle.saturating_mul(2))
-    }
-
-    /// Notes that a request is relayed to the primary. Returns `false` instead if another copy may be in transit.
-    pub(super) fn begin_relay(&mut self, request: &Unverified<Request>) -> bool {
-        let bytes = request.body.beside_bytes();
-        let time = transit_time(bytes);
-        if time.is_zero() {
-            return true;
+        match self.log.slot(next).and_then(|slot| slot.proposal.as_ref()) {
+            Some(proposal) => proposal.pre_prepare.batch.bytes.len(),
+            None if next <= self.transit.announced.max(self.views.decided()) => largest,
+            None => 0,
         }
-        let arrival = self.admission.arrival_at_primary(request);
-        let Some(arrival) = arrival.filter(|arrival| **arrival <= self.now) else { return false };
-        *arrival = self.now + time;
-        self.transit.begin(self.now, bytes);
-        true
     }
 
-    /// Notes that a batch is sent to a replica. Returns `false` instead if another copy may be in transit, or if this
-    /// replica's COMMIT would queue behind it.
-    pub(super) fn begin_serving(&mut self, to: ReplicaId, sequence: Sequence, batch: &Batch) -> bool {
-        let (now, low, time) = (self.now, self.log.low(), transit_time(batch.beside_bytes()));
-        if time.is_zero() {
-            return true;
+    /// Notes which batches the sender of a STATUS has.
+    pub(super) fn hear_batches(&mut self, from: ReplicaId, status: &Status) {
+        self.repairs.0[from.index()].acknowledge(self.now, |(sequence, ..)| *sequence <= status.executed);
+        if from == self.primary() && status.active == self.view {
+            let proposed = status.slots.iter().take_while(|has| **has != Progress::Empty as u8).count();
+            self.transit.announced = Sequence(status.executed.0.saturating_add(proposed as u64));
         }
+    }
+
+    /// Notes that the PRE-PREPARE of a batch is sent to all.
+    pub(super) fn begin_proposal(&mut self, sequence: Sequence, bytes: usize) {
+        let committed = self.committed();
+        self.transit.proposals.acknowledge(self.now, |earlier| *earlier <= committed);
+        self.transit.proposals.begin(self.now, sequence, bytes);
+    }
+
+    /// Notes that this many bytes of a batch are sent to a replica. Returns `false` instead if a copy may be in transit.
+    pub(super) fn begin_repair(
+        &mut self,
+        to: ReplicaId,
+        sequence: Sequence,
+        digest: Digest,
+        bytes: usize,
+    ) -> bool {
+        let is_new = sequence > self.committed() && self.transit.proposals.is_in_transit(self.now, &sequence);
+        let (low, deliveries) = (self.log.low(), &mut self.repairs.0[to.index()]);
+        deliveries.acknowledge(self.now, |(sequence, ..)| *sequence <= low);
+        !is_new && deliveries.begin(self.now, (sequence, digest, bytes), bytes)
+    }
+
+    /// The same for a whole batch. A backup leaves a large one to the primary while it votes on it.
+    pub(super) fn begin_serving(
+        &mut self,
+        to: ReplicaId,
+        sequence: Sequence,
+        digest: Digest,
+        batch: &Batch,
+    ) -> bool {
         let is_voting = !self.is_primary()
             && !self.is_changing()
             && sequence > self.views.decided().max(self.committed())
             && self.log.slot(sequence).is_some_and(|slot| !slot.prepared_durable);
-        if is_voting && self.transit.is_active(now) {
-            return false;
-        }
-        let served = &mut self.transit.served;
-        served.retain(|(_, sequence), arrival| *sequence > low && *arrival > now);
-        if served.contains_key(&(to, sequence)) {
-            return false;
-        }
-        served.insert((to, sequence), now + time);
-        true
+        let waits = is_voting && is_large(batch.beside_bytes()) && self.now < self.transit.until;
+        !waits && self.begin_repair(to, sequence, digest, batch.weight())
     }
 }

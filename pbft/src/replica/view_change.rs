@@ -210,8 +210,9 @@ impl<S: Service> Replica<S> {
         // The primary gets a longer time-out, because it notices problems first, and its own wish changes
         // nothing.
         let timeout = self.view_timeout() * if self.is_primary() { PATIENCE / 2 } else { 1 };
-        let timeout = timeout + self.transit_extension(since);
-        Some(since.max(self.excuses.latest()) + timeout)
+        let excused = since.max(self.excuses.latest()) + self.transit_extension(since);
+        let limit = if self.is_primary() { excused } else { since.max(self.primary_silent_from()) };
+        Some(excused.min(limit) + timeout)
     }
 
     /// The view time-out before it doubles.
@@ -658,7 +659,7 @@ impl<S: Service> Replica<S> {
         if pace.ready(SERVING_BURST) > now {
             return self.put_aside(Ignored::TooOften); // the sender will ask again if it still needs it
         }
-        if !self.begin_serving(from, sequence, &batch) {
+        if !self.begin_serving(from, sequence, digest, &batch) {
             return self.count(Ignored::TooOften); // no waste, because the sender does not know the batch's size
         }
         let pace = &mut self.allowances[from.index()].want;
@@ -667,11 +668,8 @@ impl<S: Service> Replica<S> {
     }
 
     /// Handles a BODY, which may or may not have been requested.
-    pub(super) fn on_body(&mut self, from: ReplicaId, message: Body) {
+    pub(super) fn on_body(&mut self, message: Body) {
         let Body { sequence, batch } = message;
-        if from == self.primary() {
-            self.transit.receive(sequence);
-        }
         let digest = self.batch_digest(&batch);
         let attested = self.is_attested(sequence, &digest);
         if attested {

@@ -207,7 +207,7 @@ impl<S: Service> Replica<S> {
     fn on_more_vouches(&mut self, client: ClientId, request: Digest) {
         if self.may_be_waited_for(client, &request) && self.admission.wait_for(self.now, client, &request) {
             // Others may be relaying it to the primary.
-            let bytes = self.admission.expected_of(client).map_or(0, |first| first.body.beside_bytes());
+            let bytes = self.admission.expected_of(client).map_or(0, |first| first.batched_bytes());
             self.transit.begin(self.now, bytes);
             self.start_view_timer();
         }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::{Buf as _, BytesMut};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::AsyncReadExt as _,
     net::{
@@ -25,6 +26,8 @@ use super::{
 
 /// Frames are collected in pieces of about this size in bytes, each of which is written by one system call.
 const PIECE_BYTES: usize = 64 << 10;
+/// The connection for large messages may be idle for days. Without traffic, a firewall would silently forget it.
+const KEEPALIVE: std::time::Duration = std::time::Duration::from_secs(30);
 /// The size of a read in bytes. It is below the size at which glibc trims its heap when the buffer is freed.
 const READ_BYTES: usize = 48 << 10;
 
@@ -68,6 +71,7 @@ impl ConnectionWriter {
         bytes_max: usize,
     ) -> (Rc<Self>, OwnedReadHalf) {
         let _ = stream.set_nodelay(true); // optional: flushed bytes are already collected
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE));
         let (incoming, stream) = stream.into_split();
         let (state, noted, wake, stepped) = Default::default();
         let session = session.map(RefCell::new);

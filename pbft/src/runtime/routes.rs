@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use super::{connection::ConnectionWriter, frame};
 use crate::{
+    bandwidth::is_large,
     crypto::Principal,
     group::ReplicaId,
     message::{Message, Unverified},
@@ -93,18 +94,20 @@ impl Routes {
         }
     }
 
-    /// The connection for messages to a principal.
-    fn best(&mut self, to: Principal) -> Option<Rc<ConnectionWriter>> {
+    /// The connection for a message to a principal.
+    fn best(&mut self, to: Principal, is_large: bool) -> Option<Rc<ConnectionWriter>> {
         // Two replicas dial each other. Both use what the lower one dialled: then TCP acknowledges a message
-        // with the next one in the other direction, and needs no packet for that.
-        let answers = matches!(to, Principal::Replica(id) if id < self.me);
+        // with the next one in the other direction, and needs no packet for that. Large messages take the other
+        // connection, so that no vote waits behind them.
+        let answers = matches!(to, Principal::Replica(id) if (id < self.me) != is_large);
         let Route { dialled, came_in: [latest, _] } = self.get_mut(to)?;
         let (first, second) = if answers { (latest, dialled) } else { (dialled, latest) };
         first.as_ref().or(second.as_ref()).cloned()
     }
 
     pub(super) fn send(&mut self, to: Principal, message: &Unverified<Message>) {
-        let Some(outgoing) = self.best(to) else {
+        let Some(outgoing) = self.best(to, is_large(message.bytes.len() + message.body.beside_bytes()))
+        else {
             return; // not connected: it will be sent again
         };
         outgoing.put(|out| frame::put_message(out, message));

@@ -603,9 +603,6 @@ impl<S: Service> Inner<S> {
     fn step(&mut self, now: crate::time::Instant) -> Vec<Task> {
         self.assert_whole();
         if self.replica.poll_timeout() <= now {
-            if !self.routes.replicas.get(self.replica.primary().index()).is_some_and(Route::is_connected) {
-                self.replica.on_primary_disconnected();
-            }
             self.replica.handle(now, Input::Timeout);
         }
         let mut tasks = Vec::new();

@@ -129,8 +129,8 @@ impl<S: Service> Inner<S> {
             None if was_stalled => tracing::info!(replica = %replica.id(), "no longer stalled"),
             _ => {}
         }
-        let (view, before) = (replica.view(), self.status.borrow().view);
-        if view > before && !replica.is_changing() {
+        let (view, was_changing) = (replica.view(), self.status.borrow().changing);
+        if (view > self.status.borrow().view || was_changing) && !replica.is_changing() {
             tracing::info!(replica = %replica.id(), %view, primary = %replica.primary(), "entered another view");
         }
         let connected = (0..).map(ReplicaId).zip(&self.routes.replicas);
