@@ -37,7 +37,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::bandwidth::{Link, Offset, transit_time};
+use crate::bandwidth::{Link, Offset, is_large, transit_time};
 use crate::crypto::{Domain, Keychain, Kind, Principal, Signature};
 use crate::group::{
     ClientId, Configuration, Group, Incarnation, ReplicaId, Sequence, Timestamp, View, Voters,
@@ -202,6 +202,8 @@ pub struct Client {
     uploads: Link,
     /// The last read whose large result was announced, and until when later ones may wait behind it.
     download: (Timestamp, Instant),
+    /// When the last large result of an ordered operation has arrived.
+    downloaded: Instant,
 
     /// The times at which to look at reads again.
     reads_due: BTreeSet<(Instant, Timestamp)>,
@@ -268,7 +270,7 @@ struct Bundle {
     due: Instant,
 }
 
-/// After this many attempts since 2f+1 replicas have answered, a missing result or receipt counts as lost.
+/// When 2f+1 replicas have answered this many further attempts without it, a missing result or receipt counts as lost.
 const ATTEMPTS_FOR_EXTRAS: u32 = 5;
 
 impl Client {
@@ -312,6 +314,7 @@ impl Client {
             due: BTreeSet::new(),
             uploads: Link::default(),
             download: Default::default(),
+            downloaded: Instant::default(),
             actions: VecDeque::new(),
             now: Instant::default(),
             ignored: 0,
@@ -678,7 +681,8 @@ impl Client {
         }
         let content = match &entry.result {
             Some(result) => Content::Full(result.clone()),
-            None if patient => return,
+            // Its only copy may still be in transit, behind other large results.
+            None if patient || self.now < entry.times[1].max(self.downloaded) + self.result_time() => return,
             None => Content::Digest(verdict.digest),
         };
         let disagreed = operation.tally.disagreed(&verdict);
@@ -701,6 +705,9 @@ impl Client {
         self.keep(timestamp, request, verdict, remark);
         ordered.into_iter().for_each(|took| self.ordered_latency.note(took, self.settings.retry_after / 2));
         read.into_iter().for_each(|took| self.read_latency.note(took, took));
+        if ordered.is_some() && matches!(&content, Content::Full(result) if is_large(result.len())) {
+            self.downloaded = self.now;
+        }
         self.repliers.heard(agreed);
         self.close(timestamp);
         self.actions.push_back(ClientAction::Outcome(Outcome {

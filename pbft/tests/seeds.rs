@@ -88,6 +88,10 @@ fn clusters_under_faults_agree_and_lose_nothing_4() {
 #[test]
 fn long_runs_agree_and_lose_nothing() {
     agree_and_lose_nothing(Scheme::Faults, 10_000..10_010, 1000);
+    // A client loses a response, and is then cut off.
+    for seed in [5_000_071, 6_000_054] {
+        agree_and_lose_nothing(Scheme::Faults, seed..seed + 1, 400);
+    }
 }
 
 #[test]

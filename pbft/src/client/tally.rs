@@ -37,7 +37,8 @@ pub(super) struct Entry {
     pub(super) result: Option<Bytes>,
     /// When the last two of the first 2f+1 voters answered.
     pub(super) times: [Instant; 2],
-    /// The attempts since then. Those before may have been made while the operation was executed.
+    /// The voters that have answered the request again since then, and after how many attempts these were 2f+1.
+    repeaters: Voters,
     pub(super) asked_again: u32,
 }
 
@@ -60,6 +61,9 @@ impl Tally {
         }
         match found.map(|index| &mut self.entries[index]) {
             Some(entry) => {
+                if entry.voters.count() >= quorum {
+                    entry.repeaters.insert(voter);
+                }
                 if entry.voters.insert(voter) && entry.voters.count() <= quorum {
                     entry.times = [entry.times[1], now];
                 }
@@ -76,17 +80,18 @@ impl Tally {
                     voters,
                     result: result.map(detached),
                     times: [now; 2],
+                    repeaters: Voters::default(),
                     asked_again: 0,
                 });
             }
         }
     }
 
-    /// The client sends the operation again.
+    /// The client sends the operation again. Attempts without answers do not show that anything is gone.
     pub(super) fn ask_again(&mut self, quorum: u32) {
-        self.entries
-            .iter_mut()
-            .for_each(|entry| entry.asked_again += u32::from(entry.voters.count() >= quorum));
+        for entry in self.entries.iter_mut().filter(|entry| entry.repeaters.count() >= quorum) {
+            (entry.repeaters, entry.asked_again) = (Voters::default(), entry.asked_again + 1);
+        }
     }
 
     /// Whether a replica has answered.

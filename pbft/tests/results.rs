@@ -1,0 +1,52 @@
+//! Tests that a client gets a result for as long as the replicas hold it.
+#![cfg(feature = "sim")]
+
+use std::time::Duration;
+
+use quorate_pbft::{
+    ClientId, Options,
+    sim::{Cluster, Ledger, Setup},
+};
+
+use crate::fixtures::{CLIENT, operation, replica};
+
+/// The answer of one replica is lost, and then the client is cut off for a while.
+fn check(outage: Duration) {
+    for lost in 0..4 {
+        let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
+        cluster.run_for(Duration::from_secs(1));
+        cluster.cut(replica(lost), CLIENT);
+        let long = [&operation(1)[..], b"say"].concat();
+        cluster.submit(ClientId(0), long.into(), Options::default()).expect("the group is running");
+        cluster.settle();
+        (0..4).for_each(|id| cluster.cut(CLIENT, replica(id)));
+        cluster.run_for(outage);
+        cluster.mend();
+        cluster.run_for(Duration::from_secs(10));
+        let [(_, outcome)] = &cluster.take_outcomes()[..] else { panic!("the operation has one outcome") };
+        assert!(outcome.result().is_some(), "no result after an outage of {outage:?}: {outcome:?}");
+    }
+}
+
+#[test]
+fn a_result_outlasts_an_outage_of_the_client() {
+    [1, 3, 10, 60].map(Duration::from_secs).into_iter().for_each(check);
+}
+
+#[test]
+fn a_result_that_the_replicas_have_discarded_is_given_up() {
+    let mut setup = Setup::new(1, 1);
+    setup.configuration.limits.reply_bytes_max = 1000;
+    let mut cluster = Cluster::new(setup, Ledger);
+    (0..4).for_each(|id| cluster.cut(replica(id), CLIENT));
+    cluster.submit_all(
+        ClientId(0),
+        &[1, 2].map(|name| (Ledger::sized(name, 0, 1000, false), Options::default())),
+    );
+    cluster.settle();
+    cluster.mend();
+    cluster.run_for(Duration::from_secs(20));
+    let results: Vec<_> =
+        cluster.take_outcomes().iter().map(|(_, outcome)| outcome.result().is_some()).collect();
+    assert_eq!(results, [true, false]);
+}
