@@ -382,6 +382,7 @@ impl<S: Service> Replica<S> {
     pub(super) fn on_checkpoint(&mut self, from: ReplicaId, message: &Checkpoint) {
         let sequence = message.sequence;
         let period = self.configuration.limits.checkpoint_period;
+        self.health.hear_checkpoint(from, sequence);
         let said = SignedState { state: message.state, signature: message.vote.clone() };
         if let Some(stable) = self.proven_stable().cloned() {
             self.compare_with(&stable, from, sequence, &said);

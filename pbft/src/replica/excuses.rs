@@ -1,17 +1,12 @@
-//! When a correct primary may be unable to propose, because operations take long. That time is not counted against it.
+//! The time that a backup does not count against the primary, because operations take long.
 //!
-//! A backup never asks the primary whether it is busy, because it could not verify the response. It concludes that from
-//! its own work, and assumes that the primary may need three times as long for the same. The primary is excused:
+//! There is one rule: *the primary is excused while execution may hold it up, for as long as a replica with a third of the
+//! backup's speed would need, and only while it is heard.* Execution holds a primary up if it runs on the replica's thread,
+//! if it has not reached the checkpoint that opens the window, or if it has not reached an order that sets a boundary.
 //!
-//! * *while all sequence numbers up to this replica's high watermark are committed*: nobody can order more until 2f+1
-//!   replicas have executed up to a checkpoint.
-//! * *at what may be the primary's high watermark, and while a boundary is not reached*: until it can have executed
-//!   the last window of batches. Before that, its window stays closed, and it does not know the boundary.
-//! * *after this replica has executed for long without a task*: until the primary can have done the same. It hears
-//!   nothing meanwhile.
-//!
-//! So a primary that pretends to be busy gains at most twice the time that the operations really take, and with tasks
-//! only at checkpoints.
+//! So a primary that has crashed is replaced at the latest two idle periods and one view timeout after its last message,
+//! plus the longest call of the service that has blocked the backup. That also limits the time for large operations
+//! (`transit`). A primary that pretends to be busy gains at most twice the time that a window of batches really takes.
 
 use std::time::Duration;
 
@@ -37,6 +32,8 @@ pub(super) struct Excuses {
     inline_since: Option<Instant>,
     /// When a correct primary has finished the same.
     inline_until: Instant,
+    /// The longest of these steps since a message of the primary, and when that was heard.
+    deaf: (Instant, Duration),
 }
 
 impl Excuses {
@@ -58,28 +55,38 @@ impl Excuses {
 }
 
 impl<S: Service> Replica<S> {
-    /// When the primary counts as silent, unless it is heard before. A correct one sends a STATUS in each idle period.
-    pub(super) fn primary_silent_from(&self) -> Instant {
-        let heard = self.health.last_heard(self.primary());
-        heard.map_or(Instant(0), |heard| heard + self.settings.status_idle.saturating_mul(2))
-    }
-
     /// Notes whether the primary was excused up to the current step.
     pub(super) fn excuse_primary(&mut self) {
-        let (now, committed, limits) = (self.now, self.committed(), &self.configuration.limits);
-        let may_wait = committed.0.is_multiple_of(limits.checkpoint_period) && committed.0 >= limits.window
-            || self.boundary().is_some();
-        let excuses = &mut self.excuses;
-        if let Some(took) = excuses.inline_since.take().map(|since| now.since(since))
+        let now = self.now;
+        if let Some(took) = self.excuses.inline_since.take().map(|since| now.since(since))
             && took >= self.settings.view_timeout / NOTICEABLE
         {
-            excuses.inline_until = excuses.inline_until.max(now + took.saturating_mul(SLOWER));
+            self.excuses.inline_until = self.excuses.inline_until.max(now + took.saturating_mul(SLOWER));
+            self.excuses.deaf = self.excuses.deaf.max((self.primary_heard(), took));
         }
-        let until = match may_wait {
-            _ if committed >= self.log.high() => now,
-            true => excuses.inline_until.max(excuses.tasks_until),
-            false => excuses.inline_until,
-        };
-        excuses.latest = excuses.latest.max(until.min(now));
+        self.excuses.latest = self.excuses.latest.max(self.primary_busy_until().min(now));
+    }
+
+    /// Until when execution may hold a correct primary up.
+    fn primary_busy_until(&self) -> Instant {
+        let (committed, limits) = (self.committed(), &self.configuration.limits);
+        if committed >= self.log.high() {
+            return self.now; // this replica has not finished the work itself
+        }
+        let reached = self.health.last_checkpoint(self.primary()).max(self.configuration.start);
+        let may_be_closed = committed.0.is_multiple_of(limits.checkpoint_period)
+            && committed.0.saturating_sub(reached.0) >= limits.window;
+        let Excuses { inline_until, tasks_until, .. } = self.excuses;
+        if may_be_closed || self.boundary().is_some() { inline_until.max(tasks_until) } else { inline_until }
+    }
+
+    /// When all excuses end, unless the primary is heard before. A correct one sends a STATUS in each idle period.
+    pub(super) fn primary_silent_from(&self) -> Instant {
+        let (heard, deaf) = self.excuses.deaf.max((self.primary_heard(), Duration::ZERO));
+        heard + deaf + self.settings.status_idle.max(self.status_period()).saturating_mul(2)
+    }
+
+    fn primary_heard(&self) -> Instant {
+        self.health.last_heard(self.primary()).unwrap_or_default()
     }
 }

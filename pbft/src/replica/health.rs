@@ -34,7 +34,7 @@ pub enum Readiness {
     /// Its state differs from the group's or was damaged on the disk, and it is repairing it.
     Diverged,
     /// Requests or batches are waiting, but nothing was executed for
-    /// [`view_timeout_max`](crate::Settings::view_timeout_max), the longest time that any primary gets.
+    /// [`view_timeout_max`](crate::Settings::view_timeout_max), the longest view timeout.
     Stalled,
     /// It has executed all batches of its configuration and is waiting for 2f+1 replicas to certify the
     /// state. Then the next configuration begins, in which members are replaced.
@@ -114,6 +114,8 @@ pub(super) struct Health {
     fetched: bool,
     /// For each replica, the time of its last message, and the last batch that it reported as executed.
     heard: Vec<(Option<Instant>, Option<Sequence>)>,
+    /// The last checkpoint that each replica has signed.
+    signed: Vec<Sequence>,
     /// Whether the group can't be repaired.
     halted: bool,
     /// The last committed batch.
@@ -128,6 +130,7 @@ impl Health {
         Self {
             started: false,
             fetched: false,
+            signed: vec![Sequence(0); heard.len()],
             heard,
             halted: false,
             committed: Sequence(0),
@@ -143,6 +146,15 @@ impl Health {
     /// When the last message of a replica arrived.
     pub(super) fn last_heard(&self, from: ReplicaId) -> Option<Instant> {
         self.heard[from.index()].0
+    }
+
+    pub(super) fn hear_checkpoint(&mut self, from: ReplicaId, sequence: Sequence) {
+        self.signed[from.index()] = sequence.max(self.signed[from.index()]);
+    }
+
+    /// The last checkpoint that a replica is known to have reached.
+    pub(super) fn last_checkpoint(&self, of: ReplicaId) -> Sequence {
+        self.signed[of.index()]
     }
 
     /// Notes the progress of a replica.
@@ -165,6 +177,7 @@ impl Health {
 impl OfMembers for Health {
     fn forget(&mut self, replaced: ReplicaId) {
         reset(&mut self.heard, replaced);
+        reset(&mut self.signed, replaced);
     }
 }
 

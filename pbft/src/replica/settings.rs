@@ -32,7 +32,8 @@ pub struct Settings {
     /// again only as far as the usual agreement takes at most a quarter of it. While large operations are in transit, a backup
     /// also waits for the time that their bytes above 64 KiB take at 512 KiB/s. Default: 250 ms.
     pub view_timeout: Duration,
-    /// The largest value of this time-out, without the time for large operations. Default: 8 s.
+    /// The largest value of this time-out, without the time for large or slow operations. That time ends when the
+    /// primary has been silent for twice `status_idle`. Default: 8 s.
     pub view_timeout_max: Duration,
     /// How long to wait for an answer to a FETCH before asking another replica. It grows while nobody answers
     /// in time. Default: 500 ms.
