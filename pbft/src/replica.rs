@@ -71,6 +71,7 @@ mod fingerprint;
 mod footprint;
 mod gathering;
 mod health;
+mod learner;
 mod learning;
 mod leaving;
 mod left_out;
@@ -426,7 +427,13 @@ impl<S: Service> Replica<S> {
                 return self.put_aside(Ignored::NotForUs);
             }
             if self.is_learner()
-                && !matches!(body, Message::Checkpoint(_) | Message::Committed(_) | Message::Versions(_))
+                && !matches!(
+                    body,
+                    Message::PrePrepare(_)
+                        | Message::Checkpoint(_)
+                        | Message::Committed(_)
+                        | Message::Versions(_)
+                )
             {
                 return self.count(Ignored::NotForUs); // no waste, because voters broadcast to all members
             }
@@ -442,6 +449,9 @@ impl<S: Service> Replica<S> {
             (Principal::Replica(from), body) if self.group.knows(from) && from != self.me => {
                 self.health.hear(from, now);
                 match body {
+                    Message::PrePrepare(message) if self.is_learner() => {
+                        self.follow_proposal(from, message, batch)
+                    }
                     Message::PrePrepare(message) => {
                         let word = Unverified { sender, body: message.clone(), bytes, proof };
                         self.on_pre_prepare(from, message, batch, doubts);

@@ -23,7 +23,8 @@ use crate::time::Instant;
 /// Whether a replica serves its group and clients, and if not, why.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Readiness {
-    /// The replica is working normally. A learner has caught up, so it can become a voter.
+    /// The replica is working normally. A learner hears the voters and is at most a checkpoint behind them, so it can
+    /// become a voter.
     #[default]
     Ready,
     /// It has left a view and not entered the next one.
@@ -206,6 +207,19 @@ impl<S: Service> Replica<S> {
         is_known && told[self.group.f() as usize] <= self.committed()
     }
 
+    /// Whether 2f voters were heard lately, and at most f are more than a checkpoint ahead.
+    fn keeps_up(&self, now: Instant) -> bool {
+        let Health { heard, signed, .. } = &self.health;
+        let near = Sequence(self.committed().0 + self.configuration.limits.checkpoint_period);
+        let is_heard = |id: &ReplicaId| {
+            heard[id.index()].0.is_some_and(|at| now.since(at) <= self.settings.view_timeout_max)
+        };
+        let is_ahead = |id: &ReplicaId| signed[id.index()] > near || heard[id.index()].1 > Some(near);
+        let f = self.group.f() as usize;
+        self.group.replicas().filter(is_heard).count() >= 2 * f
+            && self.group.replicas().filter(is_ahead).count() <= f
+    }
+
     /// Whether this replica serves its group and clients now, and if not, why.
     #[must_use]
     pub fn readiness(&self, now: Instant) -> Readiness {
@@ -224,7 +238,7 @@ impl<S: Service> Replica<S> {
             Readiness::Crossing
         } else if self.is_changing() {
             Readiness::Changing
-        } else if !self.health.started {
+        } else if !self.health.started || self.is_learner() && !self.keeps_up(now) {
             Readiness::Transferring
         } else {
             Readiness::Ready

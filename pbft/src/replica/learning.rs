@@ -32,19 +32,23 @@ impl<S: Service> Replica<S> {
             return self.put_aside(Ignored::Stale);
         };
         slot.attested.replace(from, &digest);
-        self.check_attested(sequence);
+        self.check_attested(from, sequence);
     }
 
     /// Learns a batch upon f+1 matching COMMITTED.
-    fn check_attested(&mut self, sequence: Sequence) {
+    pub(super) fn check_attested(&mut self, from: ReplicaId, sequence: Sequence) {
         let needed = self.group.weak_quorum();
         let Some(slot) = self.log.slot(sequence) else { return };
         let Some((digest, _)) = slot.attested.winner(needed) else { return };
-        let heard = slot.proposal.as_ref().filter(|proposal| proposal.digest == digest);
+        let heard = slot
+            .proposal
+            .as_ref()
+            .filter(|proposal| proposal.digest == digest && proposal.pre_prepare.batch.is_whole());
         let heard = heard.map(|proposal| proposal.pre_prepare.batch.clone());
         self.check_left_out(sequence);
         match heard.or_else(|| self.known_batch(sequence, &digest)) {
             Some(batch) => self.learn_batch(sequence, digest, batch),
+            None if self.is_learner() => self.ask_voter(from, Want { sequence, digest }),
             None => self.broadcast(Message::Want(Want { sequence, digest })),
         }
     }

@@ -10,6 +10,7 @@ use crate::crypto::Digest;
 use crate::group::{Configuration, ReplicaId, Sequence, View, Voters};
 use crate::journal::JournalPosition;
 use crate::message::{Batch, Doubt, PrePrepare, Progress, Unverified};
+use crate::time::Instant;
 
 /// A ring of L slots, with the slot for `sequence` at `sequence mod L`. So L bounds the memory, whatever
 /// peers send, and slots reuse their buffers.
@@ -63,6 +64,8 @@ pub(super) struct Slot {
     pub(super) known: Option<Digest>,
     /// Statements of others that a batch is committed here, in any view.
     pub(super) attested: Ballot,
+    /// On a learner: when its request for the batch is overdue.
+    pub(super) asked_until: Option<Instant>,
     /// The batches that were accepted here in this view and earlier ones.
     pub(super) stored: StoredBatch,
     /// The first record about this sequence number, if there is one. The journal has to keep it while the

@@ -339,6 +339,7 @@ impl<S: Service> Replica<S> {
         slot.committed = true;
         slot.known = Some(digest);
         self.health.takes_part();
+        self.tell_learners(sequence, digest);
         // No message depends on this record. If it is lost, the replica asks the others again.
         self.append(Record::Committed { view, sequence, digest }, None);
         self.execute_committed();

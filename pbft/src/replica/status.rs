@@ -95,9 +95,7 @@ impl<S: Service> Replica<S> {
         }
         self.ask_for_operations();
         self.relay_overdue();
-        // A learner hears of batches only when it asks.
-        let is_learner = self.is_learner();
-        let waits = self.waits() || is_learner;
+        let waits = self.waits();
         self.retransmission.period = self.status_period();
         let pace = &mut self.retransmission;
         let moved = std::mem::take(&mut pace.moved);
@@ -105,7 +103,7 @@ impl<S: Service> Replica<S> {
             pace.patience = pace.period;
         }
         pace.due = self.now + if waits { pace.patience } else { pace.idle };
-        if waits && moved && !is_learner {
+        if waits && moved {
             // The messages will arrive without asking. But the others have to know, from time to time, which view and
             // version this replica wants, and what its clock shows.
             if self.now.since(pace.told) < pace.idle {

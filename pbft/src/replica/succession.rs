@@ -14,7 +14,7 @@
 //!   CONFIGURED of a later one*: answer with CONFIGURED.
 //! * *upon a SUCCESSION that follows this replica's configuration*: switch to the new one, and fetch the
 //!   state at the boundary if the replica has not reached it.
-//! * *while this replica is a learner*: ask for committed batches with STATUS, fetch and serve states, and take part
+//! * *while this replica is a learner*: follow the committed batches (`learner`), fetch and serve states, and take part
 //!   in nothing else. Voters accept only these messages from it.
 //! * *when another key has got this replica's index, or the index is gone*: stop taking part, but still send SUCCESSIONs to
 //!   others.

@@ -327,6 +327,9 @@ impl<S: Service> Replica<S> {
         self.prune_all_requests();
         self.adopt_chosen();
         self.execute_committed();
+        if self.is_learner() {
+            self.tell_status(); // before the voters discard the next batches
+        }
     }
 }
 

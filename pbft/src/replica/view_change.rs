@@ -678,6 +678,7 @@ impl<S: Service> Replica<S> {
         if self.unbound().contains(&(sequence, digest)) {
             self.take_chosen(sequence, digest, batch);
         } else if !self.accept_prepared(sequence, digest, &batch)
+            && !self.complete_followed(sequence, &digest, &batch)
             && !self.complete(sequence, &digest, batch)
             && !attested
         {

@@ -1,0 +1,97 @@
+//! Tests that learners follow a busy group, and are ready only while they do.
+#![cfg(feature = "sim")]
+
+use std::time::Duration;
+
+use quorate_pbft::{ClientId, Options, Readiness, ReplicaId, message::Message, sim::Setup};
+
+use crate::fixtures::{Busy, operation, replica};
+
+use crate::net::SECOND;
+
+const LEARNER: ReplicaId = ReplicaId(4);
+
+/// Four voters with the default limits, and three learners that have just started.
+fn growing(change: impl FnOnce(&mut Setup)) -> Busy {
+    let mut setup = Setup::new(1, 1);
+    setup.with_operator();
+    change(&mut setup);
+    let mut busy = Busy::new(setup, 1);
+    busy.cluster.order_size(ClientId(0), 2).expect("the group is running");
+    busy.cluster.run_for(5 * SECOND);
+    busy.work(SECOND / 10);
+    busy.cluster.resize();
+    busy
+}
+
+fn is_ready(busy: &Busy) -> bool {
+    busy.cluster.replica(LEARNER).expect("the group is running").readiness(busy.cluster.now())
+        == Readiness::Ready
+}
+
+fn executed(busy: &Busy, id: ReplicaId) -> u64 {
+    busy.cluster.replica(id).expect("the group is running").executed().0
+}
+
+/// A client submits an operation at this interval. Messages take 0.1 ms, and none is lost.
+fn check_readiness(interval: Duration) {
+    let delay = Duration::from_micros(100);
+    let mut busy = growing(|setup| (setup.weather.delay_min, setup.weather.delay_max) = (delay, delay));
+    let (began, mut names, mut samples) = (busy.cluster.now(), 10_000.., Vec::new());
+    while busy.cluster.now().since(began) < 3 * SECOND {
+        busy.cluster
+            .submit(ClientId(0), operation(names.next().expect("the group is running")), Options::default())
+            .expect("the group is running");
+        busy.cluster.run_for(interval);
+        samples.push(is_ready(&busy));
+    }
+    assert_eq!(busy.cluster.violation(), None);
+    let later = &samples[samples.len() / 2..];
+    let percent = 100 * later.iter().filter(|is_ready| **is_ready).count() / later.len();
+    let (first, behind) =
+        (samples.iter().position(|it| *it), executed(&busy, ReplicaId(0)) - executed(&busy, LEARNER));
+    assert!(
+        percent >= 90,
+        "ready for {percent}% of the time, first after {first:?} operations; {behind} batches behind"
+    );
+}
+
+#[test]
+fn a_learner_becomes_and_stays_ready_under_steady_load() {
+    check_readiness(SECOND / 2000);
+}
+
+#[test]
+fn a_learner_becomes_and_stays_ready_under_light_load() {
+    check_readiness(SECOND / 10);
+}
+
+#[test]
+fn a_learner_receives_each_batch_about_once() {
+    let mut busy = growing(|_| {});
+    busy.cluster.run_for(5 * SECOND);
+    assert!(is_ready(&busy));
+    let before = executed(&busy, LEARNER);
+    busy.cluster.take_sent();
+    busy.work(SECOND / 2);
+    busy.cluster.run_for(3 * SECOND);
+    let sent = busy.cluster.take_sent().into_iter().filter(|sent| sent.to == replica(4));
+    let bodies = sent.filter(|sent| matches!(sent.message, Message::Body(_))).count() as u64;
+    let batches = executed(&busy, LEARNER) - before;
+    assert!(
+        batches > 0 && bodies <= 2 * batches,
+        "without any loss, a learner was sent {bodies} bodies for {batches} batches"
+    );
+}
+
+#[test]
+fn a_learner_that_has_heard_nothing_for_a_minute_is_not_ready() {
+    let mut busy = growing(|_| {});
+    busy.cluster.run_for(5 * SECOND);
+    assert!(is_ready(&busy));
+    (0..7).for_each(|id| busy.cluster.cut(replica(id), replica(4)));
+    busy.work(4 * SECOND);
+    busy.cluster.run_for(56 * SECOND);
+    let behind = executed(&busy, ReplicaId(0)) - executed(&busy, LEARNER);
+    assert!(!is_ready(&busy), "the learner is {behind} batches behind, and reports that it is ready");
+}
