@@ -92,10 +92,10 @@
 
 // From the ground up: a module uses only those of earlier groups.
 
-mod bandwidth;
 mod ids;
 mod time;
 
+mod bandwidth;
 pub mod crypto;
 
 pub mod group;

@@ -138,12 +138,12 @@ fn a_message_in_a_padded_envelope_is_copied() {
 #[test]
 fn batches_are_sent_to_each_replica_with_a_limited_rate() {
     let mut setup = Setup::new(1, 1);
-    setup.settings.fetch_bytes_per_second = 1 << 17;
+    setup.settings.fetch_bytes_per_second = 1 << 15;
     let configuration = setup.configuration.clone();
     let mut cluster = Cluster::new(setup, Ledger);
     cluster.take_sent();
-    // A much larger batch would be sent only once in its transit time, whatever the limit is.
-    cluster.submit(ClientId(0), Bytes::from(vec![8; 1 << 15]), Options::default()).unwrap();
+    // After four of these, the next one would count as being in transit, whatever the limit is.
+    cluster.submit(ClientId(0), Bytes::from(vec![8; 1 << 14]), Options::default()).unwrap();
     cluster.settle();
     let voted = cluster.take_sent().into_iter().find_map(|sent| match sent.message {
         Message::Commit(commit) => Some((commit.sequence, commit.digest)),
@@ -156,8 +156,8 @@ fn batches_are_sent_to_each_replica_with_a_limited_rate() {
     }
     cluster.settle();
     let is_body = |sent: &&Sent| matches!(sent.message, Message::Body(_));
-    // Each batch takes slightly more than a quarter of the limit for a second.
-    assert_eq!(cluster.take_sent().iter().filter(is_body).count(), 4);
+    // Each batch takes slightly more than half of the limit for a second.
+    assert_eq!(cluster.take_sent().iter().filter(is_body).count(), 2);
 }
 
 #[test]

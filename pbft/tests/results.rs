@@ -36,12 +36,12 @@ fn a_result_outlasts_an_outage_of_the_client() {
 #[test]
 fn a_result_that_the_replicas_have_discarded_is_given_up() {
     let mut setup = Setup::new(1, 1);
-    setup.configuration.limits.reply_bytes_max = 1000;
+    setup.configuration.limits.reply_bytes_max = 1024;
     let mut cluster = Cluster::new(setup, Ledger);
     (0..4).for_each(|id| cluster.cut(replica(id), CLIENT));
     cluster.submit_all(
         ClientId(0),
-        &[1, 2].map(|name| (Ledger::sized(name, 0, 1000, false), Options::default())),
+        &[1, 2].map(|name| (Ledger::sized(name, 0, 1024, false), Options::default())),
     );
     cluster.settle();
     cluster.mend();

@@ -6,8 +6,8 @@
 //! message delay, and the agreement on the batch at least two. The rules, as events:
 //!
 //! * *upon a proposal with a request that has waited here for more than twice the usual time of an agreement*:
-//!   the request was late. Time in which the primary was excused (`excuses`) does not count, nor that for large
-//!   operations (`transit`).
+//!   the request was late, unless the primary was excused meanwhile (`excuses`). The time for large operations does not
+//!   count (`transit`).
 //! * *when most requests were late, and the primary could have proposed more batches while they waited*: want the next
 //!   view.
 //! * *when most are in batches with a wrong time* (`clock`): the same.

@@ -154,7 +154,7 @@ impl<S: Service> Replica<S> {
     /// that a new view adopted, even if they executed them before, because others may need their votes.
     fn settled(&self) -> Sequence {
         let executed = self.committed();
-        if self.is_changing() {
+        if self.is_changing() || self.is_learner() {
             return executed.max(self.log.low());
         }
         let base = self.log.low().max(self.views.base().min(executed));

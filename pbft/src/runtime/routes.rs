@@ -137,7 +137,14 @@ mod tests {
         routes.forget_dialled(peer);
         routes.join(peer, &came_in);
         assert!(dialled.is_closed(), "its task dials again");
-        assert!(routes.best(peer).is_some_and(|best| Rc::ptr_eq(&best, &came_in)));
+        assert!(routes.best(peer, false).is_some_and(|best| Rc::ptr_eq(&best, &came_in)));
         assert!(!came_in.is_closed());
+
+        // With both connections, large messages take the other one.
+        routes.make(peer).dialled = Some(Rc::clone(&dialled));
+        for me in [0, 2] {
+            routes.me = ReplicaId(me);
+            assert!(!Rc::ptr_eq(&routes.best(peer, false).unwrap(), &routes.best(peer, true).unwrap()));
+        }
     }
 }
