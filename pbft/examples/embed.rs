@@ -25,8 +25,7 @@ use quorate_pbft::membership::Chain;
 use quorate_pbft::message::{Message, Unverified, wire};
 use quorate_pbft::{
     Action, Client, ClientAction, ClientId, Configuration, Context, GroupId, Incarnation, Input, Instant,
-    JournalPosition, Options, Outcome, Output, Permutation, Replica, ReplicaId, Service, Settings, Start,
-    State,
+    JournalPosition, Options, Outcome, Output, Permutation, Replica, ReplicaId, Service, Start, State,
 };
 
 type Failed = Box<dyn Error + Send + Sync>;
@@ -107,10 +106,13 @@ fn run_replica(world: &World, id: ReplicaId, identity: Identity, path: PathBuf) 
     let (mut journal, first, records) = Journal::open(&JournalSetup::new(path), owner)?;
     let records = (first.0..).map(JournalPosition).zip(records);
     let (inbox, keychain) = world.join(me, identity);
-    let settings = Settings { unix_at_zero: unix_nanos() - world.now().0, ..Settings::default() };
     let chain = Chain::new(configuration.clone()); // no member was replaced so far
-    let mut replica = Replica::open(Start::new(chain, id, keychain, records).settings(settings), Counter)?;
+    let mut replica = Replica::open(Start::new(chain, id, keychain, records), Counter)?;
     loop {
+        replica.handle(world.now(), Input::Clock(unix_nanos()));
+        if replica.poll_timeout() <= world.now() {
+            replica.handle(world.now(), Input::Timeout);
+        }
         // Output: perform the actions of the replica. When its records are durable, there can be more.
         loop {
             let mut wrote = false;
@@ -134,7 +136,7 @@ fn run_replica(world: &World, id: ReplicaId, identity: Identity, path: PathBuf) 
             let durable = journal.commit()?; // a single sync for all records
             replica.handle(world.now(), Input::Durable(durable));
         }
-        // Input: pass all available messages to the replica, or the time.
+        // Input: pass all available messages to the replica.
         match inbox.recv_timeout(replica.poll_timeout().since(world.now())) {
             Ok(first) => {
                 for frame in [first].into_iter().chain(inbox.try_iter()) {
@@ -143,7 +145,7 @@ fn run_replica(world: &World, id: ReplicaId, identity: Identity, path: PathBuf) 
                     }
                 }
             }
-            Err(RecvTimeoutError::Timeout) => replica.handle(world.now(), Input::Timeout),
+            Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
     }

@@ -42,8 +42,8 @@ pub struct Limits {
     pub operation_bytes_max: u32,
     /// The most bytes of cached results for each client; the oldest are discarded first. Default: 4 MiB.
     pub reply_bytes_max: u32,
-    /// The most operations that a client can have in flight, counted from its lowest unanswered one.
-    /// Default: 1024.
+    /// The most operations that a client can have in flight. An ordered one also has to wait while this many were
+    /// submitted since its oldest unanswered ordered one. Default: 1024.
     pub client_window: u32,
 }
 

@@ -5,51 +5,68 @@
 //! messages. The protocol is Castro and Liskov's (*Practical Byzantine Fault Tolerance and Proactive
 //! Recovery*, TOCS 20(4), 2002).
 //!
-//! The core uses no runtime, clock, socket, disk, thread or source of randomness. The caller passes messages
-//! and the time to a [`Replica`] or a [`Client`], and carries out the [`Action`]s or [`ClientAction`]s that
-//! it returns:
+//! # A replicated map
+//!
+//! You implement [`Service`], and keep all its data in a [`State`], here through a [`SortedMap`]. A [`Configuration`]
+//! lists the public keys of the replicas and the clients; the first one is the *genesis*. The module `runtime` runs both
+//! over TCP: `ReplicaSetup::start` starts a replica, and `Client::call` returns the result on which 2f+1 replicas agree.
 //!
 //! ```
-//! # #[cfg(feature = "sim")] {
-//! use bytes::Bytes;
-//! use quorate_pbft::{ClientId, Context, Options, Service, State, sim::{Cluster, Setup}};
+#![cfg_attr(feature = "runtime", doc = include_str!("../examples/map.rs"))]
+//! ```
 //!
-//! #[derive(Clone)]
-//! struct Echo;
-//! impl Service for Echo {
-//!     fn execute(&self, _: &Context, operation: &[u8], state: &mut State) -> Bytes {
-//!         state.write(0, operation); // whatever a service keeps, it keeps in pages
-//!         Bytes::copy_from_slice(operation)
+//! # Four processes with journals
+//!
+//! A replica that may restart needs a journal (a write-ahead log). Create it once, and give the replica the same genesis,
+//! key and journal at every start. You can then kill any of the processes, or all of them, and start them again.
+//!
+//! ```text
+//! processes data init
+//! for replica in 0 1 2 3; do processes data $replica & done
+//! processes data client    # prints 1, then 2, and so on
+//! ```
+//!
+//! ```no_run
+#![cfg_attr(feature = "runtime", doc = include_str!("../examples/processes.rs"))]
+//! ```
+//!
+//! # A driver of your own
+//!
+//! The core uses no runtime, clock, socket, disk, thread or source of randomness. You open a [`Replica`] from a [`Start`],
+//! pass it each [`Input`] with the time, and carry out each [`Output`]. The example `embed` is a complete driver on threads
+//! and channels, with the exchange of session keys and a [`Client`]. This is its central step:
+//!
+//! ```
+//! use quorate_pbft::{Action, Input, Instant, Output, Replica, Service};
+//!
+//! fn step(replica: &mut Replica<impl Service>, now: Instant, inputs: Vec<Input>) -> Instant {
+//!     inputs.into_iter().for_each(|input| replica.handle(now, input));
+//!     while let Some(output) = replica.poll(now) {
+//!         let Output::Action(action) = output else { unreachable!("`Start` has enabled nothing else") };
+//!         match action {
+//!             Action::Send { to, message } => { /* it may be lost */ }
+//!             Action::Broadcast { message } => { /* to all other replicas */ }
+//!             Action::Append { position, record } => { /* write, sync, then pass `Input::Durable(position)` */ }
+//!             Action::Truncate { before } => { /* earlier records may be deleted */ }
+//!             Action::Evidence(evidence) => eprintln!("{evidence}"),
+//!         }
 //!     }
+//!     replica.poll_timeout() // when to pass `Input::Timeout`
 //! }
-//!
-//! let mut cluster = Cluster::new(Setup::new(1, 1), Echo); // four replicas and a client
-//! cluster.submit(ClientId(0), Bytes::from("hello"), Options::default())?;
-//! cluster.settle();
-//! let (_, outcome) = cluster.take_outcomes().remove(0);
-//! assert_eq!(outcome.result(), Some(&Bytes::from("hello")));
-//! assert!(outcome.agreed.count() >= 3);
-//! # }
-//! # Ok::<(), quorate_pbft::SubmitRefused>(())
 //! ```
 //!
-//! # Where to look
+//! # Where to look next
 //!
 //! | you want to | look at |
 //! | --- | --- |
-//! | write a service | [`Service`], [`State`] |
-//! | keep a sorted map in the state | [`SortedMap`] |
-//! | run a group over TCP with tokio | `runtime` (feature `runtime`, on by default) |
-//! | run slow operations and reads concurrently | `runtime::start_parallel`, [`Task`] |
-//! | drive the state machines yourself | [`Replica`], [`Client`], [`Action`] |
-//! | describe a group | [`Configuration`], [`Limits`] |
-//! | replace a member whose disk is lost | [`membership`] |
-//! | resize a group, or run proactive recovery | [`membership::Roster`] |
+//! | read without ordering, or request a receipt | `runtime::Call` |
+//! | change the limits of a group | [`group`] |
+//! | replace a member, resize a group, or run proactive recovery | [`membership`] |
 //! | upgrade a running service | [`Service::versions`] |
 //! | back up a state, or start another group from it | [`Backup`] |
 //! | verify a receipt offline | [`receipt`] |
 //! | prove to others that a replica is Byzantine | [`evidence`] |
-//! | test a service under faults | `sim` (feature `sim`) |
+//! | test a service under faults | `sim` |
 //!
 //! # Features
 //!
@@ -66,13 +83,14 @@
 //! * **Durability**: a replica with a journal (a write-ahead log) syncs each vote to it before sending the
 //!   vote ([`Action::Append`]). So every result that a client received survives a crash of all replicas at
 //!   once. A replica that has lost its disk must not rejoin; the operator replaces it with one that has
-//!   another key ([`membership`]).
+//!   another key ([`membership`]). One with damaged pages of its state fetches them from the others.
 //! * **Liveness**: the group makes progress while 2f+1 correct replicas are running and the network delivers
 //!   messages in time. The other replicas replace a primary that crashes, hangs, lies, ignores a client or
 //!   delays its batches (a view change), and the next primary continues with all committed and prepared
 //!   batches. They replace a silent primary after [`Settings::view_timeout`] (250 ms). This timeout doubles
 //!   with each view without progress, up to [`Settings::view_timeout_max`] (8 s). It is longer if network or
-//!   disk latency requires it, and the execution time of operations does not count towards it. A primary that
+//!   disk latency requires it, and the execution time of operations does not count towards it, unless the primary has
+//!   been silent for two seconds. A primary that
 //!   delays its batches or gives them a wrong timestamp is replaced after some seconds. A faulty client whose
 //!   requests only some replicas can authenticate causes at most one view change. A replica that was paused
 //!   or disconnected takes part again as soon as it receives messages. Clocks may be wrong, and may be set at

@@ -50,7 +50,7 @@
 //!
 //! To *renew* a replica is to replace it by a process with a new key, whether it is faulty or not (proactive recovery,
 //! TOCS 5). A thief loses the key, and the newcomer checks every page against the state that 2f+1 replicas signed. The
-//! former replica's pages can serve as a cache ([`Replica::start`](crate::Replica::start)), so that only those which
+//! former replica's pages can serve as a cache ([`Start::initial`](crate::Start::initial)), so that only those which
 //! differ are fetched. Renew one replica at a time, a missing one first, and the next when it is ready.
 //!
 //! Any number of replicas may then fail over the years, as long as no configuration has more than f faulty ones. A

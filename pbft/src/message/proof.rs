@@ -334,7 +334,7 @@ pub enum Form {
     /// A signature, because third parties have to be able to check it.
     Signature,
     /// No proof. Such messages never become [`Verified`]; the state machines accept them through
-    /// `handle_message`.
+    /// `Input::Message`.
     Nothing,
 }
 
