@@ -53,7 +53,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (peers, seed) = (watch::channel(book).1, rng.next_seed());
     if role == "client" {
         // A client's key serves one process at a time: a new incarnation ends the one before.
-        let incarnation = Incarnation::from_file(&folder.join("client.incarnation"))?;
+        let incarnation = Incarnation::from_file(folder.join("client.incarnation"))?;
         let setup = ClientSetup::new(genesis, ClientId(0), identity, incarnation, peers, seed);
         println!("{}", str::from_utf8(&Client::connect(setup)?.call("count").await?.result)?);
         return Ok(());

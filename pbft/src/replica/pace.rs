@@ -161,8 +161,9 @@ impl<S: Service> Replica<S> {
             self.transit.longest(self.now).max(transit_time(batch.bytes.len()).saturating_mul(in_flight));
         for request in batch.requests.iter() {
             if let Some(waited) = self.admission.waited(self.now, request) {
+                let was_excused = waited > self.now.since(self.excuses.latest());
                 self.pace.order(
-                    waited.saturating_sub(transit).min(self.now.since(self.excuses.latest())),
+                    if was_excused { Duration::ZERO } else { waited.saturating_sub(transit) },
                     is_mistimed,
                 );
             }
