@@ -169,9 +169,11 @@ fn every_damaged_byte_is_noticed() {
         flipped[at] ^= 1;
         for wrong in [flipped, bytes[..at].to_vec()] {
             disk.create(file, wrong).expect("nothing fails");
-            assert!(bench.open(&files).ok().is_none_or(|store| store.is_damaged()), "byte {at}");
+            assert!(bench.open(&files).expect("the format is known").is_damaged(), "byte {at}");
         }
     }
+    disk.create(file, b"QRTP\x02 of a later version".into()).expect("nothing fails");
+    assert!(matches!(bench.open(&files), Err(FilesError::Damaged(..))));
 }
 
 #[test]

@@ -208,7 +208,9 @@ impl<F: PageFiles> PageStore<F> {
             store.usage.insert(*file, Usage::default());
             store.table(*file)?.iter().flatten().for_each(|entry| store.note(*file, entry.at, entry.length));
         }
-        let copy = store.load(&kept)?;
+        let mut copy = store.load(&kept)?;
+        // Damage must not hide that the end of the journal is missing.
+        copy.is_damaged &= store.uncommitted.iter().all(|file| file.copy.0 < first.0 + records.len() as u64);
         store.differences(&copy);
         Ok((store, copy))
     }
@@ -395,10 +397,11 @@ impl<F: PageFiles> PageStore<F> {
 
     /// Reads the table of a file; `None` if it is damaged.
     fn table(&mut self, file: PageFile) -> Result<Option<Vec<Entry>>, F::Error> {
-        match table::length(&self.files.read(file, 0, HEADER_BYTES)?) {
-            Ok(length) => Ok(table::decode(&self.files.read(file, 0, length)?)),
-            Err(unknown @ Damage::Format(_)) => Err(self.files.damaged(file, unknown)),
-            Err(_) => Ok(None),
+        let Some(length) = table::length(&self.files.read(file, 0, HEADER_BYTES)?) else { return Ok(None) };
+        let table = self.files.read(file, 0, length)?;
+        match table::other_format(&table) {
+            Some(format) => Err(self.files.damaged(file, Damage::Format(format))),
+            None => Ok(table::decode(&table)),
         }
     }
 

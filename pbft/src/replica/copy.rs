@@ -147,7 +147,9 @@ impl<S: Service> Replica<S> {
 
     /// The next action for the page store.
     pub(super) fn next_page_action(&mut self) -> Option<PageAction> {
-        self.copies.store.as_mut()?.actions.pop_front()
+        // So a file of pages beyond the end of a journal proves that records are missing.
+        let is_early = |action: &PageAction| matches!(action, PageAction::Store { position, .. } if *position > self.outbox.durable);
+        self.copies.store.as_mut()?.actions.pop_front_if(|action| !is_early(action))
     }
 
     /// The page store has made the copy at `position` durable.

@@ -37,6 +37,8 @@ pub(super) struct Outbox {
     journal: bool,
     /// The position of the last record.
     last: JournalPosition,
+    /// The last position that the driver has reported as durable.
+    pub(super) durable: JournalPosition,
     /// The waiting actions, by position. However long the disk takes, there are at most:
     ///
     /// * three for each slot of two windows. Each view and each checkpoint discards those of earlier views and of cleared
@@ -54,7 +56,14 @@ pub(super) struct Outbox {
 
 impl Outbox {
     pub(super) fn new(journal: bool) -> Self {
-        Self { journal, last: JournalPosition(0), waiting: VecDeque::new(), held: None, put_off: Vec::new() }
+        Self {
+            journal,
+            last: JournalPosition(0),
+            durable: JournalPosition(0),
+            waiting: VecDeque::new(),
+            held: None,
+            put_off: Vec::new(),
+        }
     }
 
     /// Holds the next records back.
@@ -145,6 +154,7 @@ impl<S: Service> Replica<S> {
 
     pub(super) fn on_durable(&mut self, position: JournalPosition) {
         assert!(position <= self.outbox.last, "only what was appended can be durable");
+        self.outbox.durable = self.outbox.durable.max(position);
         while let Some((waits_for, then)) = self.outbox.waiting.front().copied() {
             if waits_for > position {
                 break;

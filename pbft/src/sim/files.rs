@@ -60,16 +60,15 @@ impl Files {
         }
     }
 
-    /// Flips a random bit of a random file, behind the number of its format.
+    /// Flips a random bit of a random file.
     pub fn flip_bit(&self, random: &mut Random) {
-        const FORMAT_END: usize = 5;
         let files = &mut self.0.borrow_mut().files;
         let mut below =
             |end: usize| usize::try_from(random.below(end.max(1) as u64)).expect("it is below a usize");
         let chosen = below(files.len());
         let Some(file) = files.values_mut().nth(chosen) else { return };
         let mut bytes = file.to_vec();
-        bytes[FORMAT_END + below(file.len() - FORMAT_END)] ^= 1 << below(8);
+        bytes[below(file.len())] ^= 1 << below(8);
         *file = bytes.into();
     }
 

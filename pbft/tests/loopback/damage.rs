@@ -20,6 +20,11 @@ async fn check(operations: u8, offset: usize) {
     let mut bytes = fs::read(path).unwrap();
     bytes[offset] ^= 1;
     fs::write(path, bytes).unwrap();
+    // The file of a later copy shows that the end of the journal is missing, too.
+    let later = path.with_file_name(format!("{:020}-{:020}.pages", 1_000_000, 0));
+    fs::copy(path, &later).unwrap();
+    group.restart(3, Pages).await.unwrap_err();
+    fs::remove_file(later).unwrap();
     group.restart(3, Pages).await.unwrap();
     group.until(3, |status| status.readiness == Readiness::Ready).await;
     group.stop(3).await;

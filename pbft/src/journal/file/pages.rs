@@ -17,6 +17,8 @@ use crate::{
     service::State,
 };
 
+/// The error for a sector that can't be read.
+const EIO: i32 = 5;
 const EXTENSION: &str = "pages";
 /// The name of a file while it is written.
 const UNFINISHED: &str = "pages.new";
@@ -134,7 +136,10 @@ impl PageFiles for PageFolder {
             open.seek(SeekFrom::Start(offset as u64))?;
             open.read_exact(&mut bytes).map(|()| bytes)
         };
-        read().map_err(|error| io_at(&self.path(file))(error))
+        match read() {
+            Err(error) if cfg!(unix) && error.raw_os_error() == Some(EIO) => Ok(Vec::new()), // fails its checksum
+            read => read.map_err(|error| io_at(&self.path(file))(error)),
+        }
     }
 
     fn create(&mut self, file: PageFile, bytes: Vec<u8>) -> Result<(), JournalFailed> {

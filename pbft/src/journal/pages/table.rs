@@ -3,7 +3,6 @@
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 use crate::crypto::Digest;
-use crate::journal::Damage;
 use crate::message::{PageCursor, Space};
 use crate::service::{PAGE_BYTES_MAX, State};
 
@@ -52,15 +51,16 @@ pub(super) fn encode(versions: &[Version]) -> Vec<u8> {
 }
 
 /// The size of everything before the pages in a file that begins like this.
-pub(super) fn length(header: &[u8]) -> Result<usize, Damage> {
-    match header.strip_prefix(MAGIC) {
-        Some(&[FORMAT, a, b, c, d]) => {
-            let entries = (u32::from_le_bytes([a, b, c, d]) as usize).saturating_mul(ENTRY_BYTES);
-            Ok(entries.saturating_add(HEADER_BYTES + CHECKSUM_BYTES))
-        }
-        Some(&[format, _, _, _, _]) => Err(Damage::Format(format)),
-        _ => Err(Damage::Header),
-    }
+pub(super) fn length(header: &[u8]) -> Option<usize> {
+    let &[_, a, b, c, d] = header.strip_prefix(MAGIC)? else { return None };
+    let entries = (u32::from_le_bytes([a, b, c, d]) as usize).saturating_mul(ENTRY_BYTES);
+    Some(entries.saturating_add(HEADER_BYTES + CHECKSUM_BYTES))
+}
+
+/// The format of a later version's file. If the checksum fits this version's format, that byte is merely damaged.
+pub(super) fn other_format(table: &[u8]) -> Option<u8> {
+    let (&format, rest) = table.strip_prefix(MAGIC)?.split_first()?;
+    (format != FORMAT && decode(&[MAGIC, &[FORMAT][..], rest].concat()).is_none()).then_some(format)
 }
 
 /// Reads everything before the pages.
