@@ -30,7 +30,8 @@ pub enum Readiness {
     /// It has left a view and not entered the next one.
     Changing,
     /// It has not caught up: it does not know the progress of the others since its start, or it is fetching a
-    /// state, or writing it to its journal, or has neither voted nor reached the others since.
+    /// state, or writing it to its journal, or has neither voted nor reached the others since. Or it is still
+    /// executing the batches of its journal.
     Transferring,
     /// Its state differs from the group's or was damaged on the disk, and it is repairing it.
     Diverged,
@@ -119,6 +120,8 @@ pub(super) struct Health {
     signed: Vec<Sequence>,
     /// Whether the group can't be repaired.
     halted: bool,
+    /// The last one that its journal had as committed. It is of no use to clients before it has executed that again.
+    pub(super) replayed: Sequence,
     /// The last committed batch.
     committed: Sequence,
     /// Since when requests or batches have been waiting for execution.
@@ -135,6 +138,7 @@ impl Health {
             heard,
             halted: false,
             committed: Sequence(0),
+            replayed: Sequence(0),
             waits_since: None,
         }
     }
@@ -238,7 +242,10 @@ impl<S: Service> Replica<S> {
             Readiness::Crossing
         } else if self.is_changing() {
             Readiness::Changing
-        } else if !self.health.started || self.is_learner() && !self.keeps_up(now) {
+        } else if !self.health.started
+            || self.executed() < self.health.replayed
+            || self.is_learner() && !self.keeps_up(now)
+        {
             Readiness::Transferring
         } else {
             Readiness::Ready

@@ -119,6 +119,7 @@ impl<S: Service> Replica<S> {
             }
         }
         replica.replay_switches();
+        replica.health.replayed = replica.committed();
         replica.checkpoints.set_replaying(false);
         replica.outbox.resume(last);
         match initial {

@@ -157,7 +157,13 @@ async fn a_replica_listens_before_it_has_executed_its_backlog() {
         (cluster.member_setup(3, KEYS.replicas[3].clone(), &[], false).await, Arc::<Gate>::default());
     cluster.replicas[3] = Some(setup.start(Arc::clone(&closed)).await.unwrap());
     assert_eq!(cluster.until(3, |status| status.connected.len() == 3).await.last_executed, Sequence(0));
-    closed.open();
     cluster.stop(2).await;
-    assert_eq!(ask(&client, "quick", Options::default()).await.unwrap().0, [2][..]);
+    let next = ask(&client, "quick", Options::default());
+    cluster.until(0, |status| status.last_executed >= Sequence(2)).await; // needs the vote of replica 3
+    assert_ne!(
+        cluster.until(3, |status| status.connected.len() == 2).await.readiness,
+        quorate_pbft::Readiness::Ready
+    );
+    closed.open();
+    assert_eq!(next.await.unwrap().0, [2][..]);
 }
