@@ -202,8 +202,8 @@ pub struct Client {
     uploads: Link,
     /// The last read whose large result was announced, and until when later ones may wait behind it.
     download: (Timestamp, Instant),
-    /// When the last large result of an ordered operation has arrived.
-    downloaded: Instant,
+    /// The last operation whose large result has arrived, and when.
+    downloaded: (Timestamp, Instant),
 
     /// The times at which to look at reads again.
     reads_due: BTreeSet<(Instant, Timestamp)>,
@@ -314,7 +314,7 @@ impl Client {
             due: BTreeSet::new(),
             uploads: Link::default(),
             download: Default::default(),
-            downloaded: Instant::default(),
+            downloaded: Default::default(),
             actions: VecDeque::new(),
             now: Instant::default(),
             ignored: 0,
@@ -681,8 +681,7 @@ impl Client {
         }
         let content = match &entry.result {
             Some(result) => Content::Full(result.clone()),
-            // Its only copy may still be in transit, behind other large results.
-            None if patient || self.now < entry.times[1].max(self.downloaded) + self.result_time() => return,
+            None if patient || self.may_download(timestamp, entry.times[1]) => return,
             None => Content::Digest(verdict.digest),
         };
         let disagreed = operation.tally.disagreed(&verdict);
@@ -705,8 +704,8 @@ impl Client {
         self.keep(timestamp, request, verdict, remark);
         ordered.into_iter().for_each(|took| self.ordered_latency.note(took, self.settings.retry_after / 2));
         read.into_iter().for_each(|took| self.read_latency.note(took, took));
-        if ordered.is_some() && matches!(&content, Content::Full(result) if is_large(result.len())) {
-            self.downloaded = self.now;
+        if matches!(&content, Content::Full(result) if is_large(result.len())) {
+            self.downloaded = (timestamp, self.now);
         }
         self.repliers.heard(agreed);
         self.close(timestamp);
@@ -719,6 +718,12 @@ impl Client {
             disagreed,
             receipt,
         }));
+    }
+
+    /// Whether a result may still be in transit whose digests arrived at this time. It may be behind those of earlier operations.
+    fn may_download(&self, timestamp: Timestamp, announced: Instant) -> bool {
+        let (last, at) = self.downloaded;
+        self.now < (if last < timestamp { announced.max(at) } else { announced }) + self.result_time()
     }
 
     /// The transit time of the largest result.

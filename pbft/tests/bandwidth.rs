@@ -251,3 +251,13 @@ fn a_new_primary_stays_while_a_backup_fetches_a_large_batch_of_the_former_view()
     group.finish(false);
     group.assert_wishes(View(1));
 }
+
+#[test]
+fn large_reads_of_one_bundle_are_not_ordered() {
+    let (mut group, read) = (Group::new(SLOW), Options { read_only: true, receipt: false });
+    group
+        .cluster
+        .submit_all(ClientId(0), &[1, 2, 3].map(|name| (Ledger::sized(name, 0, BYTES / 4, true), read)));
+    group.finish(false);
+    assert!(group.cluster.take_outcomes().iter().all(|(_, outcome)| outcome.sequence.0 == 0));
+}

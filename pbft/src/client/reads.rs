@@ -128,7 +128,10 @@ impl Client {
         if tally.not_read_only() >= weak_quorum {
             return self.order_read(timestamp);
         }
-        let is_behind_result = timestamp >= self.download.0 && self.now < self.download.1;
+        let is_behind_result = match tally.winner(quorum) {
+            Some(announced) => self.may_download(timestamp, announced.times[1]),
+            None => timestamp > self.download.0 && self.now < self.download.1,
+        };
         if is_late && (is_behind_result || self.uploads.is_in_transit(self.now, read.upload)) {
             return self.look_again(timestamp, self.now + self.read_timeout());
         }

@@ -106,6 +106,12 @@ impl Client {
         self.order_waiting_reads();
     }
 
+    /// Whether a read has to be ordered, and waits for the [oldest](Self::oldest) operation.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn is_blocked(&self) -> bool {
+        !self.window.waiting.is_empty()
+    }
+
     pub(super) fn order_waiting_reads(&mut self) {
         while let Some(&read) = self.window.waiting.first()
             && self.window.span() < self.configuration.limits.client_window.into()

@@ -465,6 +465,9 @@ impl LinkClient {
     }
 
     fn submit(&mut self, now: Instant, in_flight: &mut usize) {
+        while self.client.is_blocked() && self.give_up_oldest(now) {
+            *in_flight -= 1;
+        }
         while let Some((asks, waiting)) = self.queue.pop_front() {
             let submitted = match &asks {
                 Invocation::Operation(operation, options) => {

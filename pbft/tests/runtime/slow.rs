@@ -135,7 +135,7 @@ async fn a_service_sees_operations_before_it_executes_them_and_may_panic_at_that
 #[tokio::test]
 async fn a_read_does_not_wait_for_the_reads_of_another_client() {
     let (mut cluster, greedy, gate) = group().await;
-    let threads = 8 * thread::available_parallelism().unwrap().get();
+    let threads = (8 * thread::available_parallelism().unwrap().get()).min(255);
     let _slow: Vec<_> = (0..3 * threads).map(|_| ask(&greedy, "wait", READ)).collect();
     gate.has(4 * threads).await;
     let mut setup = cluster.client_setup(1);

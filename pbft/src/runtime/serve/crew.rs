@@ -24,6 +24,8 @@ use crate::{
 const STANDSTILL: Duration = Duration::from_millis(1);
 /// The most reads of one client that run at once, for each processor.
 const READERS_PER_PROCESSOR: usize = 8;
+/// Twice as many leave room for a batch among the 512 threads that tokio has for blocking work.
+const READERS_MAX: usize = 255;
 
 /// A task's result. For a batch, with the time that it took.
 pub(super) type Done = (std::thread::Result<Finished>, Duration);
@@ -90,7 +92,8 @@ impl<S: Service + Send + Sync + 'static> Crew<S> {
     pub(super) fn new(service: Arc<S>) -> (Self, mpsc::UnboundedReceiver<Done>) {
         let (done, results) = mpsc::unbounded_channel();
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
-        let ((turns, running), running_max) = (Default::default(), processors * READERS_PER_PROCESSOR);
+        let ((turns, running), running_max) =
+            (Default::default(), READERS_MAX.min(processors * READERS_PER_PROCESSOR));
         let reads =
             Arc::new(Mutex::new(Reads { turns, running, running_max, readers: 0, moved: Instant::now() }));
         (Self { service, done, reads, processors }, results)
