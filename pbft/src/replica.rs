@@ -187,6 +187,7 @@ pub struct Replica<S> {
     transit: Transit,
     repairs: Repairs,
     log: Log,
+    voter_views: learner::VoterViews,
     /// Up to this batch, a backup expects the primary to leave it out.
     left_out: Sequence,
     /// On the primary, requests that wait to be ordered; on a backup, requests that wait to be committed.
@@ -262,6 +263,7 @@ impl<S: Service> Replica<S> {
             transit: Transit::default(),
             repairs: Repairs::new(&group),
             left_out: Sequence(0),
+            voter_views: BTreeMap::new(),
             succeeding: SuccessionState::default(),
             log: Log::new(&configuration),
             admission: Admission::new(configuration.clients.len(), &configuration.limits),

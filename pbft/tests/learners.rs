@@ -3,9 +3,13 @@
 
 use std::time::Duration;
 
-use quorate_pbft::{ClientId, Options, Readiness, ReplicaId, message::Message, sim::Setup};
+use quorate_pbft::{
+    ClientId, Options, Readiness, ReplicaId, Sequence, View,
+    message::{Message, PrePrepare, wire},
+    sim::{Ledger, Setup},
+};
 
-use crate::fixtures::{Busy, operation, replica};
+use crate::fixtures::{Busy, made, operation, replica};
 
 use crate::net::SECOND;
 
@@ -67,11 +71,21 @@ fn a_learner_becomes_and_stays_ready_under_light_load() {
 }
 
 #[test]
-fn a_learner_receives_each_batch_about_once() {
+fn a_learner_receives_each_batch_only_from_the_primary() {
     let mut busy = growing(|_| {});
     busy.cluster.run_for(5 * SECOND);
     assert!(is_ready(&busy));
     let before = executed(&busy, LEARNER);
+    // A faulty backup proposes for a view that it would lead.
+    let configuration = busy.cluster.replica(LEARNER).expect("it is up").configuration().clone();
+    for sequence in (before + 1..before + 100).map(Sequence) {
+        let proposal = Message::PrePrepare(PrePrepare {
+            view: View(1),
+            sequence,
+            batch: wire::batch(0, false, [].into()),
+        });
+        busy.cluster.inject(replica(1), replica(4), made(&configuration, replica(1), replica(4), proposal));
+    }
     busy.cluster.take_sent();
     busy.work(SECOND / 2);
     busy.cluster.run_for(3 * SECOND);
@@ -79,7 +93,7 @@ fn a_learner_receives_each_batch_about_once() {
     let bodies = sent.filter(|sent| matches!(sent.message, Message::Body(_))).count() as u64;
     let batches = executed(&busy, LEARNER) - before;
     assert!(
-        batches > 0 && bodies <= 2 * batches,
+        batches > 0 && bodies == 0,
         "without any loss, a learner was sent {bodies} bodies for {batches} batches"
     );
 }
@@ -94,4 +108,23 @@ fn a_learner_that_has_heard_nothing_for_a_minute_is_not_ready() {
     busy.cluster.run_for(56 * SECOND);
     let behind = executed(&busy, ReplicaId(0)) - executed(&busy, LEARNER);
     assert!(!is_ready(&busy), "the learner is {behind} batches behind, and reports that it is ready");
+}
+
+#[test]
+fn a_learner_fetches_each_large_operation_once_and_needs_no_state() {
+    let mut busy = growing(|_| {});
+    busy.cluster.run_for(5 * SECOND);
+    busy.cluster.take_sent();
+    for name in 10_000..10_200 {
+        busy.cluster
+            .submit(ClientId(0), Ledger::sized(name, 2000, 0, false), Options::default())
+            .expect("there is room");
+        busy.cluster.run_for(SECOND / 100);
+    }
+    let sent = busy.cluster.take_sent().into_iter().filter(|sent| sent.to == replica(4));
+    assert_eq!(
+        sent.filter(|sent| matches!(sent.message, Message::Body(_) | Message::MetaData(_))).count(),
+        200
+    );
+    assert_eq!(executed(&busy, LEARNER), executed(&busy, ReplicaId(0)));
 }

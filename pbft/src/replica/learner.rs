@@ -2,17 +2,22 @@
 //! checkpoint. The rules, as events:
 //!
 //! * *when a batch is committed*, on a voter: send COMMITTED to all learners.
-//! * *upon the first PRE-PREPARE for a sequence number*: keep its batch, which counts only if f+1 COMMITTED name it
-//!   (`learning`). If it names large operations, ask the primary for them.
+//! * *upon the first PRE-PREPARE for a sequence number, in a view that f+1 voters report*: keep its batch, which counts
+//!   only if f+1 COMMITTED name it (`learning`). If it names large operations, ask the primary for them.
 //! * *upon f+1 COMMITTED for a batch that is missing*: ask one of their senders, and all replicas if that does not help.
+
+use std::collections::BTreeMap;
 
 use super::log::Proposal;
 use super::{Ignored, Replica};
 use crate::bandwidth::transit_time;
 use crate::crypto::{Digest, Principal};
-use crate::group::{ReplicaId, Sequence};
+use crate::group::{ReplicaId, Sequence, View};
 use crate::message::{Batch, Committed, Message, PrePrepare, Want};
 use crate::service::Service;
+
+/// On a learner: the view that each voter has last reported.
+pub(super) type VoterViews = BTreeMap<ReplicaId, View>;
 
 impl<S: Service> Replica<S> {
     pub(super) fn tell_learners(&mut self, sequence: Sequence, digest: Digest) {
@@ -24,7 +29,11 @@ impl<S: Service> Replica<S> {
     /// Handles a PRE-PREPARE on a learner.
     pub(super) fn follow_proposal(&mut self, from: ReplicaId, message: PrePrepare, digest: Digest) {
         let sequence = message.sequence;
-        if from != self.group.primary(message.view) || !self.log.is_free(sequence) {
+        let reached = self.voter_views.values().filter(|view| **view == message.view).count();
+        if reached < self.group.weak_quorum() as usize
+            || from != self.group.primary(message.view)
+            || !self.log.is_free(sequence)
+        {
             return self.count(Ignored::NotForUs);
         }
         let Some(pre_prepare) = self.filled(message) else { return };
@@ -50,14 +59,15 @@ impl<S: Service> Replica<S> {
         let patience = transit_time(self.configuration.limits.operation_bytes_max as usize)
             .min(self.settings.status_idle);
         let due = self.now + self.status_period() + patience;
-        let slot = self
-            .log
-            .slot_mut(want.sequence)
-            .filter(|slot| slot.asked_until.is_none_or(|until| until <= self.now));
-        match slot.map(|slot| slot.asked_until.replace(due)) {
-            Some(None) => self.send(Principal::Replica(voter), Message::Want(want)),
-            Some(Some(_)) => self.broadcast(Message::Want(want)),
-            None => {}
+        let Some(slot) = self.log.slot_mut(want.sequence) else { return };
+        let former = slot.asked.filter(|(digest, _)| *digest == want.digest);
+        if former.is_some_and(|(_, due)| self.now < due) {
+            return;
+        }
+        slot.asked = Some((want.digest, due));
+        match former {
+            None => self.send(Principal::Replica(voter), Message::Want(want)),
+            Some(_) => self.broadcast(Message::Want(want)),
         }
     }
 }

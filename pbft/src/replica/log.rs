@@ -64,8 +64,8 @@ pub(super) struct Slot {
     pub(super) known: Option<Digest>,
     /// Statements of others that a batch is committed here, in any view.
     pub(super) attested: Ballot,
-    /// On a learner: when its request for the batch is overdue.
-    pub(super) asked_until: Option<Instant>,
+    /// On a learner: the batch that it has asked for, and when that is overdue.
+    pub(super) asked: Option<(Digest, Instant)>,
     /// The batches that were accepted here in this view and earlier ones.
     pub(super) stored: StoredBatch,
     /// The first record about this sequence number, if there is one. The journal has to keep it while the

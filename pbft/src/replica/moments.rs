@@ -191,6 +191,7 @@ table! {
     repairs:        stays,            of_members,                 stays,                lost;
     left_out:       forgotten,        forgotten,                  stays,                lost;
     log:            Log::clear_votes, Log::renew,                 Log::follow,          kept;
+    voter_views:    stays,            forgotten,                  stays,                lost;
     admission:      stays,            Admission::keep_seals,      stays,                lost;
     vouching:       stays,            forgotten,                  stays,                lost;
     late:           stays,            forgotten,                  stays,                lost;

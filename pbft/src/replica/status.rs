@@ -187,6 +187,9 @@ impl<S: Service> Replica<S> {
         let (halted, committed) = (self.is_halted(), self.committed());
         self.health.hear_progress(from, message.executed);
         self.hear_batches(from, message);
+        if self.is_learner() && self.group.has(from) {
+            self.voter_views.insert(from, message.active);
+        }
         let both_vote = self.group.has(from) && !self.is_learner();
         if both_vote && !halted {
             self.hear_wish(from, message.view, message.active);
