@@ -123,7 +123,7 @@ fn a_primary_that_pretends_to_wait_for_its_window_is_replaced() {
         group.submit(0, batch > 0, Options::default());
         group.run_for(10 * MILLISECOND);
     }
-    (1..4).for_each(|backup| group.cluster.cut(replica(0), replica(backup)));
+    group.cluster.set_disk(ReplicaId(0), (1000 * SECOND, 1000 * SECOND)); // it is heard, but signs no checkpoint
     group.submit(0, true, Options::default());
     assert_eq!((group.run_for(2 * SECOND).len(), group.view()), (16, View(0)), "it may be a third as fast");
     assert_eq!((group.run_for(2 * SECOND).len(), group.view()), (1, View(1)));
