@@ -601,7 +601,9 @@ mod tests {
         assert_eq!(steps, [1, 2, 3].map(|step| step * ZEROS_BYTES));
         let (next, bytes) = (journal.next(), journal.bytes());
         drop(journal);
-        let (journal, _, records) = Journal::open(&setup, OWNER).unwrap();
+        let (mut journal, _, records) = Journal::open(&setup, OWNER).unwrap();
+        assert_eq!(length(), 3 * ZEROS_BYTES, "opening changes nothing");
+        journal.commit().unwrap();
         assert_eq!(records, (1..next.0).map(record).collect::<Vec<_>>());
         assert_eq!((journal.next(), journal.bytes(), length()), (next, bytes, bytes));
     }

@@ -25,7 +25,9 @@ pub(super) fn add(course: &mut Course, spare: Option<ReplicaId>) {
         let events = stops.chain([Event::Step(Step::Wait(time))]).collect();
         insert(course, events, &mut random);
     }
-    if let Some(replica) = spare.filter(|_| course.terms.seed % 2 == 1) {
+    let lost =
+        course.events.iter().find_map(|event| if let Event::Lose(id) = event { Some(*id) } else { None });
+    if let Some(replica) = spare.or(lost).filter(|_| course.terms.seed % 2 == 1) {
         (0..random.below(4)).for_each(|_| insert(course, vec![Event::Rot(replica)], &mut random));
     }
     course.events.push(Event::Budgets);
