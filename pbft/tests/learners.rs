@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_pbft::{
     ClientId, Options, Readiness, ReplicaId, Sequence, View,
+    crypto::Principal,
     message::{Message, PrePrepare, wire},
     sim::{Ledger, Setup},
 };
@@ -127,4 +128,22 @@ fn a_learner_fetches_each_large_operation_once_and_needs_no_state() {
         200
     );
     assert_eq!(executed(&busy, LEARNER), executed(&busy, ReplicaId(0)));
+}
+
+#[test]
+fn former_learners_sign_the_receipt_of_an_operation_from_before_they_voted() {
+    let mut busy = growing(|setup| setup.configuration.clients = Setup::new(1, 2).configuration.clients);
+    let (cluster, user) = (&mut busy.cluster, ClientId(1));
+    cluster.run_for(5 * SECOND);
+    (0..7).for_each(|id| cluster.cut(replica(id), Principal::Client(user)));
+    cluster
+        .submit(user, operation(10_000), Options { read_only: false, receipt: true })
+        .expect("there is room");
+    cluster.order_size(ClientId(0), 2).expect("there is room");
+    cluster.run_for(5 * SECOND);
+    cluster.take_outcomes();
+    cluster.mend();
+    cluster.run_for(30 * SECOND);
+    let receipt = cluster.take_outcomes().remove(0).1.receipt;
+    assert!(receipt.is_some_and(|receipt| receipt.signatures.len() >= 5));
 }

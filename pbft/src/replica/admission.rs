@@ -402,12 +402,12 @@ impl Admission {
         answers.retain(|answer| repeated.begin(now, (incarnation, answer.timestamp), answer.weight()));
     }
 
-    pub(super) fn keep_seal(&mut self, seal: &Seal) {
+    pub(super) fn keep_seal(&mut self, seal: &Seal, signed: bool) {
         let seals = &mut self.clients[seal.client.index()].seals;
         if seals.len() == SEALS_MAX {
             seals.pop_front();
         }
-        seals.push_back(StoredSeal { seal: seal.clone(), signed: true });
+        seals.push_back(StoredSeal { seal: seal.clone(), signed });
     }
 
     /// The stored seals with a path for one of these operations, which are in the order of their timestamps.

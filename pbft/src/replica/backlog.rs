@@ -271,8 +271,10 @@ impl<S: Service> Replica<S> {
         let sequence = self.executed();
         self.note_failed_step(sequence, batch.version);
         self.close_log();
-        if !self.checkpoints.is_replaying() && self.may_answer() {
-            self.reply(batch, &fresh);
+        if !self.checkpoints.is_replaying() && !self.checkpoints.has_diverged() {
+            if self.may_answer() {
+                self.reply(batch, &fresh);
+            }
             if batch.seal {
                 self.seal(sequence, batch, &fresh);
             }

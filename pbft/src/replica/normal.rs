@@ -6,7 +6,7 @@ use super::durable::AfterDurable;
 use super::execution::NewlyExecuted;
 use super::log::{Proposal, Vote};
 use super::{Action, Ignored, Misbehaviour, Replica};
-use crate::crypto::{Digest, Principal};
+use crate::crypto::{Digest, Principal, Signature};
 use crate::group::{ClientId, Incarnation, ReplicaId, Sequence, Timestamp, View};
 use crate::journal::Record;
 use crate::message::{
@@ -409,7 +409,8 @@ impl<S: Service> Replica<S> {
         self.send_to_client(client, Message::Reply(reply));
     }
 
-    /// Signs the history's root after a sealed batch for the clients that asked for it.
+    /// Signs the history's root after a sealed batch for the clients that asked for it. A replica that may not answer yet,
+    /// such as a learner, keeps the seals unsigned, because a client may need them after a change of members.
     pub(super) fn seal(&mut self, sequence: Sequence, batch: &Batch, fresh: &[NewlyExecuted]) {
         let asked: Vec<_> =
             fresh.iter().filter(|operation| batch.requests[operation.request].body.receipt).collect();
@@ -418,7 +419,8 @@ impl<S: Service> Replica<S> {
         }
         let history = self.execution.history();
         let (size, root) = (history.size(), history.root());
-        let signature = self.sign_root(sequence, size, &root);
+        let signs = self.may_answer();
+        let signature = if signs { self.sign_root(sequence, size, &root) } else { Signature(Bytes::new()) };
         for group in asked.chunk_by(|a, b| (a.client, a.incarnation) == (b.client, b.incarnation)) {
             let (client, incarnation) = (group[0].client, group[0].incarnation);
             let paths = group
@@ -432,8 +434,10 @@ impl<S: Service> Replica<S> {
                 .collect();
             let signature = signature.clone();
             let seal = Seal { client, incarnation, sequence, size, root, signature, paths };
-            self.admission.keep_seal(&seal);
-            self.send_to_client(client, Message::Seal(seal));
+            self.admission.keep_seal(&seal, signs);
+            if signs {
+                self.send_to_client(client, Message::Seal(seal));
+            }
         }
     }
 }

@@ -76,7 +76,12 @@ async fn a_group_grows_shrinks_and_is_renewed_without_a_failed_request() {
         let mut receipts = Vec::new();
         while !proven.is_closed() {
             let reply = user.call(Call::new(vec![1]).receipt()).await.unwrap();
-            let receipt = reply.receipt.unwrap();
+            let boundaries =
+                || user.status().borrow().successions.iter().map(|one| one.start).collect::<Vec<_>>();
+            let receipt = reply
+                .receipt
+                .clone()
+                .unwrap_or_else(|| panic!("{reply:?} with the boundaries {:?}", boundaries()));
             assert_eq!(reply.result[..], (receipts.len() as u64 + 1).to_be_bytes());
             proven.send_replace(receipt.configuration);
             receipts.push(receipt);
