@@ -26,6 +26,9 @@ const SEGMENT_BYTES: u64 = 1 << 23;
 /// without writing zeros would not help, because its first use also changes the inode.
 const ZEROS_BYTES: u64 = 1 << 18;
 const EXTENSION: &str = "journal";
+/// An empty file with this extension has the name of the newest segment, whose loss would otherwise leave a valid journal.
+/// It is created after its segment, so it may name an earlier one. A journal may lack it until its second segment begins.
+const NEWEST: &str = "newest";
 /// Capacity of the buffer that is kept between commits.
 const PENDING_BYTES_KEPT: usize = 1 << 20;
 /// How long to wait for the replica that uses the journal. It may be ending, because its handle was dropped.
@@ -89,10 +92,12 @@ pub fn create_journal(
 /// Why a journal can't be used.
 #[derive(Debug, Error)]
 pub enum JournalFailed {
-    /// The journal is missing.
-    #[error("no journal in {path}; if it was lost, replace this replica instead of restarting it")]
+    /// The journal or its newest segment is missing.
+    #[error(
+        "no journal in {path}; put it back, or if it was lost, replace this replica instead of restarting it"
+    )]
     Missing {
-        /// The directory.
+        /// The directory or the segment.
         path: PathBuf,
     },
     /// The journal exists already.
@@ -212,6 +217,11 @@ impl Journal {
         }
         let folder = Folder::lock(path)?;
         let mut paths = segments(path)?;
+        if let Some(newest) = files(path, NEWEST)?.pop().map(|marker| marker.with_extension(EXTENSION))
+            && paths.last().is_some_and(|last| *last < newest)
+        {
+            return Err(JournalFailed::Missing { path: newest });
+        }
         if paths.is_empty() {
             if !setup.create {
                 return Err(missing());
@@ -382,6 +392,7 @@ impl Journal {
         file.set_len(*bytes).and_then(|()| file.sync_all()).map_err(io_at(path))?;
         let (format, first) = (self.format, self.durable.next());
         let path = self.folder.begin_segment(format, &self.owner, first)?;
+        self.folder.mark_newest(&path)?;
         let bytes = fs::metadata(&path).map_err(io_at(&path))?.len();
         let file = open_at(&path, bytes)?;
         let fresh = Current { format, first, path, file, bytes, length: bytes };
@@ -432,6 +443,15 @@ impl Folder {
             thread::sleep(LOCK_TIMEOUT / 200);
         }
         Ok(Self { path: path.to_owned(), file, changed: None })
+    }
+
+    fn mark_newest(&self, segment: &Path) -> Result<(), JournalFailed> {
+        let marker = segment.with_extension(NEWEST);
+        let marked = match files(&self.path, NEWEST)?.pop() {
+            Some(former) => fs::rename(former, &marker),
+            None => fs::write(&marker, []),
+        };
+        marked.and_then(|()| self.file.sync_all()).map_err(io_at(&marker))
     }
 
     /// Creates a segment with its header atomically.

@@ -34,7 +34,9 @@ pub enum RecoveryFailed {
     },
     /// The pages of a copy of the state do not match its digest. With batch 0: a crash interrupted the first
     /// start of a new group, and the replica needs its initial state again ([`Start::initial`](super::Start::initial)).
-    #[error("the copy of the state after batch {sequence} is damaged or incomplete")]
+    #[error(
+        "the copy of the state after batch {sequence} is damaged or incomplete; if a .pages file is missing, put it back"
+    )]
     Snapshot {
         /// The last batch in the state.
         sequence: Sequence,
@@ -64,7 +66,9 @@ pub enum RecoveryFailed {
         position: JournalPosition,
     },
     /// Records are missing or not in order.
-    #[error("journal record {position} does not follow {previous}")]
+    #[error(
+        "journal record {position} does not follow {previous}; if a .journal file is missing, put it back"
+    )]
     Gap {
         /// The record.
         position: JournalPosition,

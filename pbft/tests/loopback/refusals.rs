@@ -37,6 +37,17 @@ async fn a_start_that_is_refused_for_a_missing_segment_changes_nothing() {
     group.restart(3, Pages).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_start_without_the_newest_segment_is_refused_and_names_it() {
+    let mut group = stopped(36).await;
+    let newest = group.files(3, "journal").pop().unwrap();
+    fs::rename(&newest, newest.with_extension("away")).unwrap();
+    let refusal = group.restart(3, Pages).await.unwrap_err().to_string();
+    assert!(refusal.contains(newest.to_str().unwrap()), "{refusal}");
+    fs::rename(newest.with_extension("away"), newest).unwrap();
+    group.restart(3, Pages).await.unwrap();
+}
+
 struct Later;
 
 impl Service for Later {

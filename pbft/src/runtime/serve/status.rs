@@ -66,7 +66,7 @@ pub struct ReplicaDetails {
     /// it is upgraded ([`Service::versions`]).
     pub missing_version: Option<u32>,
     /// The oldest version of the service that a restart of this replica needs
-    /// ([`Replica::oldest_version`](crate::Replica::oldest_version)).
+    /// ([`Replica::oldest_version`](crate::Replica::oldest_version)). It is 0 until the replica has a state.
     pub oldest_version: u32,
     /// By how many milliseconds the clock of each replica is ahead of the time that the group's clocks agree on
     /// ([`Replica::clock_offsets_ms`](crate::Replica::clock_offsets_ms)). Changes below 100 ms are not shown.
