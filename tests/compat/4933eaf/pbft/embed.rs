@@ -8,6 +8,7 @@
 //!
 //! To make it yours, replace the inboxes (a transport may lose, repeat and reorder what it likes) and
 //! the service. The rest is the loop that a replica and a client need around them.
+#![allow(deprecated, reason = "it proves that the released functions keep working")]
 
 use std::collections::HashMap;
 use std::error::Error;

@@ -4,6 +4,7 @@
 //! ```text
 //! cargo run -p quorate-pbft --example runtime
 //! ```
+#![allow(deprecated, reason = "it proves that the released functions keep working")]
 
 use std::error::Error;
 use std::net::Ipv4Addr;

@@ -1,4 +1,5 @@
 //! A service with every method of the trait: over TCP, and in a simulated group that changes.
+#![allow(deprecated, reason = "it proves that the released functions keep working")]
 
 mod driver;
 
