@@ -131,11 +131,13 @@ fn a_backup_sends_its_votes_before_the_batch() {
 
 #[test]
 fn a_client_that_leaves_out_the_primary_does_not_depose_it() {
-    let mut group = Group::new(SLOW);
-    group.cluster.cut(CLIENT, replica(0));
-    group.submit(0, BYTES);
-    group.finish(true);
-    assert_eq!(group.view(), View(0));
+    for has_load in [true, false] {
+        let mut group = Group::new(SLOW);
+        group.cluster.cut(CLIENT, replica(0));
+        group.submit(0, BYTES);
+        group.finish(has_load);
+        assert_eq!(group.view(), View(0));
+    }
 }
 
 #[test]

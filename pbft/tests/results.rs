@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_pbft::{
     ClientId, Options,
+    message::Message,
     sim::{Cluster, Ledger, Setup},
 };
 
@@ -49,4 +50,24 @@ fn a_result_that_the_replicas_have_discarded_is_given_up() {
     let results: Vec<_> =
         cluster.take_outcomes().iter().map(|(_, outcome)| outcome.result().is_some()).collect();
     assert_eq!(results, [true, false]);
+}
+
+/// The client may need its answer later, and replicas keep no remarks.
+#[test]
+fn a_spared_replica_sends_its_remark() {
+    let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
+    for name in 0..3 {
+        cluster.take_sent();
+        cluster
+            .submit(ClientId(0), [&operation(name)[..], b"say"].concat().into(), Options::default())
+            .expect("there is room");
+        cluster.settle();
+    }
+    let sent = cluster.take_sent();
+    let replies = |answers| {
+        sent.iter()
+            .filter(|sent| matches!(&sent.message, Message::Reply(reply) if reply.answers.len() == answers))
+            .count()
+    };
+    assert_eq!((replies(1), replies(0)), (3, 4));
 }
