@@ -263,6 +263,8 @@ struct Bundle {
     /// primary could keep a client from ever asking all replicas.
     busy: Voters,
     put_off: bool,
+    /// Replicas that have said that they are executing it, since that last delayed an attempt.
+    executing: Voters,
     /// Computed once, because retransmissions have the same bytes.
     signature: Option<Signature>,
     /// Its first and its last copy on the link. A response proves only that the first one has arrived.
@@ -422,7 +424,10 @@ impl Client {
             (Principal::Replica(from), Message::Reply(reply)) if self.is_ours(reply.client) => {
                 if reply.answers.is_empty() && reply.incarnation == self.incarnation {
                     self.on_remark(from, &message.bytes);
-                    self.on_reading(from, &message.bytes);
+                    for (timestamp, position) in wire::added::reading_in_reply(&message.bytes) {
+                        self.on_reading(from, timestamp, position);
+                        self.on_executing(from, timestamp);
+                    }
                 }
                 self.on_reply(from, reply);
             }
@@ -564,7 +569,8 @@ impl Client {
         let request = self.request(first, operations, replier);
         let bytes = wire::encode_request(&request);
         let wait = self.backoff(1);
-        let due = self.now + self.jittered(wait);
+        let due =
+            self.now + self.jittered(wait) + transit_time(bytes.len() + request.beside_bytes()).min(wait);
         let open = request.operations.len();
         self.due.insert((due, first));
         let (attempts, busy, put_off, signature) = (1, Voters::default(), false, None);
@@ -580,6 +586,7 @@ impl Client {
             silent,
             busy,
             put_off,
+            executing: Voters::default(),
             signature,
             copies: None,
             due,

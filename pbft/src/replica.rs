@@ -512,6 +512,7 @@ impl<S: Service> Replica<S> {
         }
         self.on_status_tick();
         self.on_read_tick();
+        self.on_backlog_tick();
         if !self.is_halted() {
             self.on_transfer_tick();
             if !self.is_learner() {
@@ -531,7 +532,7 @@ impl<S: Service> Replica<S> {
         let others =
             self.transfer.due(self.now).into_iter().chain(self.view_due().filter(|_| !self.is_learner()));
         let others = others.filter(|_| !self.is_halted());
-        others.chain(self.reads.due()).fold(self.status_due(), Instant::min)
+        others.chain(self.reads.due()).chain(self.backlog.notice_due).fold(self.status_due(), Instant::min)
     }
 
     /// The next action, if there is one.

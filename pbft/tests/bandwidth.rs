@@ -263,3 +263,37 @@ fn large_reads_of_one_bundle_are_not_ordered() {
     group.finish(false);
     assert!(group.cluster.take_outcomes().iter().all(|(_, outcome)| outcome.sequence.0 == 0));
 }
+
+#[test]
+fn an_operation_is_not_sent_again_while_the_replicas_execute_it() {
+    for bytes in [40_000, BYTES / 8] {
+        let mut group = Group::new(SLOW);
+        group.cluster.set_work(8 * SECOND, 8 * SECOND);
+        (0..2).for_each(|_| group.submit(0, bytes));
+        assert!(group.finish(false) > 16 * SECOND);
+        let sent = group.cluster.take_traffic();
+        assert!(sent < 41 * u64::from(bytes) / 10, "{sent} bytes for two operations of {bytes}");
+    }
+}
+
+#[test]
+fn a_replica_that_still_executes_an_operation_does_not_delay_its_lost_answers() {
+    let mut group = Group::new(FAST);
+    group.cluster.set_work(SECOND, SECOND);
+    (0..4).for_each(|id| group.cluster.set_slowness(ReplicaId(id), if id == 3 { 50 } else { 1 }));
+    (0..3).for_each(|id| group.cluster.cut(replica(id), CLIENT));
+    group.submit(0, 40_000);
+    group.cluster.run_for(2 * SECOND);
+    group.cluster.mend();
+    assert!(group.finish(false) < 3 * SECOND);
+}
+
+#[test]
+fn a_large_operation_is_repeated_at_most_once_while_its_result_is_in_transit() {
+    let (mut group, bytes) = (Group::new(SLOW), 100_000);
+    group.cluster.submit_all(ClientId(0), &[(Ledger::sized(1, bytes, BYTES, false), Options::default())]);
+    group.finish(false);
+    let sent = group.cluster.take_sent();
+    let copies = sent.iter().filter(|sent| sent.from == CLIENT && sent.to == replica(0));
+    assert_eq!(copies.filter(|sent| matches!(sent.message, Message::Request(_))).count(), 2);
+}

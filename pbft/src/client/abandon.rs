@@ -35,14 +35,55 @@ mod tests {
     use crate::group::{ClientId, Configuration, Incarnation, Timestamp};
     use crate::message::Message;
 
-    #[test]
-    fn window_opens_when_the_oldest_operation_is_given_up() {
+    /// A client with a window of two operations.
+    fn client() -> Client {
         let mut configuration = Configuration::fixture(1, 1);
         configuration.limits.client_window = 2;
+        configuration.limits.operation_bytes_max = 1 << 20;
         let (me, keys) = (Principal::Client(ClientId(0)), configuration.public_keys());
         let keychain = Keychain::fast(configuration.scope(), keys, me);
         let settings = ClientSettings::default();
-        let mut client = Client::new(configuration, ClientId(0), Incarnation(1), keychain, settings);
+        Client::new(configuration, ClientId(0), Incarnation(1), keychain, settings)
+    }
+
+    /// The number of messages that a client sends at this time, in milliseconds.
+    #[cfg(feature = "runtime")]
+    fn sent_at(client: &mut Client, millis: u64) -> usize {
+        let now = Instant(0) + std::time::Duration::from_millis(millis);
+        client.handle_timeout(now);
+        std::iter::from_fn(|| client.poll_action(now)).count()
+    }
+
+    #[test]
+    #[cfg(feature = "runtime")]
+    fn a_late_read_is_blocked_until_the_oldest_operation_is_given_up() {
+        let mut client = client();
+        let [write, _] = [false, true].map(|read_only| {
+            client
+                .submit(Instant(0), Bytes::new(), Options { read_only, receipt: false })
+                .expect("there is room")
+        });
+        assert_eq!((sent_at(&mut client, 0), client.is_blocked()), (2, false));
+        assert_eq!((sent_at(&mut client, 100), client.is_blocked()), (0, true));
+        assert!(client.abandon(client.now, write));
+        assert_eq!((sent_at(&mut client, 100), client.is_blocked()), (1, false));
+    }
+
+    #[test]
+    #[cfg(feature = "runtime")]
+    fn a_copy_in_transit_is_given_up_with_the_connection_to_the_primary() {
+        let mut client = client();
+        client.submit(Instant(0), vec![0; 1 << 20].into(), Options::default()).expect("there is room");
+        assert_eq!(sent_at(&mut client, 0), 1);
+        client.on_connected(crate::ReplicaId(1));
+        assert_eq!(sent_at(&mut client, 200), 0);
+        client.on_connected(client.primary());
+        assert_eq!(sent_at(&mut client, 400), 1);
+    }
+
+    #[test]
+    fn window_opens_when_the_oldest_operation_is_given_up() {
+        let mut client = client();
         let now = Instant(1);
         let submit =
             |client: &mut Client| client.submit(now, Bytes::from_static(b"12345678"), Options::default());

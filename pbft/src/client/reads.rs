@@ -106,18 +106,16 @@ impl Client {
         self.reads_due.insert((due, timestamp));
     }
 
-    /// Notes the reads that a replica is working on.
-    pub(super) fn on_reading(&mut self, from: ReplicaId, bytes: &bytes::Bytes) {
+    /// Notes that a replica is working on a read, in the state after this batch.
+    pub(super) fn on_reading(&mut self, from: ReplicaId, timestamp: Timestamp, position: Sequence) {
         let (now, weak_quorum) = (self.now, self.group.weak_quorum() as usize);
-        for (timestamp, position) in added::reading_in_reply(bytes) {
-            let Some(operation) = self.operation_mut(timestamp) else { continue };
-            let is_news = |read: &&mut Read| read.counts(position.0) && !operation.tally.has(from);
-            let Some(read) = operation.read.as_mut().filter(is_news) else { continue };
-            read.readers.retain(|(reader, ..)| *reader != from);
-            read.readers.push((from, position, now));
-            read.is_slow |= read.readers.len() >= weak_quorum;
-            self.review(timestamp, false);
-        }
+        let Some(operation) = self.operation_mut(timestamp) else { return };
+        let is_news = |read: &&mut Read| read.counts(position.0) && !operation.tally.has(from);
+        let Some(read) = operation.read.as_mut().filter(is_news) else { return };
+        read.readers.retain(|(reader, ..)| *reader != from);
+        read.readers.push((from, position, now));
+        read.is_slow |= read.readers.len() >= weak_quorum;
+        self.review(timestamp, false);
     }
 
     /// Decides how to go on with a read that has no outcome yet. `is_late`: its timer has expired.

@@ -2,9 +2,15 @@
 
 use std::time::Duration;
 
-use super::Client;
+use super::{Bundle, Client};
+use crate::bandwidth::is_large;
 use crate::group::{ReplicaId, Timestamp, Voters};
 use crate::message::Busy;
+use crate::message::wire::added::READING_PERIOD;
+use crate::time::Instant;
+
+/// For how long the replicas count as executing a request after they have said so.
+const EXECUTING: Duration = READING_PERIOD.saturating_mul(5);
 
 impl Client {
     /// A random duration between 75% and 125% of the given one.
@@ -14,8 +20,7 @@ impl Client {
     }
 
     pub(super) fn on_late(&mut self, first: Timestamp) {
-        let copies = self.bundles.get(&first).and_then(|bundle| bundle.copies);
-        if copies.is_some_and(|[_, last]| self.uploads.is_in_transit(self.now, last)) {
+        if self.bundles.get(&first).is_some_and(|bundle| self.is_under_way(bundle)) {
             return self.reschedule(first, 1);
         }
         self.blame(first);
@@ -36,6 +41,29 @@ impl Client {
         }
     }
 
+    /// Whether a bundle may be in transit, or a result that it has asked for and that is not worth another large copy.
+    fn is_under_way(&self, bundle: &Bundle) -> bool {
+        let Some([_, last]) = bundle.copies else { return false };
+        let is_coming = |timestamp| {
+            let since =
+                self.operation(timestamp).and_then(|one| one.tally.awaited_since(self.group.quorum()));
+            since.is_some_and(|since| self.may_download(timestamp, since))
+        };
+        self.uploads.is_in_transit(self.now, last)
+            || is_large(bundle.bytes.len() + bundle.request.beside_bytes())
+                && bundle.request.timestamps().any(is_coming)
+    }
+
+    /// A replica has yet to execute a committed bundle. Another copy is of no use while the others are too few to answer.
+    pub(super) fn on_executing(&mut self, from: ReplicaId, first: Timestamp) {
+        let Some(bundle) = self.bundles.get_mut(&first) else { return };
+        bundle.executing.insert(from);
+        if self.group.n() - bundle.executing.count() < self.group.quorum() {
+            bundle.executing = Voters::default();
+            self.set_due(first, self.now + EXECUTING);
+        }
+    }
+
     /// Time limit for the attempt with this number: twice the one before.
     pub(super) fn backoff(&self, attempt: u32) -> Duration {
         let first = self.settings.retry_after.max(self.ordered_latency.patience().unwrap_or_default());
@@ -45,6 +73,10 @@ impl Client {
 
     pub(super) fn reschedule(&mut self, first: Timestamp, attempt: u32) {
         let due = self.now + self.jittered(self.backoff(attempt));
+        self.set_due(first, due);
+    }
+
+    fn set_due(&mut self, first: Timestamp, due: Instant) {
         let Some(bundle) = self.bundles.get_mut(&first) else { return };
         self.due.remove(&(bundle.due, first));
         bundle.due = due;

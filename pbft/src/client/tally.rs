@@ -40,6 +40,8 @@ pub(super) struct Entry {
     /// The voters that have answered the request again since then, and after how many attempts these were 2f+1.
     repeaters: Voters,
     pub(super) asked_again: u32,
+    /// Whether the request was sent again after 2f+1 had answered, which asks each replica for the full result.
+    is_asked: bool,
 }
 
 impl Tally {
@@ -82,6 +84,7 @@ impl Tally {
                     times: [now; 2],
                     repeaters: Voters::default(),
                     asked_again: 0,
+                    is_asked: false,
                 });
             }
         }
@@ -89,9 +92,19 @@ impl Tally {
 
     /// The client sends the operation again. Attempts without answers do not show that anything is gone.
     pub(super) fn ask_again(&mut self, quorum: u32) {
-        for entry in self.entries.iter_mut().filter(|entry| entry.repeaters.count() >= quorum) {
-            (entry.repeaters, entry.asked_again) = (Voters::default(), entry.asked_again + 1);
+        for entry in &mut self.entries {
+            entry.is_asked = entry.voters.count() >= quorum;
+            if entry.repeaters.count() >= quorum {
+                (entry.repeaters, entry.asked_again) = (Voters::default(), entry.asked_again + 1);
+            }
         }
+    }
+
+    /// When 2f+1 digests announced a result that the client has asked for since, without an answer so far.
+    pub(super) fn awaited_since(&self, quorum: u32) -> Option<Instant> {
+        let entry = self.winner(quorum)?;
+        (entry.is_asked && entry.result.is_none() && entry.repeaters.count() < quorum)
+            .then_some(entry.times[1])
     }
 
     /// Whether a replica has answered.

@@ -7,6 +7,7 @@
 //!   [quick](Service::is_quick), or if the driver takes no tasks. Otherwise add it to the backlog. From then on, its
 //!   requests do not wait for the primary, and later views do not concern it.
 //! * *while no batch is out*: hand out the first one of the backlog as a [`Task`], with a snapshot of the state.
+//! * *periodically*: tell clients which of their requests wait here, so that they do not send large ones again.
 //! * *upon its result*: take over its state, record its operations, and answer the clients.
 //! * *when a state is installed or a configuration begins*: discard the backlog, and ignore the result of the task.
 
@@ -19,9 +20,13 @@ use super::log::Learned;
 use super::table::{Known, Table};
 use super::task::{Done, Finished, Served, Stage, Task, Ticket, Work};
 use crate::group::{ClientId, Incarnation, Sequence, Timestamp};
+use crate::message::wire::added::READING_PERIOD;
 use crate::message::{Batch, Request, Unverified};
 use crate::service::Service;
 use crate::time::Instant;
+
+/// Another copy of a request of this size fits into one packet, so a notice would save nothing.
+const SMALL_BYTES: usize = 1400;
 
 /// The batches after the last executed one that are committed, without a gap.
 #[derive(Debug, Default)]
@@ -32,6 +37,8 @@ pub(super) struct Backlog {
     clients: BTreeMap<ClientId, Ahead>,
     /// The task of the first batch, and since when it is out.
     out: Option<(Ticket, Instant)>,
+    /// When to tell clients of their requests.
+    pub(super) notice_due: Option<Instant>,
 }
 
 /// A client with requests in the backlog.
@@ -236,9 +243,36 @@ impl<S: Service> Replica<S> {
         for request in batch.requests.iter().filter(|request| self.admission.has(request)) {
             self.backlog.note_asked(request.body.client);
         }
+        if batch.weight() > SMALL_BYTES {
+            self.backlog.notice_due.get_or_insert(self.now + READING_PERIOD / 2);
+        }
         self.backlog.batches.push_back((batch.clone(), Vec::new()));
         self.on_progress(&batch, &fresh);
         self.backlog.batches.back_mut().expect("pushed above").1 = fresh;
+    }
+
+    /// Tells clients of their larger requests in the backlog.
+    pub(super) fn on_backlog_tick(&mut self) {
+        if self.backlog.notice_due.take_if(|due| *due <= self.now).is_none()
+            || self.is_halted()
+            || self.is_learner()
+        {
+            return;
+        }
+        let mut waiting: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (sequence, (batch, fresh)) in (self.executed().next().0..).zip(&self.backlog.batches) {
+            let requests = fresh
+                .chunk_by(|one, next| one.request == next.request)
+                .map(|same| &batch.requests[same[0].request]);
+            for Unverified { body, .. } in requests.filter(|request| request.batched_bytes() > SMALL_BYTES) {
+                waiting
+                    .entry((body.client, body.incarnation))
+                    .or_default()
+                    .push((body.first, Sequence(sequence)));
+                self.backlog.notice_due = Some(self.now + READING_PERIOD);
+            }
+        }
+        self.tell_working(waiting);
     }
 
     fn batch_task(&mut self) -> Option<Task> {

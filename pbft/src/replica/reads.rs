@@ -270,7 +270,15 @@ impl<S: Service> Replica<S> {
         }
         // Reads that are due soon after one another are told together.
         reads.due = reads.open.values().map(|read| read.due.max(now + SLOW / 2)).min();
-        for ((client, incarnation), reading) in slow {
+        self.tell_working(slow);
+    }
+
+    /// Tells clients which of their requests this replica is working on.
+    pub(super) fn tell_working(
+        &mut self,
+        requests: BTreeMap<(ClientId, Incarnation), Vec<(Timestamp, Sequence)>>,
+    ) {
+        for ((client, incarnation), reading) in requests {
             let reply = Reply { view: self.views.active(), client, incarnation, answers: Vec::new() };
             let (bytes, to) = (added::encode_reading(&reply, reading), Principal::Client(client));
             let message = Message::Reply(reply).proven_as(bytes, &self.keychain, to);

@@ -24,7 +24,7 @@ const REACHED: u8 = 2;
 
 /// The most echoes in a STATUS. With more, other builds would take it for padded.
 pub(crate) const ECHOES_MAX: usize = 6;
-/// How often a replica tells a client that it is still reading.
+/// How often a replica tells a client that it is still reading or executing.
 pub(crate) const READING_PERIOD: Duration = Duration::from_millis(100);
 
 /// When a replica sent a STATUS. Each later STATUS of the replica has a higher stamp, also after a restart.
@@ -91,7 +91,8 @@ pub(crate) fn remark_in_reply(bytes: &Bytes) -> Option<(Timestamp, Bytes)> {
     content(bytes, REMARK)
 }
 
-/// The encoded body of a REPLY with the reads that its sender is working on, and the batches whose states they see.
+/// The encoded body of a REPLY with the reads that its sender is working on, and the batches whose states they see. A
+/// committed request that waits for its execution is listed with its first timestamp and its batch.
 pub(crate) fn encode_reading(reply: &Reply, reads: Vec<(Timestamp, Sequence)>) -> Bytes {
     let mut out = reply.encode().to_vec();
     put_content(READING, &(reads,), &mut out);
