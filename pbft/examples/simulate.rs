@@ -201,7 +201,11 @@ fn seeds(asked: &Arguments, scheme: Scheme) -> Result<bool, Box<dyn Error>> {
         |seed| run::under(scheme, seed, asked.operations),
         |outcome| match outcome {
             Ok(report) => sum += report,
-            Err(failed) => violations.push(failed),
+            Err(failed) => {
+                progress("");
+                eprintln!("{failed}\n");
+                violations.push(failed);
+            }
         },
     );
     violations.sort_by_key(|failed| failed.seed);
@@ -221,9 +225,6 @@ fn seeds(asked: &Arguments, scheme: Scheme) -> Result<bool, Box<dyn Error>> {
     // Only the first few failures are shortened and printed completely, because shortening needs many runs.
     for failed in violations.iter().take(3) {
         eprintln!("\n{}", failed.in_full());
-    }
-    for failed in violations.iter().skip(3) {
-        eprintln!("\n{failed}");
     }
     Ok(violations.is_empty())
 }
