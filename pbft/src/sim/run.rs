@@ -242,8 +242,11 @@ struct Run {
 /// The first name of additional operations of a run, which is above those in the schedule.
 const OWN_NAMES: u64 = 1 << 32;
 
-/// How much longer a run waits for its end for each order that is left. With distant members, one takes about half of that.
-const TICKS_PER_ORDER: u64 = 60;
+/// While more operations or orders than this are not even submitted, each wait of the schedule is up to so many ticks
+/// longer. Otherwise a slow group would see most of a long run only after its faults have ended.
+const BACKLOG_MAX: usize = 400;
+const ORDERS_MAX: u64 = 8;
+const CATCHING_UP_TICKS: u32 = 8;
 
 impl Run {
     fn new(course: &Course) -> Self {
@@ -301,8 +304,7 @@ impl Run {
             }
         }
         self.heal();
-        // Orders take effect one after another, and a long run may leave dozens of them.
-        for tenth in 1..=600 + TICKS_PER_ORDER * self.operator.waiting() {
+        for tenth in 1..=600 {
             self.upgrade();
             self.submit_all();
             self.cluster.run_for(self.tick());
@@ -337,7 +339,7 @@ impl Run {
     fn check_calm(&mut self) -> Result<(), Reason> {
         for _ in 0..600 {
             if self.open() > 0 {
-                self.perform(&Step::Wait(self.tick()))?;
+                self.wait(self.tick())?;
             }
         }
         let mut replicas = self.cluster.replica_ids().filter_map(|id| self.cluster.replica(id));
@@ -364,9 +366,12 @@ impl Run {
                 self.want(*client, *name, 0, options);
             }
             Step::Wait(duration) => {
-                self.cluster.run_for(*duration);
-                self.collect()?;
-                self.submit_all();
+                self.wait(*duration)?;
+                for _ in 0..CATCHING_UP_TICKS {
+                    if self.is_behind() {
+                        self.wait(self.tick())?;
+                    }
+                }
             }
             Step::Crash(id) => {
                 faults.add("crashes", u64::from(self.cluster.replica(*id).is_some()));
@@ -419,6 +424,18 @@ impl Run {
             Step::Away(id) => _ = self.away.insert(*id),
         }
         Ok(())
+    }
+
+    fn wait(&mut self, duration: Duration) -> Result<(), Reason> {
+        self.cluster.run_for(duration);
+        self.collect()?;
+        self.submit_all();
+        Ok(())
+    }
+
+    fn is_behind(&self) -> bool {
+        let backlog: usize = self.hosts.iter().map(|host| host.backlog.len()).sum();
+        backlog > BACKLOG_MAX || self.operator.waiting() > ORDERS_MAX
     }
 
     /// A replica, and the newcomer that shares its machine if the group has grown.
