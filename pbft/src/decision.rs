@@ -162,3 +162,20 @@ pub(crate) fn is_well_formed(message: &ViewChange, start: Sequence, window: u64)
     });
     p.iter().chain(q).all(fits) && single && in_order(q) && few
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adopted_batches_are_found_at_their_sequence_numbers() {
+        let digest = Digest([1; 32]);
+        let decision = Decision {
+            start: Sequence(8),
+            stable: None,
+            chosen: vec![(Sequence(9), digest)],
+            marked: Vec::new(),
+        };
+        assert_eq!([8, 9, 10].map(|at| decision.chosen_at(Sequence(at))), [None, Some(&digest), None]);
+    }
+}

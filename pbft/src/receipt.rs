@@ -463,6 +463,21 @@ mod tests {
     }
 
     #[test]
+    fn receipt_is_read_with_every_ending_and_up_to_its_limits() {
+        let is_read = |ending, digests, signature_bytes| {
+            let mut sent = receipt(&[0]);
+            (sent.leaf.ending, sent.path) = (ending, vec![Digest::ZERO; digests]);
+            sent.signatures[0].1 = Signature(vec![1; signature_bytes].into());
+            Receipt::from_bytes(&sent.to_bytes()) == Ok(sent)
+        };
+        for ending in [Ending::Done, Ending::Panicked, Ending::NotReadOnly, Ending::TooLarge] {
+            assert!(is_read(ending, PATH_DIGESTS_MAX, SIGNATURE_BYTES_MAX), "{ending:?}");
+        }
+        assert!(!is_read(Ending::Done, PATH_DIGESTS_MAX + 1, 1));
+        assert!(!is_read(Ending::Done, 1, SIGNATURE_BYTES_MAX + 1));
+    }
+
+    #[test]
     fn receipt_counts_every_signer_once_and_needs_a_quorum() {
         let verify = |signers: &[u32]| receipt(signers).verify(&SIGNERS.configuration);
         assert_eq!(verify(&[0, 1]), Err(InvalidReceipt::Quorum { count: 2, quorum: 3 }));

@@ -209,6 +209,19 @@ fn a_proof_with_any_flipped_bit_is_invalid() {
     }
 }
 
+#[test]
+fn a_proof_has_one_encoding_and_room_for_the_longest_signature() {
+    let encoded = |length| {
+        let said = SignedState { state: Digest([2; 32]), signature: Signature(vec![1; length].into()) };
+        proof(2, Lie::WrongState { said, certificate: certificate(128, 1, &[0, 1, 3]) }).to_bytes().to_vec()
+    };
+    let mut numbered = encoded(512);
+    numbered[37] = 1; // this kind of lie has no number
+    let are_read =
+        [encoded(512), encoded(513), numbered].map(|bytes| MisbehaviourProof::from_bytes(&bytes).is_ok());
+    assert_eq!(are_read, [true, false, false]);
+}
+
 proptest! {
     #[test]
     fn parsing_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..600), kind in 0..9u8) {

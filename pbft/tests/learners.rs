@@ -77,11 +77,11 @@ fn a_learner_receives_each_batch_only_from_the_primary() {
     busy.cluster.run_for(5 * SECOND);
     assert!(is_ready(&busy));
     let before = executed(&busy, LEARNER);
-    // A faulty backup proposes for a view that it would lead.
+    // A faulty backup proposes for this view, and for one that it would lead.
     let configuration = busy.cluster.replica(LEARNER).expect("it is up").configuration().clone();
     for sequence in (before + 1..before + 100).map(Sequence) {
         let proposal = Message::PrePrepare(PrePrepare {
-            view: View(1),
+            view: View(sequence.0 % 2),
             sequence,
             batch: wire::batch(0, false, [].into()),
         });
@@ -146,4 +146,23 @@ fn former_learners_sign_the_receipt_of_an_operation_from_before_they_voted() {
     cluster.run_for(30 * SECOND);
     let receipt = cluster.take_outcomes().remove(0).1.receipt;
     assert!(receipt.is_some_and(|receipt| receipt.signatures.len() >= 5));
+}
+
+#[test]
+fn a_learner_that_misses_a_batch_asks_one_voter_and_later_all() {
+    let mut busy = growing(|_| {});
+    busy.cluster.run_for(5 * SECOND);
+    busy.cluster.cut(replica(0), replica(4));
+    (0..7).for_each(|id| busy.cluster.cut(replica(4), replica(id)));
+    busy.cluster.take_sent();
+    busy.cluster.submit(ClientId(0), operation(10_000), Options::default()).expect("there is room");
+    busy.cluster.run_for(SECOND / 5);
+    let sent = busy.cluster.take_sent().into_iter().filter(|sent| sent.from == replica(4));
+    let asked: Vec<_> =
+        sent.filter(|sent| matches!(sent.message, Message::Want(_))).map(|sent| sent.to).collect();
+    assert_eq!(asked.len(), 1);
+    busy.cluster.mend();
+    busy.cluster.cut(replica(4), asked[0]);
+    busy.cluster.run_for(5 * SECOND);
+    assert_eq!(executed(&busy, LEARNER), executed(&busy, ReplicaId(0)));
 }

@@ -214,10 +214,21 @@ fn a_reader_of_a_backup_takes_a_limited_number_of_unproven_pages() {
     }
     let repeated = read(&bytes, 100, 0);
     assert!(matches!(repeated, BackupFailed::Invalid(InvalidBackup::Malformed { .. })), "{repeated}");
+    let beyond = read(&bytes, 100, (1 << 30) - 2); // the first index that no page has
+    assert!(matches!(beyond, BackupFailed::Invalid(InvalidBackup::Malformed { .. })), "{beyond}");
     let mut forged = bytes.to_vec();
     forged[200] ^= 1; // in the first signature
     let unsigned = read(&forged, 1 << 16, 1);
     assert!(matches!(unsigned, BackupFailed::Invalid(InvalidBackup::Unproven)), "{unsigned}");
+}
+
+#[test]
+fn neighbouring_pages_of_a_backup_share_the_memory_of_their_partition() {
+    let (chain, bytes) = signed_backup();
+    let pages = (2..1000u64).flat_map(|index| [&index.to_be_bytes()[..], &1u32.to_be_bytes(), &[7]].concat());
+    let longer: Vec<_> = bytes.into_iter().chain(pages).collect();
+    let failed = Backup::read_within(&chain, &longer[..], 1 << 20).expect_err("nobody signed them");
+    assert!(matches!(failed, BackupFailed::Invalid(InvalidBackup::Unproven)), "{failed}");
 }
 
 /// Answers with the agreed time.

@@ -8,10 +8,10 @@ use quorate_pbft::crypto::{Digest, PublicKey, Signature};
 use quorate_pbft::membership::{
     Chain, InvalidSuccession, Reconfigure, ReconfigureRefused, Roster, Succession,
 };
-use quorate_pbft::message::{Certificate, Checkpoint, Committed, Ending, Message};
+use quorate_pbft::message::{Certificate, Checkpoint, Committed, Ending, Message, Status};
 use quorate_pbft::sim::{Adversary, Cluster, Ledger, Setup, prove};
 use quorate_pbft::{
-    ClientId, Configuration, Context, Limits, Options, Readiness, ReplicaId, Sequence, Service, State,
+    ClientId, Configuration, Context, Limits, Options, Readiness, ReplicaId, Sequence, Service, State, View,
 };
 
 use crate::fixtures::{CLIENT, keys, made, operation, replica, reply};
@@ -177,6 +177,33 @@ fn learners_prove_neither_a_state_nor_a_batch() {
     cluster.run_for(3 * SECOND);
     let believes = |message: &Message| matches!(message, Message::Fetch(_) | Message::Want(_));
     assert!(!cluster.take_sent().iter().any(|sent| sent.from == replica(0) && believes(&sent.message)));
+}
+
+/// Sends replica 0 a STATUS of each learner.
+fn learners_claim(cluster: &mut Cluster<Ledger>, configuration: &Configuration, view: View) {
+    let at = executed(cluster, 0);
+    for from in (4..7).map(replica) {
+        let status = Status { view, active: View(0), stable: at, executed: at, slots: Bytes::new() };
+        cluster.inject(from, replica(0), made(configuration, from, replica(0), Message::Status(status)));
+    }
+    cluster.run_for(SECOND);
+}
+
+#[test]
+fn learners_cannot_depose_the_primary() {
+    let (mut cluster, configuration) = with_learners();
+    learners_claim(&mut cluster, &configuration, View(1));
+    assert_eq!(cluster.replica(ReplicaId(0)).expect("it is up").view(), View(0));
+}
+
+#[test]
+fn learners_cannot_tell_a_restarted_voter_that_it_has_caught_up() {
+    let (mut cluster, configuration) = with_learners();
+    (0..4).for_each(|id| cluster.crash(ReplicaId(id)));
+    cluster.run_for(SECOND);
+    cluster.restart(ReplicaId(0));
+    learners_claim(&mut cluster, &configuration, View(0));
+    assert_ne!(cluster.replica(ReplicaId(0)).expect("it is up").readiness(cluster.now()), Readiness::Ready);
 }
 
 #[test]

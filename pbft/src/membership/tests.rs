@@ -235,3 +235,140 @@ proptest! {
         }
     }
 }
+
+/// A chain in which the last place changes hands this many times.
+fn chain_from(first: Configuration, steps: usize) -> Chain {
+    let signers: Vec<_> = (0..3).zip(&FIXTURE.members).collect();
+    let mut chain = Chain::trusting(first);
+    for step in 0..steps {
+        let (latest, mut roster) = (chain.latest(), Roster::of(chain.latest()));
+        roster.replicas[3] = key(&FIXTURE.newcomers[step % 2]);
+        let order = match [&FIXTURE.operator, &FIXTURE.members[3]]
+            .into_iter()
+            .find(|one| Some(key(one)) == latest.operator)
+        {
+            Some(operator) => roster.order(latest, operator),
+            None => roster.proposal(latest),
+        };
+        let next = succession(latest, order.unwrap().unwrap(), latest.start.0 + 256, &signers);
+        chain.extend(next).unwrap();
+    }
+    chain
+}
+
+#[test]
+fn an_abridged_chain_keeps_its_first_and_its_last_steps() {
+    let whole = chain_from(FIXTURE.genesis.clone(), 4);
+    assert_eq!(
+        [0, 1, 2, 3, 4].map(|number| whole.abridged(number).is_some()),
+        [false, false, true, true, false]
+    );
+    let bytes = whole.abridged(3).unwrap().to_bytes();
+    let read = Chain::from_abridged_bytes(&bytes).unwrap();
+    assert_eq!((read.genesis(), read.latest()), (whole.genesis(), whole.latest()));
+    assert_eq!((read.get(1), read.get(2)), (whole.get(1), None));
+    assert!(Chain::from_bytes(&bytes).is_err(), "this reader does not trust the operator");
+    assert_eq!([whole.to_bytes()[0], whole.since(1).unwrap().to_bytes()[0], bytes[0]], [1, 2, 3]);
+}
+
+#[test]
+fn only_the_operator_of_the_genesis_bridges_the_gap_of_an_abridged_chain() {
+    let is_accepted = |head: &Chain, rest: Chain| {
+        let length = u32::try_from(head.to_bytes().len()).unwrap().to_be_bytes();
+        Chain::from_abridged_bytes(&[&[3][..], &length, &head.to_bytes(), &rest.to_bytes()].concat()).is_ok()
+    };
+    let genesis = || FIXTURE.genesis.clone();
+    let later = || {
+        let mut later = Configuration { number: 5, start: Sequence(1024), ..genesis() };
+        later.replicas[3] = key(&FIXTURE.newcomers[1]);
+        later
+    };
+    let head = chain_from(genesis(), 1);
+    assert!(is_accepted(&head, chain_from(later(), 1)));
+    assert!(!is_accepted(&head, chain_from(later(), 0)), "the operator has signed nothing");
+    assert!(
+        !is_accepted(&chain_from(genesis(), 0), chain_from(later(), 1)),
+        "no replica has signed anything"
+    );
+    for (what, first) in [
+        ("another group", Configuration { group: GroupId([4; 16]), ..later() }),
+        ("another operator", Configuration { operator: Some(key(&FIXTURE.members[3])), ..later() }),
+        ("a second configuration 1", Configuration { number: 1, ..later() }),
+    ] {
+        assert!(!is_accepted(&head, chain_from(first, 1)), "{what}");
+    }
+    let unsigned = |first| chain_from(Configuration { operator: Some(PublicKey::NOBODY), ..first }, 1);
+    assert!(!is_accepted(&unsigned(genesis()), unsigned(later())), "anybody can write such orders");
+}
+
+#[test]
+fn an_order_adds_clients_without_gaps_and_removes_them_with_the_key_of_the_operator() {
+    use ReconfigureRefused::{Index, KnownKey};
+    let Fixture { genesis, members, operator, newcomers } = &*FIXTURE;
+    let (one, other) = (&newcomers[0], &newcomers[1]);
+    let refusal = |clients: [(u32, &Identity); 2]| {
+        let clients = clients.map(|(index, identity)| (ClientId(index), key(identity)));
+        Reconfigure::sign_clients(genesis, clients.into(), operator).err()
+    };
+    assert_eq!(refusal([(0, one), (1, other)]), None);
+    assert_eq!(refusal([(0, operator), (1, operator)]), None);
+    assert_eq!(refusal([(0, one), (0, other)]), Some(Index));
+    assert_eq!(refusal([(0, one), (2, other)]), Some(Index));
+    assert_eq!(refusal([(0, one), (1, one)]), Some(KnownKey));
+    assert_eq!(refusal([(0, one), (1, &members[0])]), Some(KnownKey));
+}
+
+#[test]
+fn an_order_has_a_limited_number_of_voters_learners_and_clients() {
+    let genesis = Configuration { operator: Some(PublicKey::NOBODY), ..Configuration::fixture(1, 0) };
+    let refusal = |first: u32, replicas: usize, clients: usize| {
+        let replacements =
+            (first..).take(replicas).map(|id| (ReplicaId(id), PublicKey::fixture(100 + id))).collect();
+        let clients = (0..).take(clients).map(|id| (ClientId(id), PublicKey::fixture(200 + id))).collect();
+        Reconfigure { replacements, clients, ..Reconfigure::unsigned(&genesis) }
+            .check(&genesis, &genesis)
+            .err()
+    };
+    assert_eq!(refusal(3, REPLICAS_PER_ORDER_MAX, CLIENTS_PER_ORDER_MAX), None);
+    assert_eq!(refusal(3, REPLICAS_PER_ORDER_MAX + 1, 0), Some(ReconfigureRefused::Count));
+    assert_eq!(refusal(3, 0, CLIENTS_PER_ORDER_MAX + 1), Some(ReconfigureRefused::Count));
+    assert_eq!(refusal(2, 2, 0), Some(ReconfigureRefused::Count));
+}
+
+#[test]
+fn an_order_gives_away_no_place_that_it_removes() {
+    let learning = Configuration { operator: Some(PublicKey::NOBODY), f: 1, ..Configuration::fixture(2, 0) };
+    let refusals = [3, 4].map(|place| {
+        let replacements = vec![
+            (ReplicaId(place), PublicKey::fixture(100)),
+            (ReplicaId(SETS_MEMBERS + 4), PublicKey::NOBODY),
+        ];
+        Reconfigure { replacements, ..Reconfigure::unsigned(&learning) }.check(&learning, &learning).err()
+    });
+    assert_eq!(refusals, [None, Some(ReconfigureRefused::Index)]);
+}
+
+#[test]
+fn an_unsigned_order_for_learners_is_refused_as_by_builds_without_learners() {
+    let Fixture { genesis, newcomers, .. } = &*FIXTURE;
+    let refusals = [1, 2].map(|count| {
+        let replacements = (4..).map(ReplicaId).zip(newcomers.iter().map(key)).take(count).collect();
+        let bytes = Reconfigure { replacements, ..Reconfigure::unsigned(genesis) }.to_bytes();
+        Reconfigure::admit(&bytes, false, genesis, genesis).unwrap_err()
+    });
+    assert_eq!(refusals, [ReconfigureRefused::Index, ReconfigureRefused::Count]);
+}
+
+#[test]
+fn a_roster_leads_only_through_its_own_steps() {
+    let genesis = &FIXTURE.genesis;
+    let [wanted, other] = [0, 1].map(|newcomer| order(genesis, 3, newcomer).apply(genesis, Sequence(256)));
+    assert_eq!([&wanted, &other].map(|next| Roster::of(&wanted).leads_through(genesis, next)), [true, false]);
+}
+
+#[test]
+fn an_order_may_have_the_signature_of_the_longest_key() {
+    let unsigned = Reconfigure::unsigned(&FIXTURE.genesis).to_bytes();
+    let is_read = |length| Reconfigure::from_bytes(&[&unsigned[..], &vec![1; length]].concat()).is_ok();
+    assert_eq!([512, 513].map(is_read), [true, false]);
+}

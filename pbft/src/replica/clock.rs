@@ -242,40 +242,4 @@ impl<S: Service> Replica<S> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::group::Configuration;
-
-    /// What a replica of four concludes from these clocks; the first one is its own.
-    fn span(shown: [Option<u64>; 4]) -> Span {
-        let group = Group::new(&Configuration::fixture(1, 0));
-        let mut clocks = Clocks::new(&group, ReplicaId(0), 0);
-        for (id, unix) in group.replicas().zip(shown) {
-            unix.into_iter().for_each(|unix| clocks.note(id, unix, Instant(0)));
-        }
-        clocks.span(&group, Instant(0))
-    }
-
-    #[test]
-    fn three_clocks_decide_whatever_the_fourth_shows() {
-        for wrong in [None, Some(0), Some(100), Some(u64::MAX)] {
-            let Span { earliest, latest } = span([Some(100), Some(101), Some(102), wrong]);
-            assert!((100..=102).contains(&earliest) && (100..=102).contains(&latest), "{wrong:?}");
-        }
-        assert_eq!(span([Some(7), Some(100), None, None]), Span { earliest: 7, latest: 7 });
-    }
-
-    #[test]
-    fn a_correct_primary_is_accepted_whatever_the_clocks_show_and_a_faulty_replica_tells() {
-        for (a, b, c) in (0..64).map(|clocks| (clocks / 16, clocks / 4 % 4, clocks % 4)) {
-            for (to_primary, to_backup) in (0..25).map(|lies| (lies / 5, lies % 5)) {
-                let primary = span([Some(a), Some(b), Some(c), Some(to_primary)]);
-                let backup = span([Some(b), Some(a), Some(c), Some(to_backup)]);
-                assert!(
-                    primary.earliest <= backup.latest,
-                    "clocks {a} {b} {c}, lies {to_primary} {to_backup}"
-                );
-            }
-        }
-    }
-}
+mod tests;
