@@ -71,3 +71,17 @@ fn a_spared_replica_sends_its_remark() {
     };
     assert_eq!((replies(1), replies(0)), (3, 4));
 }
+
+#[test]
+fn results_of_one_batch_arrive_although_the_replicas_cannot_hold_them_all() {
+    let mut setup = Setup::new(1, 1);
+    setup.configuration.limits.reply_bytes_max = 1024;
+    let mut cluster = Cluster::new(setup, Ledger);
+    let operations =
+        [16, 1000, 1024].map(|size| (Ledger::sized(size.into(), 0, size, false), Options::default()));
+    cluster.submit_all(ClientId(0), &operations);
+    cluster.settle();
+    let sizes: Vec<_> =
+        cluster.take_outcomes().iter().map(|(_, outcome)| Some(outcome.result()?.len())).collect();
+    assert_eq!(sizes, [16, 1000, 1024].map(Some));
+}

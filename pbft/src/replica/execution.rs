@@ -57,6 +57,9 @@ pub(super) struct Image {
     pub(super) root: Digest,
 }
 
+/// The most bytes of results that a batch keeps for its answers, besides those in the client table.
+const FRESH_BYTES_MAX: usize = 32 << 20;
+
 /// An operation that a batch newly executed.
 #[derive(Debug)]
 pub(super) struct NewlyExecuted {
@@ -67,6 +70,8 @@ pub(super) struct NewlyExecuted {
     pub(super) request: usize,
     /// What the service remarked on it.
     pub(super) remark: Bytes,
+    /// Its result for the first answer, because a later operation of the batch may displace it from the client table.
+    pub(super) result: Option<Bytes>,
 }
 
 impl<S: Service> Execution<S> {
@@ -189,7 +194,7 @@ impl<S: Service> Execution<S> {
         };
         self.pending.take_if(|(_, boundary)| *boundary < self.stage.sequence);
         self.history.forget(); // only the paths of this batch's leaves are needed
-        let mut fresh = Vec::with_capacity(batch.requests.len());
+        let (mut fresh, mut fresh_bytes) = (Vec::with_capacity(batch.requests.len()), 0usize);
         for (index, request) in batch.requests.iter().enumerate() {
             let request = &request.body;
             // A request with a floor above its own operations has nothing to execute.
@@ -213,8 +218,17 @@ impl<S: Service> Execution<S> {
                     Some(served) => served.next().expect("a task has all new operations of its batch"),
                     None => self.stage.serve(&self.service, client, operation),
                 };
+                fresh_bytes = fresh_bytes.saturating_add(result.len());
+                let kept = (fresh_bytes <= FRESH_BYTES_MAX).then(|| result.clone());
                 self.record(request, timestamp, operation, ending, result);
-                fresh.push(NewlyExecuted { client, incarnation, timestamp, request: index, remark });
+                fresh.push(NewlyExecuted {
+                    client,
+                    incarnation,
+                    timestamp,
+                    request: index,
+                    remark,
+                    result: kept,
+                });
             }
         }
         assert!(served.is_none_or(|rest| rest.len() == 0), "a task has only new operations");

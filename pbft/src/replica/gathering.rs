@@ -57,7 +57,7 @@ impl<S: Service> Replica<S> {
 
     /// Gives the answer to a client's only operation to the primary. Returns whether the client needs nothing else.
     pub(super) fn hand_in(&mut self, batch: &Batch, executed: &[NewlyExecuted]) -> bool {
-        let [NewlyExecuted { client, incarnation, timestamp, request, ref remark }] = *executed else {
+        let [NewlyExecuted { client, incarnation, timestamp, request, ref remark, .. }] = *executed else {
             return false;
         };
         let request = &batch.requests[request];
