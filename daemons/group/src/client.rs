@@ -228,7 +228,8 @@ impl Client {
     /// # Errors
     /// When no member answers in time, or the call's time does not fit the group's.
     pub async fn send(&self, call: &Call) -> Result<Receipt, Error> {
-        let patience = PATIENCE * (1 + u32::try_from(call.signed.len() >> 20).unwrap_or(0));
+        // The members may need a second for each 512 KiB, and another member would send it over the same links again.
+        let patience = PATIENCE * (1 + u32::try_from(call.signed.len() >> 19).unwrap_or(0));
         let mut receipt = self.race(patience, |member| self.relay(member, call)).await;
         if let Err(Error::TimedOut { call: open, .. }) = &mut receipt {
             *open = (!call.request.is_read).then(|| call.clone().into());
