@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_pbft::{
     ClientId, Options, Readiness, ReplicaId, Sequence, View,
     crypto::Principal,
-    message::{Message, PrePrepare, wire},
+    message::{Body, Message, PrePrepare, wire},
     sim::{Ledger, Setup},
 };
 
@@ -165,4 +165,26 @@ fn a_learner_that_misses_a_batch_asks_one_voter_and_later_all() {
     busy.cluster.cut(replica(4), asked[0]);
     busy.cluster.run_for(5 * SECOND);
     assert_eq!(executed(&busy, LEARNER), executed(&busy, ReplicaId(0)));
+}
+
+#[test]
+fn a_learner_takes_only_the_operations_that_a_proposal_names() {
+    let mut busy = growing(|_| {});
+    busy.cluster.run_for(5 * SECOND);
+    let sequence = Sequence(executed(&busy, LEARNER) + 1);
+    let cluster = &mut busy.cluster;
+    (0..7).for_each(|id| cluster.cut(replica(4), replica(id)));
+    cluster
+        .submit(ClientId(0), Ledger::sized(10_000, 2000, 0, false), Options::default())
+        .expect("there is room");
+    cluster.run_for(SECOND / 5);
+    let empty = Message::Body(Body { sequence, batch: wire::batch(0, false, [].into()) });
+    cluster.inject(
+        replica(1),
+        replica(4),
+        made(cluster.client(ClientId(0)).configuration(), replica(1), replica(4), empty),
+    );
+    cluster.mend();
+    cluster.run_for(5 * SECOND);
+    assert_eq!(Ledger::count(cluster.replica(LEARNER).expect("it is up").state(), ClientId(0), 10_000), 1);
 }

@@ -8,7 +8,7 @@ use quorate_pbft::{
     ClientId, Context, Evidence, Ignored, Misbehaviour, Options, Readiness, ReplicaId, Sequence, Service,
     State,
     crypto::Principal,
-    message::{Fetch, Message, Proof, Space, Unverified, wire},
+    message::{Data, Fetch, Message, Page, PageCursor, Proof, Space, Unverified, wire},
     sim::{Cluster, Sent, Setup, Weather},
 };
 
@@ -319,4 +319,31 @@ fn a_replica_is_ready_once_the_fetched_state_survives_a_crash() {
         cluster.restart(LAGGARD);
         assert!(cluster.replica(LAGGARD).expect("it is up").stable() >= fetched, "seed {seed}");
     }
+}
+
+#[test]
+fn a_late_answer_to_another_fetch_is_no_lie() {
+    let mut cluster = lag(setup(), vec![], vec![fill(1, 0, 2, 1)]);
+    let of_pages = |sent: Sent| match sent.message {
+        Message::Fetch(Fetch { sequence, space: Space::Service, level: 0, .. }) => {
+            Some((sent.from, sent.to, sequence))
+        }
+        _ => None,
+    };
+    let (laggard, source, sequence) = (0..10_000)
+        .find_map(|_| {
+            cluster.step();
+            cluster.take_sent().into_iter().find_map(of_pages)
+        })
+        .expect("it fetches pages 0 and 1");
+    for indexes in [&[0, 2][..], &[0, 1, 2]] {
+        let page = |index: &u64| Page {
+            at: PageCursor { space: Space::Service, index: *index },
+            bytes: vec![1].into(),
+        };
+        let late = Message::Data(Data { sequence, pages: indexes.iter().map(page).collect() });
+        cluster.inject(source, laggard, made(&setup().configuration, source, laggard, late));
+    }
+    catch_up(&mut cluster);
+    assert_eq!(cluster.take_evidence(), []);
 }

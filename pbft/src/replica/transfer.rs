@@ -235,10 +235,11 @@ impl<S: Service> Replica<S> {
     fn on_found(&mut self, from: ReplicaId, sequence: Sequence, level: u32, found: Vec<(Space, u64, Found)>) {
         let (now, rate) = (self.now, self.settings.fetch_bytes_per_second);
         let Transfer { active, sources, .. } = &mut self.transfer;
+        // A late answer to an earlier FETCH may begin with the same part, and go on with others.
         let answers = |asked: &PendingFetch| {
-            let first = &asked.wants[0];
-            let place = found.first().map(|(space, index, _)| (*space, *index));
-            asked.source == from && first.level == level && Some((first.space, first.index)) == place
+            let wanted =
+                asked.wants.iter().take(found.len().max(1)).map(|want| (want.level, want.space, want.index));
+            asked.source == from && wanted.eq(found.iter().map(|(space, index, _)| (level, *space, *index)))
         };
         let aimed = active.as_mut().filter(|active| active.certificate.sequence == sequence);
         let position = aimed.as_ref().and_then(|active| active.asked.iter().position(answers));
@@ -246,11 +247,11 @@ impl<S: Service> Replica<S> {
             return self.put_aside(Ignored::Stale);
         };
         let PendingFetch { at, mut wants, .. } = active.asked.remove(position);
-        let rest = wants.split_off(found.len().min(wants.len()));
-        let (mut right, mut bytes) = (found.len() <= wants.len(), FETCH_COST_MIN);
-        for (want, (space, index, found)) in wants.into_iter().zip(found) {
+        let rest = wants.split_off(found.len());
+        let (mut right, mut bytes) = (true, FETCH_COST_MIN);
+        for (want, (.., found)) in wants.into_iter().zip(found) {
             bytes += found.weight();
-            right &= (space, index) == (want.space, want.index) && active.descent.take_in(&want, found);
+            right &= active.descent.take_in(&want, found);
             if !right {
                 active.descent.give_back([want]);
             }
