@@ -242,11 +242,10 @@ struct Run {
 /// The first name of additional operations of a run, which is above those in the schedule.
 const OWN_NAMES: u64 = 1 << 32;
 
-/// While more operations or orders than this are not even submitted, each wait of the schedule is up to so many ticks
-/// longer. Otherwise a slow group would see most of a long run only after its faults have ended.
+/// While more operations than this are not even submitted, each wait of the schedule is up to so many ticks longer.
+/// Otherwise a slow group would see most of a long run only after its faults have ended.
 const BACKLOG_MAX: usize = 400;
-const ORDERS_MAX: u64 = 8;
-const CATCHING_UP_TICKS: u32 = 8;
+const CATCHING_UP_TICKS: u32 = 4;
 
 impl Run {
     fn new(course: &Course) -> Self {
@@ -434,8 +433,7 @@ impl Run {
     }
 
     fn is_behind(&self) -> bool {
-        let backlog: usize = self.hosts.iter().map(|host| host.backlog.len()).sum();
-        backlog > BACKLOG_MAX || self.operator.waiting() > ORDERS_MAX
+        self.hosts.iter().map(|host| host.backlog.len()).sum::<usize>() > BACKLOG_MAX
     }
 
     /// A replica, and the newcomer that shares its machine if the group has grown.

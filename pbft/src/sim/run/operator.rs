@@ -21,6 +21,9 @@ pub(super) const BEGIN: u64 = 1 << 60;
 /// The operator sends all orders through this client.
 const CHANNEL: ClientId = ClientId(0);
 
+/// Orders take effect one after the other. While this many wait, the operator plans only those that replace a member.
+const WAITING_MAX: u64 = 12;
+
 /// What one order is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wish {
@@ -158,6 +161,7 @@ impl Run {
                 "slow operations"
             }
             Event::Budgets => return Ok(()),
+            Event::Renew(_) | Event::Resize { .. } if self.operator.waiting() >= WAITING_MAX => return Ok(()),
             Event::Rate(rate) => {
                 self.cluster.network.rate = Some(*rate);
                 "slow links"
