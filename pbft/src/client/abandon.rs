@@ -75,7 +75,7 @@ mod tests {
         let mut client = client();
         client.submit(Instant(0), vec![0; 1 << 20].into(), Options::default()).expect("there is room");
         assert_eq!(sent_at(&mut client, 0), 1);
-        client.on_connected(crate::ReplicaId(1));
+        client.on_connected(crate::group::ReplicaId(1));
         assert_eq!(sent_at(&mut client, 200), 0);
         client.on_connected(client.primary());
         assert_eq!(sent_at(&mut client, 400), 1);

@@ -61,13 +61,22 @@ fn later_readings_do_not_prolong_a_step() {
 mod of_a_replica {
     use super::*;
     use crate::crypto::{Keychain, Principal};
-    use crate::{Start, membership::Chain, sim::Ledger};
+    use crate::service::{Context, State};
+    use crate::{membership::Chain, replica::Start};
+
+    struct Idle;
+
+    impl Service for Idle {
+        fn execute(&self, _: &Context, _: &[u8], _: &mut State) -> bytes::Bytes {
+            bytes::Bytes::new()
+        }
+    }
 
     /// Replica 0, which knows that all clocks show second 100.
-    fn replica() -> Replica<Ledger> {
+    fn replica() -> Replica<Idle> {
         let (genesis, me) = (Configuration::fixture(1, 0), ReplicaId(0));
         let keys = Keychain::fast(genesis.scope(), genesis.public_keys(), Principal::Replica(me));
-        let mut replica = Replica::open(Start::new(Chain::new(genesis), me, keys, []), Ledger).unwrap();
+        let mut replica = Replica::open(Start::new(Chain::new(genesis), me, keys, []), Idle).unwrap();
         replica.on_clock(Instant(0), 100 * SECOND);
         (1..4).for_each(|id| replica.hear_clock(ReplicaId(id), 100_000, Freshness::Recent));
         replica
