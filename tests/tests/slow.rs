@@ -1,6 +1,6 @@
 //! Calls that take long.
 
-use quorate_tests::{BYZANTINE, NONE, Platform};
+use quorate_tests::{BYZANTINE, NONE, PATIENCE, Platform, eventually_within};
 use std::fs;
 
 /// `spin` counts down from its operand, and returns 7.
@@ -11,7 +11,7 @@ const SPIN: &str = r#"(module (func (export "spin") (param $left i64) (result i6
     (i64.const 7)))"#;
 
 async fn quick_calls_pass_a_slow_one(replication: &str) {
-    let platform = Platform::up(replication).await;
+    let platform = Platform::up(&format!("[timeouts]\nrequest = \"10m\"\n{replication}")).await;
     let path = platform.data.place("spin.wasm");
     fs::write(&path, wat::parse_str(SPIN).expect("a module")).expect("written");
     platform.data.answer(&["deploy", &path, "--fuel", "4000000000"]).await;
@@ -22,7 +22,11 @@ async fn quick_calls_pass_a_slow_one(replication: &str) {
         assert_eq!(platform.result(&format!("spin({rounds})")).await, "7");
     }
     assert_ne!(platform.get(&slow).await.json()["status"], "done");
-    let answer = platform.get(&format!("{slow}?wait=60")).await.json();
+    let ended = || async {
+        Some(platform.get(&format!("{slow}?wait=30")).await.json())
+            .filter(|answer| answer["status"] != "accepted")
+    };
+    let answer = eventually_within(10 * PATIENCE, "the end of the slow call", ended).await;
     assert_eq!(answer["result"], "7", "{answer}");
     assert!(platform.status().await.iter().all(|process| process.view.is_none_or(|view| view == 0)));
     platform.stop().await;
