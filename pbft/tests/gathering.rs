@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_pbft::crypto::Principal;
 use quorate_pbft::message::{Ending, Message};
-use quorate_pbft::sim::{Adversary, Ledger, Sent, Setup, Weather};
-use quorate_pbft::{Action, ClientId, Input, ReplicaId, Sequence, Timestamp};
+use quorate_pbft::sim::{Adversary, Cluster, Ledger, Sent, Setup, Weather};
+use quorate_pbft::{Action, ClientId, Input, Options, ReplicaId, Sequence, Timestamp};
 
 use crate::fixtures::{Busy, CLIENT, into_action, made, replica, reply, seeds};
 use crate::net::Net;
@@ -22,9 +22,13 @@ fn crowd(clients: u32, seed: u64) -> Busy {
 fn work(group: &mut Busy) -> (usize, usize) {
     group.cluster.take_sent();
     let done = group.work(MOMENT);
-    let sent = group.cluster.take_sent();
+    (done, handed_in(&mut group.cluster))
+}
+
+fn handed_in(cluster: &mut Cluster<Ledger>) -> usize {
+    let sent = cluster.take_sent();
     let answers = sent.iter().filter(|sent| matches!(sent.message, Message::Reply(_)));
-    (done, answers.filter(|sent| matches!(sent.to, Principal::Replica(_))).count())
+    answers.filter(|sent| matches!(sent.to, Principal::Replica(_))).count()
 }
 
 #[test]
@@ -90,4 +94,25 @@ fn many_clients_lose_nothing_to_any_adversary() {
         let waiting: usize = (0..32).map(|id| group.cluster.client(ClientId(id)).in_flight()).sum();
         assert_eq!((waiting, group.cluster.violation()), (0, None), "{adversary}, seed {seed}");
     }
+}
+
+#[test]
+fn a_gathered_answer_has_a_result_that_its_own_batch_displaces() {
+    let mut setup = Setup::new(1, 32);
+    setup.configuration.limits.reply_bytes_max = 1024;
+    let mut group = Busy::new(setup, 1);
+    group.work(MOMENT / 4); // a client shows its first request to all replicas
+    let mut cluster = group.cluster;
+    cluster.run_for(MOMENT / 4);
+    cluster.take_sent();
+    cluster.take_outcomes();
+    for size in [200, 1024] {
+        for client in (0..32).map(ClientId) {
+            let operation = Ledger::sized(100_000 + u64::from(size), 0, size, false);
+            cluster.submit(client, operation, Options::default()).expect("there is room");
+        }
+    }
+    cluster.settle();
+    assert!(handed_in(&mut cluster) > 0);
+    assert_eq!(cluster.take_outcomes().iter().filter_map(|(_, outcome)| outcome.result()).count(), 64);
 }

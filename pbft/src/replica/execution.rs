@@ -11,7 +11,8 @@ use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Times
 use crate::history::History;
 use crate::membership::{Reconfigure, ReconfigureRefused};
 use crate::message::{
-    Batch, Certificate, Ending, Leaf, Request, operation_digest, outcome_digest, state_digest,
+    Answer, Batch, Certificate, Content, Ending, Leaf, Request, operation_digest, outcome_digest,
+    state_digest,
 };
 use crate::service::{Service, Snapshot, State};
 use crate::summary::Summary;
@@ -72,6 +73,17 @@ pub(super) struct NewlyExecuted {
     pub(super) remark: Bytes,
     /// Its result for the first answer, because a later operation of the batch may displace it from the client table.
     pub(super) result: Option<Bytes>,
+}
+
+impl NewlyExecuted {
+    /// Its first answer, unless a later request of the batch has raised the client's floor above it.
+    pub(super) fn answer(&self, table: &Table, full: bool) -> Option<Answer> {
+        let mut answer = table.answer(self.client, self.timestamp, full)?;
+        if let (true, Content::Digest(_), Some(result)) = (full, &answer.content, &self.result) {
+            answer.content = Content::Full(result.clone());
+        }
+        Some(answer)
+    }
 }
 
 impl<S: Service> Execution<S> {

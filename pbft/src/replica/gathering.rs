@@ -57,15 +57,14 @@ impl<S: Service> Replica<S> {
 
     /// Gives the answer to a client's only operation to the primary. Returns whether the client needs nothing else.
     pub(super) fn hand_in(&mut self, batch: &Batch, executed: &[NewlyExecuted]) -> bool {
-        let [NewlyExecuted { client, incarnation, timestamp, request, ref remark, .. }] = *executed else {
-            return false;
-        };
+        let [operation] = executed else { return false };
+        let NewlyExecuted { client, incarnation, request, ref remark, .. } = *operation;
         let request = &batch.requests[request];
         // A remark has to arrive ahead of its answer.
         if !request.body.may_gather(&self.group) || !remark.is_empty() {
             return false;
         }
-        let answer = self.execution.table().answer(client, timestamp, true);
+        let answer = operation.answer(self.execution.table(), true);
         let Some(answer) = answer.filter(|answer| answer.weight() <= ANSWER_BYTES_MAX) else { return false };
         let (sequence, view) = (answer.sequence, self.views.active());
         let reply = Reply { view, client, incarnation, answers: vec![answer] };

@@ -10,7 +10,7 @@ use crate::crypto::{Digest, Principal, Signature};
 use crate::group::{ClientId, Incarnation, ReplicaId, Sequence, Timestamp, View};
 use crate::journal::Record;
 use crate::message::{
-    Answer, Batch, Commit, Content, LeafPath, Message, PrePrepare, Prepare, Reply, Seal, Sequenced, Speaker,
+    Answer, Batch, Commit, LeafPath, Message, PrePrepare, Prepare, Reply, Seal, Sequenced, Speaker,
     Unverified, wire,
 };
 use crate::service::{REMARK_BYTES_MAX, Service};
@@ -367,13 +367,7 @@ impl<S: Service> Replica<S> {
                     continue; // the client has enough answers without this one, or will ask for it
                 }
                 let full = request.body.wants_full(&self.group, self.me);
-                let Some(mut answer) = self.execution.table().answer(client, operation.timestamp, full)
-                else {
-                    continue; // a later request of the same batch raised the floor above it
-                };
-                if let (true, Content::Digest(_), Some(result)) = (full, &answer.content, &operation.result) {
-                    answer.content = Content::Full(result.clone());
-                }
+                let Some(answer) = operation.answer(self.execution.table(), full) else { continue };
                 bytes += answer.weight();
                 answers.push(answer);
                 if bytes >= REPLY_BYTES {
