@@ -305,6 +305,9 @@ impl Journal {
         if std::mem::take(&mut self.has_tail) {
             let Current { file, path, bytes, .. } = &self.current;
             file.set_len(*bytes).and_then(|()| file.sync_all()).map_err(io_at(path))?;
+            if !self.closed.is_empty() {
+                self.folder.mark_newest(path)?; // the marker may be missing, or name an earlier segment
+            }
         }
         if self.current.format != self.format {
             self.rotate()?;
@@ -649,6 +652,25 @@ mod tests {
         for sync in [SyncPolicy::Process, SyncPolicy::Data] {
             rotate_and_truncate(sync);
         }
+    }
+
+    /// Journals of earlier versions have no marker.
+    #[test]
+    fn the_first_commit_marks_the_newest_segment() {
+        let directory = tempfile::tempdir().unwrap();
+        let setup = setup(directory.path(), true);
+        let (mut journal, ..) = Journal::open(&setup, OWNER).unwrap();
+        append(&mut journal, 1);
+        journal.commit().unwrap();
+        journal.rotate().unwrap();
+        let newest = journal.current.path.clone();
+        drop(journal);
+        fs::remove_file(newest.with_extension(NEWEST)).unwrap();
+        Journal::open(&setup, OWNER).unwrap().0.commit().unwrap();
+        fs::remove_file(&newest).unwrap();
+        assert!(
+            matches!(Journal::open(&setup, OWNER), Err(JournalFailed::Missing { path }) if path == newest)
+        );
     }
 
     fn rotate_and_truncate(sync: SyncPolicy) {
