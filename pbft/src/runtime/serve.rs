@@ -428,6 +428,7 @@ impl<S: Service> Shared<S> {
         let replayed = began.elapsed();
         let (executed, view) = (replica.executed(), replica.view());
         tracing::info!(replica = %index, %executed, %view, records = count, took = ?replayed, "starting the replica");
+        status.send_modify(|status| (status.view, status.primary) = (view, replica.primary()));
         let disk = files.map(|(journal, store)| Disk::start(journal, store)).transpose()?;
 
         let configuration = replica.configuration();

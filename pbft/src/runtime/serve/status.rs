@@ -131,7 +131,7 @@ impl<S: Service> Inner<S> {
         }
         let (view, was_changing) = (replica.view(), self.status.borrow().changing);
         if (view > self.status.borrow().view || was_changing) && !replica.is_changing() {
-            tracing::info!(replica = %replica.id(), %view, primary = %replica.primary(), "entered another view");
+            tracing::info!(replica = %replica.id(), %view, primary = %replica.primary(), "completed a view change");
         }
         let connected = (0..).map(ReplicaId).zip(&self.routes.replicas);
         let status = ReplicaStatus {
