@@ -251,6 +251,8 @@ struct Operation {
 struct Bundle {
     request: Request,
     bytes: Bytes,
+    /// Its size on a link in bytes, with the operations that travel beside it.
+    weight: usize,
     /// Number of unanswered operations in it.
     open: usize,
     sent: Instant,
@@ -568,9 +570,9 @@ impl Client {
         let replier = self.repliers.choose(self.primary(), first, !reconfigure, may_gather);
         let request = self.request(first, operations, replier);
         let bytes = wire::encode_request(&request);
+        let weight = bytes.len() + request.beside_bytes();
         let wait = self.backoff(1);
-        let due =
-            self.now + self.jittered(wait) + transit_time(bytes.len() + request.beside_bytes()).min(wait);
+        let due = self.now + self.jittered(wait) + transit_time(weight).min(wait);
         let open = request.operations.len();
         self.due.insert((due, first));
         let (attempts, busy, put_off, signature) = (1, Voters::default(), false, None);
@@ -579,6 +581,7 @@ impl Client {
         let bundle = Bundle {
             request,
             bytes,
+            weight,
             open,
             sent,
             shows,
@@ -607,7 +610,7 @@ impl Client {
         } else {
             Proof::Authenticator(self.keychain.authenticator(domain, &bytes))
         };
-        let copy = self.uploads.send(self.now, bytes.len() + bundle.request.beside_bytes());
+        let copy = self.uploads.send(self.now, bundle.weight);
         bundle.copies.get_or_insert([copy; 2])[1] = copy;
         let named = !bundle.request.named.is_empty();
         let body = Message::Request(bundle.request.clone());

@@ -50,8 +50,7 @@ impl Client {
             since.is_some_and(|since| self.may_download(timestamp, since))
         };
         self.uploads.is_in_transit(self.now, last)
-            || is_large(bundle.bytes.len() + bundle.request.beside_bytes())
-                && bundle.request.timestamps().any(is_coming)
+            || is_large(bundle.weight) && bundle.request.timestamps().any(is_coming)
     }
 
     /// A replica has yet to execute a committed bundle. Another copy is of no use while the others are too few to answer.
