@@ -57,7 +57,7 @@ impl List {
         let mut letters = Vec::new();
         for queue in queues {
             let dead = client.dead_letters(&queue).await?;
-            is_complete &= !warn_of_missed(&counted, &queue, dead.len() as u64);
+            is_complete &= !warn_of_missed(&counted, &queue, dead.len() as u64, "A list has at most 100.");
             letters.extend(dead.into_iter().map(|letter| (queue.clone(), letter)));
         }
         if global.json {
@@ -83,7 +83,7 @@ impl Redrive {
         let mut platform = Platform::find(&self.at).await?;
         let counted = platform.client().queues().await?;
         let redriven = platform.client().redrive(&self.queue).await?;
-        warn_of_missed(&counted, &self.queue, redriven.messages);
+        warn_of_missed(&counted, &self.queue, redriven.messages, "Run this command again for the rest.");
         if global.json {
             return print_json(&redriven);
         }
@@ -92,13 +92,13 @@ impl Redrive {
 }
 
 /// Warns if a queue counted more dead letters than a command has found, and returns whether it did.
-fn warn_of_missed(counted: &[QueueStatus], queue: &str, found: u64) -> bool {
+fn warn_of_missed(counted: &[QueueStatus], queue: &str, found: u64, advice: &str) -> bool {
     let Some(status) = counted.iter().find(|status| status.queue == queue && status.dead > found) else {
         return false;
     };
     eprintln!(
-        "warning: found {found} of about {} dead letters of {queue}. A list has at most 100, and SQS hides those that \
-         another process is reading.",
+        "warning: found {found} of about {} dead letters of {queue}. SQS hides those that another process is reading. \
+         {advice}",
         status.dead
     );
     true
