@@ -350,7 +350,7 @@ def roles(path, template):
         for each in resources.values()
         if each["Type"] == "AWS::SQS::Queue"
     }
-    source = Path("daemons/engines/src/queue.rs").read_text()
+    source = Path("daemons/support/engines/src/queue.rs").read_text()
     wanted = set(re.findall(r'Self\("([a-z]+)"\.into\(\)\)', source))
     wanted |= {f"{queue}-dead" for queue in wanted}
     expect(f"queues that only one side has: {sorted(queues ^ wanted)}", queues == wanted)
@@ -361,7 +361,7 @@ def roles(path, template):
 
 def exported():
     macro = re.compile(r'(?:counter|gauge|histogram)!\(\s*"(quorate_[a-z_]+)"')
-    sources = Path("daemons").glob("*/src/**/*.rs")
+    sources = [*Path("daemons").glob("*/src/**/*.rs"), *Path("daemons/support").glob("*/src/**/*.rs")]
     return {found for file in sources for found in macro.findall(file.read_text())}
 
 

@@ -163,7 +163,7 @@ def of_openapi(document: Json) -> Iterator[str]:
 
 def metrics(source: Path) -> Iterator[str]:
     """A house rule in tests/tests/house.rs makes sure that each metric is described once."""
-    for path in source.glob("daemons/*/src/**/*.rs"):
+    for path in [*source.glob("daemons/*/src/**/*.rs"), *source.glob("daemons/support/*/src/**/*.rs")]:
         for kind, name in re.findall(r'describe_(\w+)!\(\s*"(quorate_\w+)"', path.read_text()):
             yield f"metric {name} is a {kind}"
 

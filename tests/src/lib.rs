@@ -24,7 +24,7 @@ mod platform;
 pub mod process;
 mod random;
 #[cfg(feature = "engines")]
-#[path = "../../daemons/engines/tests/servers/installed.rs"]
+#[path = "../../daemons/support/engines/tests/servers/installed.rs"]
 pub mod servers;
 
 pub use binary::binary;

@@ -107,10 +107,10 @@ fn daemons_read_the_system_clock_only_for_dates() {
         "daemons/group/src/text.rs",               // the agreed time follows it
         "daemons/pods/src/worker/state/alarms.rs", // the agreed time follows it
         "daemons/quorate/src/cli/dev.rs",          // logs have its dates
-        "daemons/records/src/deployed.rs",
-        "daemons/transport/src/tls/authority.rs",
-        "daemons/transport/src/token.rs",
-        "daemons/engines/src/clock.rs",
+        "daemons/support/records/src/deployed.rs",
+        "daemons/support/transport/src/tls/authority.rs",
+        "daemons/support/transport/src/token.rs",
+        "daemons/support/engines/src/clock.rs",
         "daemons/pods/src/program.rs", // functions see it
         "daemons/scheduler/src/logs.rs",
     ];
@@ -185,6 +185,37 @@ fn text_files_end_with_one_line_feed_and_have_no_carriage_returns() {
     );
 }
 
+/// The crates of the workspace and their dependencies, as `cargo metadata` describes them.
+fn packages() -> Vec<Value> {
+    let metadata = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| env!("CARGO").into()))
+        .args(["metadata", "--format-version", "1", "--locked", "--manifest-path"])
+        .arg(root().join("Cargo.toml"))
+        .output()
+        .expect("cargo built this test");
+    assert!(metadata.status.success(), "{}", String::from_utf8_lossy(&metadata.stderr));
+    let metadata: Value = serde_json::from_slice(&metadata.stdout).expect("is JSON");
+    metadata["packages"].as_array().expect("is a list").clone()
+}
+
+#[test]
+fn support_crates_depend_on_no_daemon() {
+    let is_in = |path: &Value, folder| {
+        path.as_str().is_some_and(|path| Path::new(path).starts_with(root().join(folder)))
+    };
+    let mut support = packages();
+    support.retain(|package| is_in(&package["manifest_path"], "daemons/support"));
+    assert!(!support.is_empty());
+    let mut wrong = Vec::new();
+    for package in support {
+        for used in package["dependencies"].as_array().expect("is a list") {
+            if is_in(&used["path"], "daemons") && !is_in(&used["path"], "daemons/support") {
+                wrong.push(format!("{} uses {}", package["name"], used["name"]));
+            }
+        }
+    }
+    none(wrong);
+}
+
 #[test]
 fn every_dependency_has_a_licence_that_is_allowed_and_comes_from_the_registry() {
     let deny: toml::Value = toml::from_str(&fs::read_to_string(root().join("deny.toml")).expect("is there"))
@@ -195,15 +226,8 @@ fn every_dependency_has_a_licence_that_is_allowed_and_comes_from_the_registry() 
         .iter()
         .filter_map(toml::Value::as_str)
         .collect();
-    let metadata = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| env!("CARGO").into()))
-        .args(["metadata", "--format-version", "1", "--locked", "--manifest-path"])
-        .arg(root().join("Cargo.toml"))
-        .output()
-        .expect("cargo built this test");
-    assert!(metadata.status.success(), "{}", String::from_utf8_lossy(&metadata.stderr));
-    let metadata: Value = serde_json::from_slice(&metadata.stdout).expect("is JSON");
     let mut wrong = Vec::new();
-    for package in metadata["packages"].as_array().expect("is a list") {
+    for package in packages() {
         let name = format!("{} {}", package["name"], package["version"]);
         let licence = package["license"].as_str().unwrap_or_default();
         if !is_allowed(licence, &allowed) {

@@ -2,5 +2,5 @@
 //! programs.
 
 mod admin;
-#[path = "../../engines/tests/servers/flaky.rs"]
+#[path = "../../support/engines/tests/servers/flaky.rs"]
 mod flaky;

@@ -2,6 +2,6 @@
 //! programs.
 
 mod cluster;
-#[path = "../../engines/tests/servers/flaky.rs"]
+#[path = "../../support/engines/tests/servers/flaky.rs"]
 mod flaky;
 mod pod_processes;

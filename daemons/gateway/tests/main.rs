@@ -1,6 +1,6 @@
 //! The crate's integration tests: one program with a module per subject, which links faster than several
 //! programs.
 
-#[path = "../../engines/tests/servers/flaky.rs"]
+#[path = "../../support/engines/tests/servers/flaky.rs"]
 mod flaky;
 mod gateway;
