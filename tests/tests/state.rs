@@ -7,6 +7,7 @@ mod outcomes;
 mod receipts;
 mod saved;
 mod sizes;
+mod unreadable;
 mod versions;
 
 use quorate_tests::{BYZANTINE, Data, Ledger, NONE, Platform, eventually, process};

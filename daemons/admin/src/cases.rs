@@ -4,7 +4,7 @@ use super::witnesses::WitnessReport;
 use quorate_engines::store::{Store, StoreError};
 use quorate_pbft::{Configuration, Group, MisbehaviourProof, ReplicaId};
 use quorate_records::{
-    fault::{FAULTS, FailureMode, Fault, FaultProof, PROOFS, Testimony},
+    fault::{FailureMode, Fault, FaultProof, PROOFS, Testimony},
     set::{Member, SetRecord},
 };
 use std::collections::BTreeMap;
@@ -40,8 +40,7 @@ pub(super) struct AccusationOutcome {
 impl Cases {
     /// Loads the cases of former admins from the store.
     pub(super) async fn load(store: &dyn Store) -> Result<Self, StoreError> {
-        let (kept, _) = store.list(FAULTS).await?;
-        let faults = kept.iter().filter_map(|entry| serde_json::from_slice::<Fault>(&entry.value).ok());
+        let faults = Fault::table(store).list().await?.readable.into_values();
         Ok(Self(faults.filter_map(|fault| Some((key(&fault)?, fault))).collect()))
     }
 

@@ -22,7 +22,7 @@ use quorate_config::Config;
 use quorate_engines::{
     Engine,
     queue::{QueueError, QueueName},
-    store::{Change, Revision, StoreError},
+    store::{Revision, StoreError},
 };
 use quorate_process::{
     retry::Retries,
@@ -30,7 +30,8 @@ use quorate_process::{
 };
 use quorate_records::{
     fault::{FailureMode, Fault, Repair, keep},
-    set::{LOST, Member, MemberState, SETS, SetRecord, SetState},
+    set::{LOST, Member, MemberState, SetRecord, SetState},
+    table::{Changed, catch_unreadable},
 };
 use quorate_transport::network::Network;
 use std::{
@@ -90,8 +91,7 @@ struct Admin {
     engine: Arc<Engine>,
     network: Network,
     sets: BTreeMap<String, SetRecord>,
-    /// The revisions of these records, because the watch may still deliver changes that are older than this
-    /// admin's own ones.
+    /// The revisions of this admin's own changes of these records, because the watch may still deliver older ones.
     revisions: HashMap<String, Revision>,
     probes: probe::Probes,
     witnesses: witnesses::Witnesses,
@@ -123,32 +123,17 @@ impl Admin {
         if self.cases.is_none() {
             self.cases = Some(Cases::load(engine.store()).await?);
         }
-        let (entries, revision) = engine.store().list(SETS).await?;
-        let mut changes = engine.store().watch(SETS, revision.next()).await?;
-        self.revisions = entries.iter().map(|entry| (entry.key.clone(), entry.revision)).collect();
-        self.sets = entries
-            .into_iter()
-            .filter_map(|entry| Some((entry.key, serde_json::from_slice(&entry.value).ok()?)))
-            .collect();
+        let (listing, mut changes) = SetRecord::table(engine.store()).watch().await?;
+        self.sets = listing.readable;
+        self.revisions.clear();
         let mut again = tokio::time::interval(REPEAT);
         loop {
             self.look().await?;
             tokio::select! {
                 () = shutdown::requested(shutdown) => return Ok(()),
-                change = changes.recv() => match change {
-                    Some(Ok(change)) if self.is_known(&change) => {}
-                    Some(Ok(Change::Put(entry))) => {
-                        self.revisions.insert(entry.key.clone(), entry.revision);
-                        if let Ok(set) = serde_json::from_slice(&entry.value) {
-                            self.sets.insert(entry.key, set);
-                        }
-                    }
-                    Some(Ok(Change::Deleted { key, .. })) => {
-                        self.revisions.remove(&key);
-                        self.sets.remove(&key);
-                    }
-                    Some(Err(StoreError::Compacted(_))) | None => return Ok(()),
-                    Some(Err(error)) => return Err(error.into()),
+                change = changes.next() => match change? {
+                    Some(change) => self.on_change(change),
+                    None => return Ok(()),
                 },
                 Some(miss) = misses.recv() => self.on_miss(miss).await?,
                 Some(report) = testimony.recv() => self.on_testimony(report).await?,
@@ -158,9 +143,15 @@ impl Admin {
         }
     }
 
-    /// Whether a change is older than the known record.
-    fn is_known(&self, change: &Change) -> bool {
-        self.revisions.get(change.key()).is_some_and(|known| change.revision() <= *known)
+    fn on_change(&mut self, Changed { name, record, revision, .. }: Changed<SetRecord>) {
+        if self.revisions.get(&name).is_some_and(|own| revision <= *own) {
+            return;
+        }
+        self.revisions.remove(&name);
+        match record {
+            Some(set) => self.sets.insert(name, set),
+            None => self.sets.remove(&name),
+        };
     }
 
     /// Updates the probes and publishes the faults of pods that are down.
@@ -309,40 +300,34 @@ impl Admin {
 
     /// Handles missed probes. The pod counts as down, even if its process still runs.
     async fn on_miss(&mut self, miss: probe::MissedProbes) -> Result<(), AdminError> {
-        let found = self.sets.iter().find_map(|(key, set)| Some((key, set, set.member(&miss.pod)?)));
-        let Some((key, set, member)) = found else { return Ok(()) };
+        let found = self.sets.values().find_map(|set| Some((set, set.member(&miss.pod)?)));
+        let Some((set, member)) = found else { return Ok(()) };
         if member.incarnation != miss.incarnation || member.state != MemberState::Ready {
             return Ok(());
         }
-        let (key, name, member) = (key.clone(), set.name.clone(), member.clone());
+        let (name, member) = (set.name.clone(), member.clone());
         tracing::warn!(set = %name, pod = %miss.pod, probes = miss.probes, "probes missed");
-        self.mark_down(&key, &member).await?;
+        self.mark_down(&name, &member).await?;
         self.publish(&name, &member, FailureMode::Stopped, "probes missed").await
     }
 
-    async fn mark_down(&mut self, key: &str, member: &Member) -> Result<(), AdminError> {
-        let store = self.engine.store();
-        loop {
-            let Some(entry) = store.get(key).await? else { return Ok(()) };
-            let Ok(mut set) = serde_json::from_slice::<SetRecord>(&entry.value) else { return Ok(()) };
+    async fn mark_down(&mut self, name: &str, member: &Member) -> Result<(), AdminError> {
+        let mark = |set: &mut Option<SetRecord>| {
+            let set = set.as_mut()?;
+            let known =
+                set.member_mut(&member.pod).filter(|known| known.incarnation == member.incarnation)?;
+            known.state = MemberState::Down;
             if set.worker.pod == member.pod && set.state == SetState::Ready {
                 set.state = SetState::Paused;
             }
-            match set.member_mut(&member.pod) {
-                Some(known) if known.incarnation == member.incarnation => known.state = MemberState::Down,
-                _ => return Ok(()),
-            }
-            let value = serde_json::to_vec(&set).expect("a record is plain data");
-            match store.compare_and_swap(key, Some(entry.revision), Some(value.into()), None).await {
-                Ok(revision) => {
-                    self.revisions.insert(key.into(), revision);
-                    self.sets.insert(key.into(), set);
-                    return Ok(());
-                }
-                Err(StoreError::Conflict { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
+            Some(set.clone())
+        };
+        let marked = SetRecord::table(self.engine.store()).update(name, mark).await;
+        if let Ok((Some(set), Some(revision))) = catch_unreadable(marked)? {
+            self.revisions.insert(name.into(), revision);
+            self.sets.insert(name.into(), set);
         }
+        Ok(())
     }
 
     async fn publish(

@@ -14,11 +14,15 @@ use quorate_config::Config;
 use quorate_engines::{
     Engine,
     queue::{Depth, QueueName},
-    store::{Entry, StoreError},
+    store::StoreError,
 };
 use quorate_formats::function::Function;
 use quorate_process::shutdown::{self, Running, Shutdown};
-use quorate_records::set::{DAEMONS, DESIRED, DaemonRecord, SETS, SetRecord};
+use quorate_records::{
+    scaling::ScalingStatus,
+    set::{DaemonRecord, SCALING_STATES, SetRecord, desired_sets},
+    table::Table,
+};
 use quorate_scaler::{Expected, Observation, Seconds};
 use quorate_transport::{
     network::Network,
@@ -120,23 +124,21 @@ struct Autoscaler {
 impl Autoscaler {
     async fn look(&mut self) -> Result<Seen, StoreError> {
         let samples = self.samples().await;
-        let (entries, _) = self.engine.store().list(SETS).await?;
+
         let mut sets: HashMap<_, Vec<_>> = HashMap::new();
-        for set in entries.iter().filter_map(|entry| serde_json::from_slice::<SetRecord>(&entry.value).ok()) {
+        for set in SetRecord::table(self.engine.store()).list().await?.readable.into_values() {
             sets.entry(set.function).or_default().push(set);
         }
-        let (entries, _) = self.engine.store().list(DESIRED).await?;
-        let order = |entry: &Entry| {
-            let function = Function::from_name(entry.key.strip_prefix(DESIRED)?)?;
-            Some((function, std::str::from_utf8(&entry.value).ok()?.parse().ok()?))
-        };
-        Ok(Seen { samples, sets, desired: entries.iter().filter_map(order).collect() })
+        let desired = desired_sets(self.engine.store()).list().await?.readable.into_iter();
+        let desired =
+            desired.filter_map(|(name, count)| Some((Function::from_name(&name)?, count))).collect();
+        Ok(Seen { samples, sets, desired })
     }
 
     /// Lets the policy of one function decide, and orders the number of worker sets.
     async fn scale(&mut self, scaled: &mut ScaledFunction, seen: &mut Seen) {
         let observation = self.observe(scaled, seen).await;
-        let (function, key, current) = (scaled.function, scaled.key(), observation.current());
+        let (function, current) = (scaled.function, observation.current());
         let (ruling, news) = scaled.decide(&observation);
         let desired = ruling.after.desired;
         let reason = ruling.after.reason.as_str();
@@ -148,8 +150,7 @@ impl Autoscaler {
                     why_wanted = %ruling.before.reason, desired, reason, "scaling"
                 );
             }
-            let status = serde_json::to_vec(status).expect("plain data");
-            if let Err(error) = self.engine.store().put(&key, status.into(), None).await {
+            if let Err(error) = ScalingStatus::table(self.engine.store()).put(function.name(), status).await {
                 tracing::debug!(%function, %error, "can't publish the scaling decision");
             }
         }
@@ -192,14 +193,8 @@ impl Autoscaler {
     /// Loads the policies' states from the former leader. Without them, the policies start from scratch.
     async fn recall(&self, functions: impl IntoIterator<Item = &mut ScaledFunction>) {
         for scaled in functions {
-            match self.engine.store().get(&scaled.state_key()).await {
-                Ok(Some(entry)) => match serde_json::from_slice(&entry.value) {
-                    Ok(state) => scaled.restore(state),
-                    // Written by another version.
-                    Err(error) => {
-                        tracing::info!(function = %scaled.function, %error, "can't restore the state of the scaling policy; starting without it")
-                    }
-                },
+            match Table::new(self.engine.store(), SCALING_STATES).get(scaled.function.name()).await {
+                Ok(Some(state)) => scaled.restore(state),
                 Ok(None) => {}
                 Err(error) => {
                     tracing::warn!(function = %scaled.function, %error, "can't restore the state of the scaling policy; starting without it")
@@ -212,9 +207,8 @@ impl Autoscaler {
     async fn keep(&self, functions: impl IntoIterator<Item = &mut ScaledFunction>) {
         for scaled in functions {
             let Some(state) = scaled.unstored_state() else { continue };
-            let state = serde_json::to_vec(&state).expect("plain data");
-            match self.engine.store().put(&scaled.state_key(), state.into(), None).await {
-                Ok(_) => scaled.stored(),
+            match Table::new(self.engine.store(), SCALING_STATES).put(scaled.function.name(), &state).await {
+                Ok(()) => scaled.stored(),
                 Err(error) => {
                     tracing::debug!(function = %scaled.function, %error, "can't save the state of the scaling policy");
                 }
@@ -299,10 +293,9 @@ impl Autoscaler {
     }
 
     async fn addresses(&self, daemon: &str) -> Result<Vec<String>, StoreError> {
-        let (entries, _) = self.engine.store().list(&format!("{DAEMONS}{daemon}/")).await?;
-        Ok(entries
-            .iter()
-            .filter_map(|entry| serde_json::from_slice::<DaemonRecord>(&entry.value).ok()?.address)
+        Ok(DaemonRecord::running(self.engine.store(), daemon)
+            .await?
+            .filter_map(|record| record.address)
             .collect())
     }
 

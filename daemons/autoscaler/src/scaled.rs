@@ -10,7 +10,7 @@ use quorate_formats::function::Function;
 use quorate_process::telemetry;
 use quorate_records::{
     scaling::ScalingStatus,
-    set::{SCALING, SCALING_STATES, SetRecord, SetState},
+    set::{SetRecord, SetState},
 };
 use quorate_scaler::{
     Fallback, InvalidLimits, Limited, LimitedState, Limits, Observation, Policy, Reason, Ruling, Seconds,
@@ -270,16 +270,6 @@ impl ScaledFunction {
             reasoned(&last.reason, 0.0);
         }
         reasoned(&status.reason, 1.0);
-    }
-
-    /// The key of its published status.
-    pub(super) fn key(&self) -> String {
-        format!("{SCALING}{}", self.function.name())
-    }
-
-    /// The key of its state for the next leader.
-    pub(super) fn state_key(&self) -> String {
-        format!("{SCALING_STATES}{}", self.function.name())
     }
 
     /// The state, if it has to be stored.

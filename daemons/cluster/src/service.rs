@@ -24,7 +24,7 @@ use quorate_config::{Config, Replication};
 use quorate_engines::{
     Engine,
     queue::{Message, Queue, QueueError, QueueName},
-    store::{Revision, StoreError},
+    store::StoreError,
 };
 use quorate_formats::function::Function;
 use quorate_process::{
@@ -34,7 +34,8 @@ use quorate_process::{
 use quorate_records::{
     deployed,
     fault::Fault,
-    set::{CONDEMNED, DESIRED, LOST, MemberState, SETS, SetRecord, SetState, keeps_state},
+    set::{CONDEMNED, LOST, MemberState, SetRecord, SetState, desired_sets, keeps_state},
+    table::catch_unreadable,
 };
 use quorate_transport::{
     identity::{Identities, IdentityError},
@@ -270,11 +271,8 @@ struct Cluster {
 impl Cluster {
     /// Loads the records, the desired numbers and the running pods.
     async fn load(&mut self, fresh: bool) -> Result<(), ClusterError> {
-        let (desired, _) = self.engine.store().list(DESIRED).await?;
-        for entry in desired {
-            let function = entry.key.strip_prefix(DESIRED).and_then(Function::from_name);
-            let count = std::str::from_utf8(&entry.value).ok().and_then(|text| text.parse().ok());
-            if let (Some(function), Some(count)) = (function, count) {
+        for (name, count) in desired_sets(self.engine.store()).list().await?.readable {
+            if let Some(function) = Function::from_name(&name) {
                 self.desired.insert(function, count);
             }
         }
@@ -287,25 +285,18 @@ impl Cluster {
             let (entries, _) = self.engine.store().list(prefix).await?;
             self.replaced.extend(entries.iter().map(|entry| entry.key[prefix.len()..].to_string()));
         }
-        let (records, _) = self.engine.store().list(SETS).await?;
-        for entry in records {
-            let name = entry.key[SETS.len()..].to_string();
-            match serde_json::from_slice(&entry.value) {
-                Ok(record) => _ = self.sets.insert(name, record),
-                // Another set would begin without the state.
-                Err(source) if keeps_state(&name) => {
-                    return Err(ClusterError::Record { name, source });
-                }
-                Err(error) => {
-                    // The service creates other sets instead. The name stays reserved, and so do all
-                    // remaining files of the set.
-                    tracing::error!(set = %name, %error, "can't parse the record of a worker set; ignoring the set");
-                    self.replaced.insert(name);
-                }
+        let sets = SetRecord::table(self.engine.store()).list().await?;
+        self.sets.extend(sets.readable);
+        for (name, unreadable) in sets.unreadable {
+            // Another set would begin without the state.
+            if keeps_state(&name) {
+                return Err(ClusterError::Record { name, source: unreadable.source });
             }
+            // The service creates other sets instead. The name stays reserved, and so do all remaining files of the set.
+            self.replaced.insert(name);
         }
         for name in self.config.functions.deployed() {
-            if deployed::find(self.engine.store(), name).await?.is_none() {
+            if let Ok(None) = catch_unreadable(deployed::find(self.engine.store(), name).await)? {
                 tracing::warn!(function = %name, "the configuration has a section for a function that is not deployed");
             }
         }
@@ -531,8 +522,7 @@ impl Cluster {
     }
 
     async fn set_desired(&mut self, function: Function, count: u32) -> Result<(), ClusterError> {
-        let key = format!("{DESIRED}{}", function.name());
-        self.engine.store().put(&key, count.to_string().into(), None).await?;
+        desired_sets(self.engine.store()).put(function.name(), &count).await?;
         self.desired.insert(function, count);
         Ok(())
     }
@@ -638,36 +628,18 @@ impl Cluster {
     /// Changes a set's record by compare-and-swap and retries after concurrent changes. Removed sets are not
     /// created again.
     async fn update(&mut self, name: &str, change: impl Fn(&mut SetRecord)) -> Result<(), ClusterError> {
-        let key = format!("{SETS}{name}");
-        loop {
-            let Some(entry) = self.engine.store().get(&key).await? else {
-                self.sets.remove(name);
-                return Ok(());
-            };
-            let before: SetRecord = serde_json::from_slice(&entry.value)
-                .map_err(|source| ClusterError::Record { name: name.into(), source })?;
-            let mut after = before.clone();
-            change(&mut after);
-            if after != before {
-                match self.write(&key, &after, Some(entry.revision)).await {
-                    Ok(_) => {}
-                    Err(StoreError::Conflict { .. }) => continue,
-                    Err(error) => return Err(error.into()),
-                }
+        let change = |set: &mut Option<SetRecord>| {
+            set.iter_mut().for_each(&change);
+            set.clone()
+        };
+        match catch_unreadable(SetRecord::table(self.engine.store()).update(name, change).await)? {
+            Ok((Some(set), _)) => self.sets.insert(name.into(), set),
+            Ok((None, _)) => self.sets.remove(name),
+            Err(unreadable) => {
+                return Err(ClusterError::Record { name: name.into(), source: unreadable.source });
             }
-            self.sets.insert(name.into(), after);
-            return Ok(());
-        }
-    }
-
-    async fn write(
-        &self,
-        key: &str,
-        set: &SetRecord,
-        seen: Option<Revision>,
-    ) -> Result<Revision, StoreError> {
-        let value = serde_json::to_vec(set).expect("a record is plain data");
-        self.engine.store().compare_and_swap(key, seen, Some(value.into()), None).await
+        };
+        Ok(())
     }
 
     /// Generates keys in advance some time after the start or the last creation of a set, so that the first call of a

@@ -4,13 +4,9 @@
 //! each gateway keeps the last hour in memory. Persisting an hour for each function would cost more than that
 //! history is worth after a restart.
 
-use crate::{api::ScalingStatus, entries::parsed};
-use quorate_engines::{
-    Engine,
-    store::{Change, StoreError},
-};
+use crate::api::ScalingStatus;
+use quorate_engines::{Engine, store::StoreError};
 use quorate_process::{retry::Retries, shutdown::Shutdown};
-use quorate_records::set::SCALING;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -42,18 +38,12 @@ impl ScalingHistory {
     }
 
     async fn listen(&self, engine: &Engine, retries: &mut Retries) -> Result<(), StoreError> {
-        let (entries, revision) = engine.store().list(SCALING).await?;
-        parsed(&entries).for_each(|status| self.add(status));
-        let mut changes = engine.store().watch(SCALING, revision.next()).await?;
-        while let Some(change) = changes.recv().await {
-            match change {
-                Ok(Change::Put(entry)) => parsed(&[entry]).for_each(|status| self.add(status)),
-                Ok(Change::Deleted { key, .. }) => {
-                    self.functions().remove(key.strip_prefix(SCALING).unwrap_or_default());
-                }
-                // What was missed can only be seen in its result.
-                Err(StoreError::Compacted(_)) => return Ok(()),
-                Err(error) => return Err(error),
+        let (listing, mut changes) = ScalingStatus::table(engine.store()).watch().await?;
+        listing.readable.into_values().for_each(|status| self.add(status));
+        while let Some(change) = changes.next().await? {
+            match change.record {
+                Some(status) => self.add(status),
+                None => _ = self.functions().remove(&change.name),
             }
             retries.succeeded();
         }

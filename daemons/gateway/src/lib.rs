@@ -15,7 +15,6 @@ mod builds;
 mod callees;
 pub mod client;
 mod connections;
-mod entries;
 mod extract;
 mod forwarded;
 mod gateway;

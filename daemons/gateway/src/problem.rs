@@ -8,6 +8,7 @@ use axum::{
 };
 use quorate_dag::ErrorKind;
 use quorate_engines::{StepError, queue::QueueError, records::RecordsError, store::StoreError};
+use quorate_records::table::Unreadable;
 use quorate_request::Failure;
 use quorate_wasm::ModuleError;
 
@@ -198,7 +199,11 @@ impl From<QueueError> for Problem {
 
 impl From<StoreError> for Problem {
     fn from(error: StoreError) -> Self {
-        unavailable(&error)
+        match Unreadable::try_from(error) {
+            Ok(Unreadable { key, .. }) => UNAVAILABLE
+                .with(format!("the record `{key}` can't be read; it is damaged, or from a later version")),
+            Err(error) => unavailable(&error),
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use quorate_engines::{
     store::StoreError,
 };
 use quorate_formats::function::Function;
-use quorate_records::set::{DAEMONS, DaemonRecord};
+use quorate_records::set::DaemonRecord;
 use quorate_transport::{
     network::Network,
     proto::{self, NodeOutcome, ReportRequest, scheduler_client::SchedulerClient},
@@ -210,11 +210,8 @@ impl Layers {
     }
 
     async fn lives(&self, owner: &str) -> Result<bool, StoreError> {
-        let (schedulers, _) = self.engine.store().list(&format!("{DAEMONS}scheduler/")).await?;
-        Ok(schedulers
-            .iter()
-            .filter_map(|entry| serde_json::from_slice::<DaemonRecord>(&entry.value).ok())
-            .any(|record| record.address.as_deref() == Some(owner)))
+        let mut schedulers = DaemonRecord::running(self.engine.store(), "scheduler").await?;
+        Ok(schedulers.any(|record| record.address.as_deref() == Some(owner)))
     }
 
     /// Forgets the layer queue of a function that has no operations.

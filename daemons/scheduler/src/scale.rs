@@ -3,7 +3,7 @@
 use super::event::Event;
 use quorate_engines::Engine;
 use quorate_formats::function::Function;
-use quorate_records::set::{DAEMONS, DaemonRecord};
+use quorate_records::set::DaemonRecord;
 use quorate_transport::{
     network::Network,
     proto::{ScaleRequest, cluster_client::ClusterClient},
@@ -62,10 +62,8 @@ async fn ask(
     functions: &mut BTreeSet<Function>,
     events: &mpsc::Sender<Event>,
 ) -> Result<(), AskError> {
-    let (records, _) = engine.store().list(&format!("{DAEMONS}cluster/")).await?;
-    let address = records
-        .iter()
-        .filter_map(|entry| serde_json::from_slice::<DaemonRecord>(&entry.value).ok())
+    let address = DaemonRecord::running(engine.store(), "cluster")
+        .await?
         .find_map(|record| record.address)
         .ok_or(AskError::NoService)?;
     let mut client = ClusterClient::new(network.channel(&address, Role::Control.name(), CALL)?);

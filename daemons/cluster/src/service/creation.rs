@@ -3,7 +3,6 @@
 use super::{Cluster, ClusterError, environment::needs_variables, installation::code};
 use crate::backend::Stop;
 use quorate_config::Replication;
-use quorate_engines::store::StoreError;
 use quorate_formats::{
     backup, environment::ENVIRONMENT_BYTES_MAX, function::Function, group::set_number, hex,
     state::MODULE_PART_BYTES_MAX,
@@ -11,7 +10,8 @@ use quorate_formats::{
 use quorate_pbft::{Configuration, GroupId, Limits};
 use quorate_records::{
     deployed::{self, Version},
-    set::{Code, DESIRED, Journal, MemberState, SETS, SetRecord, life},
+    set::{Code, Journal, MemberState, SetRecord, desired_sets, life},
+    table::catch_unreadable,
 };
 use quorate_request::FunctionLimits;
 use quorate_transport::{
@@ -90,8 +90,12 @@ impl Cluster {
         }
         let deployed = match function.version() {
             None => None,
-            Some((name, version)) => {
-                let deployed = deployed::find(self.engine.store(), &name).await?;
+            Some((module, version)) => {
+                let Ok(deployed) = catch_unreadable(deployed::find(self.engine.store(), &module).await)?
+                else {
+                    self.postpone(function, name.into(), keys);
+                    return Ok(());
+                };
                 let deployed = deployed.filter(|deployed| deployed.has_sets_of(function.name()));
                 let version = deployed.and_then(|deployed| {
                     let version = if function.keeps_state() { deployed.current } else { version };
@@ -105,11 +109,9 @@ impl Cluster {
             }
         };
         let record = self.new_record(function, name, keys.as_ref(), deployed)?;
-        match self.write(&format!("{SETS}{name}"), &record, None).await {
-            Ok(_) => {}
+        if !SetRecord::table(self.engine.store()).create(name, &record).await? {
             // Another cluster service has created a set with this name. The next reconciliation notices it.
-            Err(StoreError::Conflict { .. }) => return Ok(()),
-            Err(error) => return Err(error.into()),
+            return Ok(());
         }
         self.sets.insert(name.into(), record.clone());
         self.late_starts.begin(function, name);
@@ -118,6 +120,16 @@ impl Cluster {
             self.start_pod(&record, &member.pod).await?;
         }
         Ok(())
+    }
+
+    /// Continues the creation of a set after a pause.
+    fn postpone(&mut self, function: Function, name: String, keys: Option<SetKeys>) {
+        self.making.insert(name.clone(), function);
+        let made = self.made.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(RETRY.0).await;
+            let _ = made.send((name, Ok(keys)));
+        });
     }
 
     fn new_record(
@@ -309,7 +321,7 @@ impl Cluster {
         }
         // The set's own folder is only kept if a former group with its name has left files.
         let _ = tokio::fs::remove_dir(folder.parent().expect("it lies in the set's folder")).await;
-        self.engine.store().delete(&format!("{SETS}{name}")).await?;
+        SetRecord::table(self.engine.store()).delete(name).await?;
         self.sets.remove(name);
         tracing::info!(set = %name, "removed a worker set");
         if !set.function.is_built_in() {
@@ -325,7 +337,7 @@ impl Cluster {
         if function.is_built_in() || is_wanted || self.sets.values().any(|set| set.function == function) {
             return Ok(());
         }
-        self.engine.store().delete(&format!("{DESIRED}{}", function.name())).await?;
+        desired_sets(self.engine.store()).delete(function.name()).await?;
         self.desired.remove(&function);
         Ok(())
     }

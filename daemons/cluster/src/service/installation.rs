@@ -8,6 +8,7 @@ use quorate_formats::state::RULES;
 use quorate_records::{
     deployed::{self, FunctionRecord, Version},
     set::{Code, SetRecord},
+    table::catch_unreadable,
 };
 use quorate_transport::pod::Switch;
 use quorate_wasm::Rule;
@@ -61,7 +62,9 @@ impl Cluster {
         refused: Option<&str>,
     ) -> Result<(), ClusterError> {
         let (Some((name, _)), Some(known)) = (set.function.version(), &set.deployed) else { return Ok(()) };
-        let Some(deployed) = deployed::find(self.engine.store(), &name).await? else { return Ok(()) };
+        let Ok(Some(deployed)) = catch_unreadable(deployed::find(self.engine.store(), &name).await)? else {
+            return Ok(());
+        };
         // A worker that starts later must not try a refused version again. Messages are processed again with each comparison.
         if let Some(version) =
             deployed.version(runs).filter(|version| known.switch.is_some() || known.version != **version)

@@ -9,10 +9,11 @@ use quorate_engines::{Engine, queue::QueueName};
 use quorate_formats::function::{Function, version_in};
 use quorate_records::{
     deployed::{self, FunctionRecord},
-    set::{DAEMONS, DaemonRecord, SCALING, SCALING_STATES, SetState},
+    set::{DaemonRecord, SCALING, SCALING_STATES, SetState},
+    table::Listing,
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -44,26 +45,26 @@ pub(super) async fn watch_functions(engine: Arc<Engine>, changed: Arc<Notify>) {
 }
 
 /// All functions that were ever deployed, by name.
-struct Deployed(BTreeMap<String, FunctionRecord>);
+struct Deployed(Listing<FunctionRecord>);
 
 impl Deployed {
     /// Whether a name belongs to a version that was removed.
     fn is_removed(&self, function: &str) -> bool {
         let Some((name, _)) = version_in(function) else { return false };
-        self.0.get(&name).is_none_or(|deployed| !deployed.has_sets_of(function))
+        !self.0.unreadable.contains_key(&name)
+            && self.0.readable.get(&name).is_none_or(|deployed| !deployed.has_sets_of(function))
     }
 
     /// Whether another version can get this name, because there is no record that continues the numbers.
     fn is_free(&self, function: &str) -> bool {
-        version_in(function).is_none_or(|(name, _)| !self.0.contains_key(&name))
+        version_in(function).is_none_or(|(name, _)| !self.0.readable.contains_key(&name))
     }
 }
 
 impl Cluster {
     /// Drains the sets of removed versions, and deletes what is left of those without sets.
     pub(super) async fn clean(&mut self) -> Result<(), ClusterError> {
-        let functions = deployed::ever(self.engine.store()).await?;
-        let deployed = Deployed(functions.into_iter().map(|of| (of.name.clone(), of)).collect());
+        let deployed = Deployed(deployed::table(self.engine.store()).list().await?);
         let known: BTreeSet<Function> =
             self.desired.keys().copied().chain(self.sets.values().map(|set| set.function)).collect();
         for function in known.into_iter().filter(|function| deployed.is_removed(function.name())) {
@@ -105,9 +106,7 @@ impl Cluster {
 
     /// Removes the queues of gateways that were already away at the last look.
     pub(super) async fn remove_gateways(&mut self) -> Result<(), ClusterError> {
-        let (gateways, _) = self.engine.store().list(&format!("{DAEMONS}gateway/")).await?;
-        let gateways: Vec<DaemonRecord> =
-            gateways.iter().filter_map(|entry| serde_json::from_slice(&entry.value).ok()).collect();
+        let gateways: Vec<_> = DaemonRecord::running(self.engine.store(), "gateway").await?.collect();
         let mut away = BTreeSet::new();
         for queue in self.engine.queues.names().await? {
             if !queue.is_outbound() || gateways.iter().any(|gateway| has_queue(gateway, &queue)) {

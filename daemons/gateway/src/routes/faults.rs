@@ -2,7 +2,6 @@
 
 use crate::api::{FaultStatus, Problem};
 use crate::{
-    entries::parsed,
     extract::Path,
     gateway::Gateway,
     problem::{MALFORMED_ID, NO_PROOF, UNKNOWN_FAULT},
@@ -27,8 +26,8 @@ use uuid::Uuid;
     ),
 )]
 pub(super) async fn faults(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<FaultStatus>>, Problem> {
-    let (kept, _) = gateway.engine.store().list(FAULTS).await?;
-    Ok(Json(parsed(&kept).map(status).collect()))
+    let faults = Fault::table(gateway.engine.store()).list().await?;
+    Ok(Json(faults.readable.into_values().map(status).collect()))
 }
 
 /// Returns the proof that a replica lied, for `quorate verify --fault`.

@@ -5,7 +5,6 @@ use crate::{
     monitor,
 };
 use crate::{
-    entries::parsed,
     extract::Path,
     gateway::Gateway,
     problem::{KEEPS_STATE, MALFORMED_BODY, UNAVAILABLE, UNKNOWN_FUNCTION, UNKNOWN_QUEUE},
@@ -18,7 +17,7 @@ use quorate_engines::queue::{Depth, Queue, QueueName};
 use quorate_formats::function::Function;
 use quorate_records::{
     deployed,
-    set::{AnnouncedDaemon, DAEMONS, DESIRED, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState},
+    set::{AnnouncedDaemon, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState, desired_sets},
 };
 use quorate_transport::{
     proto::{ReplicaStatusResponse, ScaleRequest, cluster_client::ClusterClient},
@@ -47,9 +46,10 @@ const DEAD_LETTERS: usize = 100;
 )]
 pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<ProcessStatus>>, Problem> {
     let store = gateway.engine.store();
-    let (daemons, sets) = tokio::try_join!(store.list(DAEMONS), store.list(SETS))?;
-    let mut all: Vec<_> = parsed(&daemons.0).map(of_daemon).collect();
-    let sets: Vec<SetRecord> = parsed(&sets.0).collect();
+    let (daemons, sets) = (AnnouncedDaemon::table(store), SetRecord::table(store));
+    let (daemons, sets) = tokio::try_join!(daemons.list(), sets.list())?;
+    let mut all: Vec<_> = daemons.readable.into_values().map(of_daemon).collect();
+    let sets: Vec<_> = sets.readable.into_values().collect();
     let gateway = &*gateway;
     gateway.replicas.retain(&sets);
     // Asks all replicas at the same time, so that several silent ones cost only one time-out.
@@ -265,8 +265,8 @@ impl Gateway {
 
     /// Every function that has a layer queue.
     async fn functions(&self) -> Result<Vec<Function>, Problem> {
-        let (wanted, _) = self.engine.store().list(DESIRED).await?;
-        let wanted = wanted.iter().filter_map(|entry| Function::from_name(entry.key.strip_prefix(DESIRED)?));
+        let wanted = desired_sets(self.engine.store()).list().await?.readable;
+        let wanted = wanted.keys().filter_map(|name| Function::from_name(name));
         Ok(Function::built_in().chain(wanted.filter(|function| !function.is_built_in())).collect())
     }
 
@@ -275,8 +275,8 @@ impl Gateway {
         &self,
         patience: Duration,
     ) -> Result<ClusterClient<Channel>, Problem> {
-        let (clusters, _) = self.engine.store().list(&format!("{DAEMONS}cluster/")).await?;
-        let address = parsed::<DaemonRecord>(&clusters).find_map(|cluster| cluster.address);
+        let address =
+            DaemonRecord::running(self.engine.store(), "cluster").await?.find_map(|cluster| cluster.address);
         let address = address.ok_or_else(|| UNAVAILABLE.with("no cluster service is running"))?;
         let channel = self.network.channel(&address, Role::Control.name(), patience).map_err(|error| {
             tracing::warn!(%error, %address, "can't connect to the cluster service");

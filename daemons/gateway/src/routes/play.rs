@@ -3,13 +3,12 @@
 
 use crate::api::{InjectedFault, Injection, Problem};
 use crate::{
-    entries::parsed,
     gateway::Gateway,
     problem::{MALFORMED_BODY, UNKNOWN_POD, WORKERS_DO_NOT_LIE},
 };
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use futures::future::join_all;
-use quorate_records::set::{SETS, SetRecord};
+use quorate_records::set::SetRecord;
 use std::{
     collections::BTreeMap,
     sync::{Arc, MutexGuard, PoisonError},
@@ -28,8 +27,8 @@ pub(super) async fn inject(
     let Injection { how, target } = serde_json::from_slice(&body).map_err(|error| {
         MALFORMED_BODY.with(format!("{error}; expected {{\"how\": \"kill\", \"target\": \"add-0-primary\"}}"))
     })?;
-    let (sets, _) = gateway.engine.store().list(SETS).await?;
-    let sets: Vec<SetRecord> = parsed(&sets).collect();
+    let sets: Vec<_> =
+        SetRecord::table(gateway.engine.store()).list().await?.readable.into_values().collect();
     let named = sets.iter().find_map(|set| set.member(&target).map(|member| (set, member.pod.clone())));
     let led = sets.iter().find(|set| target.strip_suffix(PRIMARY) == Some(&*set.name));
     let found = match (named, led) {
@@ -58,8 +57,8 @@ pub(super) async fn inject(
 
 /// Lists the replicas that were told to lie, and have been neither replaced nor restarted since.
 pub(super) async fn liars(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<Injection>>, Problem> {
-    let (sets, _) = gateway.engine.store().list(SETS).await?;
-    let sets: Vec<SetRecord> = parsed(&sets).collect();
+    let sets: Vec<_> =
+        SetRecord::table(gateway.engine.store()).list().await?.readable.into_values().collect();
     let told = |pod: &String| Injection { how: InjectedFault::Lie, target: pod.clone() };
     Ok(Json(gateway.liars(&sets).keys().map(told).collect()))
 }

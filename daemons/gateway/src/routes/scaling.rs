@@ -1,9 +1,9 @@
 //! The routes that show what the autoscaler saw and decided.
 
 use crate::api::{Problem, ScalingStatus};
-use crate::{entries::parsed, extract::Query, gateway::Gateway};
+use crate::{extract::Query, gateway::Gateway};
 use axum::{Json, extract::State};
-use quorate_records::{deployed, set::SCALING};
+use quorate_records::deployed;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -18,8 +18,7 @@ use std::sync::Arc;
 pub(super) async fn scaling(
     State(gateway): State<Arc<Gateway>>,
 ) -> Result<Json<Vec<ScalingStatus>>, Problem> {
-    let (entries, _) = gateway.engine.store().list(SCALING).await?;
-    Ok(Json(parsed(&entries).collect()))
+    Ok(Json(ScalingStatus::table(gateway.engine.store()).list().await?.readable.into_values().collect()))
 }
 
 /// Query parameters of the history.

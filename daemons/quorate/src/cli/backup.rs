@@ -19,6 +19,7 @@ use quorate_process::retry::until;
 use quorate_records::{
     set::{Journal, Member, SetRecord},
     states::{self, Checkpoint, States},
+    table::Unreadable,
 };
 use quorate_transport::{identity, network::Network, tls::ControlTls};
 use serde_json::json;
@@ -124,10 +125,11 @@ fn copy_files(data: &Path, to: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The set that has the state of each function, according to a database.
-async fn holders(database: &Path) -> Result<BTreeMap<Function, SetRecord>, Failure> {
+/// The set that has the state of each function, according to a database, and the unreadable records that may hide others.
+async fn holders(database: &Path) -> Result<(BTreeMap<Function, SetRecord>, Vec<Unreadable>), Failure> {
     let engine = sqlite::open(database, Durability::Disk)?;
-    states::holders(engine.store()).await.map_err(|status| Failure::States(status.message().into()))
+    let found = tokio::try_join!(states::holders(engine.store()), states::unreadable(engine.store()));
+    found.map_err(|status| Failure::States(status.message().into()))
 }
 
 /// The states of a running platform, whose calls wait.
@@ -140,7 +142,7 @@ struct Moment {
 
 impl Moment {
     async fn hold(config: &Config, database: &Path) -> Result<Self, Failure> {
-        let sets = if database.exists() { holders(database).await? } else { BTreeMap::new() };
+        let sets = if database.exists() { holders(database).await?.0 } else { BTreeMap::new() };
         if !sets.is_empty() && !DataLock::has_pods(&config.data)? {
             return Err(Failure::States("its pods are not running".into()));
         }
@@ -193,9 +195,10 @@ async fn copy_moment(config: &Config, to: &Path) -> Result<Vec<String>, Failure>
         // The calls go on from here.
         let broken: Vec<_> = held.into_iter().map(Result::err).collect();
         copied.await.expect("copying does not panic")?;
-        is_whole &= holders(&to.join(sqlite::FILE)).await?.keys().eq(sets.keys());
+        let (in_copy, unreadable) = holders(&to.join(sqlite::FILE)).await?;
+        is_whole &= in_copy.keys().eq(sets.keys());
 
-        let mut lacks = Vec::new();
+        let mut lacks: Vec<_> = unreadable.iter().map(Unreadable::to_string).collect();
         for ((function, saved), broken) in sets.into_keys().zip(saved).zip(broken) {
             let name = function.version().map(|(name, _)| name).unwrap_or_default();
             match saved {

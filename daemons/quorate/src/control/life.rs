@@ -12,7 +12,7 @@ use quorate_config::Config;
 use quorate_engines::{Engine, registry::EMBEDDED, sqlite, store::election::LEADERS};
 use quorate_records::{
     deployed,
-    set::{CONDEMNED, DAEMONS, Journal, SETS, SetRecord, SetState, keeps_state},
+    set::{CONDEMNED, DAEMONS, Journal, SetRecord, SetState, keeps_state},
 };
 use quorate_transport::tls::Authority;
 use std::{
@@ -47,23 +47,23 @@ pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) 
         Authority::forget(&config.tls_folder())?;
     }
     let is_copy = is_copy(state)?;
-    let (entries, _) = engine.store().list(SETS).await?;
-    for entry in entries {
-        let name = &entry.key[SETS.len()..];
+    let sets = SetRecord::table(engine.store());
+    let listing = sets.list().await?;
+    let unreadable = listing.unreadable.keys().map(|name| (name, None));
+    for (name, set) in listing.readable.iter().map(|(name, set)| (name, Some(set))).chain(unreadable) {
         let has_state = keeps_state(name) && state.join("sets").join(name).exists();
-        let set = serde_json::from_slice::<SetRecord>(&entry.value);
         if is_copy && !has_state {
             // Its successor says for itself whether it has stopped.
-            if let Some(set) = set.ok().filter(|set| set.function.keeps_state()) {
+            if let Some(set) = set.filter(|set| set.function.keeps_state()) {
                 deployed::report_stop(engine.store(), set.function, None).await?;
             }
             // The name must not be used again, because the keys are stored by name.
             engine.store().put(&format!("{CONDEMNED}{name}"), "copied".into(), None).await?;
-            engine.store().delete(&entry.key).await?;
+            sets.delete(name).await?;
             continue;
         }
         // The cluster service reports invalid records.
-        let Ok(mut set) = set else { continue };
+        let Some(mut set) = set.cloned() else { continue };
         for member in std::iter::once(&mut set.worker).chain(&mut set.replicas) {
             (member.address, member.transport, member.pid) = (None, None, None);
             // An operator may have brought the journal back.
@@ -74,7 +74,7 @@ pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) 
         if set.state == SetState::Ready {
             set.state = SetState::Paused;
         }
-        engine.store().put(&entry.key, serde_json::to_vec(&set)?.into(), None).await?;
+        sets.put(name, &set).await?;
     }
     if is_copy {
         tracing::warn!(data = %state.display(), "the data folder is a copy; replacing its worker sets");

@@ -18,6 +18,7 @@ pub use record::{
     RefusedVersion, StoredEnvironment, Version, first_rule,
 };
 
+use crate::table::{Table, catch_unreadable, decode};
 use bytes::Bytes;
 use quorate_dag::{ExternalFunction, FunctionId, Functions, normal_name};
 use quorate_engines::{
@@ -63,15 +64,10 @@ pub fn export_of(name: &str) -> &str {
     name.split_once('.').map_or("_start", |(_, export)| export)
 }
 
-async fn read(store: &dyn Store, name: &str) -> Result<Option<(FunctionRecord, Revision)>, StoreError> {
-    let entry = store.get(&function_key(name)).await?;
-    Ok(entry.and_then(|entry| Some((parsed(&entry.value)?, entry.revision))))
-}
-
-fn parsed(value: &[u8]) -> Option<FunctionRecord> {
-    serde_json::from_slice(value)
-        .inspect_err(|error| tracing::error!(%error, "the record of a function can't be read"))
-        .ok()
+/// The records of all functions by their normalised names, with those that were removed.
+#[must_use]
+pub fn table(store: &dyn Store) -> Table<'_, FunctionRecord> {
+    Table::new(store, FUNCTIONS)
 }
 
 /// Changes a function's record by compare-and-swap; `None` removes it. Returns the new record.
@@ -80,29 +76,20 @@ async fn change<T>(
     name: &str,
     change: impl Fn(Option<FunctionRecord>) -> (Option<FunctionRecord>, T),
 ) -> Result<T, StoreError> {
-    loop {
-        let before = read(store, name).await?;
-        let seen = before.as_ref().map(|(_, revision)| *revision);
-        let before = before.map(|(deployed, _)| deployed);
-        let (after, answer) = change(before.clone());
-        if after == before {
-            return Ok(answer);
-        }
-        let value = after.map(|after| serde_json::to_vec(&after).expect("plain data").into());
-        match store.compare_and_swap(&function_key(name), seen, value, None).await {
-            Ok(_) => return Ok(answer),
-            Err(StoreError::Conflict { .. }) => {}
-            Err(error) => return Err(error),
-        }
-    }
+    let change = |record: &mut Option<FunctionRecord>| {
+        let (after, answer) = change(record.take());
+        *record = after;
+        answer
+    };
+    Ok(table(store).update(&normal_name(module_of(name)), change).await?.0)
 }
 
 /// The function of a name.
 ///
 /// # Errors
-/// When the store can't be reached.
+/// When the store can't be reached, or the record is unreadable.
 pub async fn find(store: &dyn Store, name: &str) -> Result<Option<FunctionRecord>, StoreError> {
-    Ok(read(store, name).await?.map(|(deployed, _)| deployed).filter(FunctionRecord::is_there))
+    Ok(table(store).get(&normal_name(module_of(name))).await?.filter(FunctionRecord::is_there))
 }
 
 /// Whether a function has this name, or has had it.
@@ -135,7 +122,7 @@ impl KnownFunctions {
         if let Some((_, deployed)) = known().get(name).filter(|(revision, _)| *revision == entry.revision) {
             return Ok(Some(Arc::clone(deployed)));
         }
-        let Some(deployed) = parsed(&entry.value).filter(FunctionRecord::is_there).map(Arc::new) else {
+        let Some(deployed) = Some(decode(&entry)?).filter(FunctionRecord::is_there).map(Arc::new) else {
             return Ok(None);
         };
         let mut known = known();
@@ -167,7 +154,7 @@ impl KnownFunctions {
     }
 }
 
-/// All functions, by name.
+/// All functions whose records are readable, by name.
 ///
 /// # Errors
 /// When the store can't be reached.
@@ -175,13 +162,12 @@ pub async fn all(store: &dyn Store) -> Result<Vec<FunctionRecord>, StoreError> {
     Ok(ever(store).await?.into_iter().filter(FunctionRecord::is_there).collect())
 }
 
-/// All functions, by name, with those that were removed. They have no versions.
+/// The same, with those that were removed. They have no versions.
 ///
 /// # Errors
 /// When the store can't be reached.
 pub async fn ever(store: &dyn Store) -> Result<Vec<FunctionRecord>, StoreError> {
-    let (entries, _) = store.list(FUNCTIONS).await?;
-    Ok(entries.iter().filter_map(|entry| parsed(&entry.value)).collect())
+    Ok(table(store).list().await?.readable.into_values().collect())
 }
 
 /// All changes of functions from now on.
@@ -371,7 +357,9 @@ pub async fn settle(
 /// # Errors
 /// When the store can't be reached.
 pub async fn report_stop(store: &dyn Store, function: Function, why: Option<&str>) -> Result<(), StoreError> {
-    change_of_state(store, function, |deployed| deployed.stopped = why.map(str::to_owned)).await
+    let reported =
+        change_of_state(store, function, |deployed| deployed.stopped = why.map(str::to_owned)).await;
+    catch_unreadable(reported).map(drop) // gateways accept nothing for an unreadable function either
 }
 
 /// Asks the cluster service for a new group in place of this set.
@@ -447,10 +435,10 @@ async fn remove_unused(store: &dyn Store, sha256: &str, bytes: usize) -> Result<
     }
 }
 
-/// Whether a version of any function has this module, or these encrypted variables.
+/// Whether a version of any function may have this module, or these encrypted variables.
 async fn is_used(store: &dyn Store, sha256: &str) -> Result<bool, StoreError> {
-    let all = all(store).await?;
-    let mut contents = all.iter().flat_map(|of| &of.versions).flat_map(Version::contents);
+    let Ok(all) = table(store).list().await?.whole() else { return Ok(true) };
+    let mut contents = all.values().flat_map(|of| &of.versions).flat_map(Version::contents);
     Ok(contents.any(|(of, _)| of == sha256))
 }
 

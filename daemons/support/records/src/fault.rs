@@ -5,8 +5,14 @@
 //! not. A report is believed if there is a proof, if f+1 replicas agree on it, or if it comes from the
 //! worker.
 
-use crate::receipt::{ReceiptError, ReplicaKeys};
-use quorate_engines::{Engine, store::StoreError};
+use crate::{
+    receipt::{ReceiptError, ReplicaKeys},
+    table::Table,
+};
+use quorate_engines::{
+    Engine,
+    store::{Store, StoreError},
+};
 use quorate_formats::{hex, text::utf8};
 use quorate_pbft::{
     MisbehaviourProof,
@@ -125,13 +131,20 @@ pub struct Testimony {
     pub convicted: bool,
 }
 
+impl Fault {
+    /// The stored faults by their ids, oldest first.
+    #[must_use]
+    pub fn table(store: &dyn Store) -> Table<'_, Self> {
+        Table::new(store, FAULTS)
+    }
+}
+
 /// Stores a fault and deletes the oldest ones.
 ///
 /// # Errors
 /// When the store is not available.
 pub async fn keep(engine: &Engine, fault: &Fault) -> Result<(), StoreError> {
-    let value = serde_json::to_vec(fault).expect("a fault is plain data");
-    engine.store().put(&format!("{FAULTS}{}", fault.id), value.into(), None).await?;
+    Fault::table(engine.store()).put(&fault.id.to_string(), fault).await?;
     let (kept, _) = engine.store().list(FAULTS).await?;
     for entry in kept.iter().take(kept.len().saturating_sub(HISTORY_MAX)) {
         engine.store().delete(&entry.key).await?;

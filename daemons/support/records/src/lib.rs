@@ -11,3 +11,4 @@ pub mod receipt;
 pub mod scaling;
 pub mod set;
 pub mod states;
+pub mod table;

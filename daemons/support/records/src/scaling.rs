@@ -1,5 +1,7 @@
 //! The autoscaler's published decisions.
 
+use crate::{set::SCALING, table::Table};
+use quorate_engines::store::Store;
 use serde::{Deserialize, Serialize};
 
 /// The autoscaler's latest observation of a function's load, and its decision.
@@ -48,6 +50,14 @@ pub struct ScalingStatus {
     /// The rule of the policy or of the limits that decided.
     #[cfg_attr(feature = "openapi", schema(example = "forecast"))]
     pub reason: String,
+}
+
+impl ScalingStatus {
+    /// The latest decisions, by the function's name.
+    #[must_use]
+    pub fn table(store: &dyn Store) -> Table<'_, Self> {
+        Table::new(store, SCALING)
+    }
 }
 
 impl ScalingStatus {

@@ -5,11 +5,11 @@
 
 pub use quorate_formats::group::{keeps_state, life, pod_name, succession};
 
-use crate::deployed::Version;
+use crate::{deployed::Version, table::Table};
 use quorate_engines::{
     Engine,
     store::{
-        StoreError,
+        Store, StoreError,
         announce::{Announcement, announce},
     },
 };
@@ -43,6 +43,12 @@ pub const DESIRED: &str = "desired/";
 pub const SCALING: &str = "scaling/";
 /// The prefix of the policies' states for the next leading autoscaler, followed by the function's name.
 pub const SCALING_STATES: &str = "scaling-states/";
+
+/// The desired number of sets, by the function's name.
+#[must_use]
+pub fn desired_sets(store: &dyn Store) -> Table<'_, u32> {
+    Table::new(store, DESIRED)
+}
 
 /// A worker set: one worker and, for a replicated function, its replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +121,12 @@ pub struct ReplacementOrder {
 }
 
 impl SetRecord {
+    /// The records of all sets, by name.
+    #[must_use]
+    pub fn table(store: &dyn Store) -> Table<'_, Self> {
+        Table::new(store, SETS)
+    }
+
     /// A new set, whose members are starting for the first time.
     #[must_use]
     pub fn new(name: &str, function: Function, replication: Replication) -> Self {
@@ -363,6 +375,17 @@ pub struct DaemonRecord {
 }
 
 impl DaemonRecord {
+    /// The running instances of a daemon, without those whose announcements are unreadable.
+    ///
+    /// # Errors
+    /// When the store can't be reached.
+    pub async fn running(
+        store: &dyn Store,
+        daemon: &str,
+    ) -> Result<impl Iterator<Item = Self> + use<>, StoreError> {
+        Ok(Table::new(store, DAEMONS).list_under(&format!("{daemon}/")).await?.readable.into_values())
+    }
+
     /// Announces the daemon until the guard is dropped, or until `ttl` after a crash of its process.
     ///
     /// # Errors
@@ -384,6 +407,14 @@ pub struct AnnouncedDaemon {
     pub record: DaemonRecord,
     /// The build of its process; `None` for a version before 0.1.4.
     pub build: Option<BuildInfo>,
+}
+
+impl AnnouncedDaemon {
+    /// The announcements of all daemons.
+    #[must_use]
+    pub fn table(store: &dyn Store) -> Table<'_, Self> {
+        Table::new(store, DAEMONS)
+    }
 }
 
 mod function_name {

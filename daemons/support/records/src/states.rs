@@ -1,6 +1,10 @@
 //! How the control plane reaches the worker and the replicas of a module with state.
 
-use crate::set::{Journal, Member, SETS, SetRecord, SetState};
+use crate::{
+    deployed,
+    set::{Journal, Member, SetRecord, SetState},
+    table::Unreadable,
+};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, future::join_all, stream};
 use quorate_engines::store::Store;
@@ -8,7 +12,7 @@ use quorate_formats::{
     backup,
     encoding::Encoded,
     function::Function,
-    group::set_number,
+    group::{keeps_state, set_number},
     state::{Order, Reply},
 };
 use quorate_process::retry::until;
@@ -39,22 +43,25 @@ const CHANNELS_MAX: usize = 256;
 /// The sets of a state, the newest last. There are several while a new group takes it over.
 ///
 /// # Errors
-/// When the store can't be reached.
+/// When the store can't be reached, or the record of one of them is unreadable.
 pub async fn sets_of(store: &dyn Store, function: Function) -> Result<Vec<SetRecord>, Status> {
-    Ok(listed(store, &format!("{}-", function.name())).await?.remove(&function).unwrap_or_default())
+    let listing =
+        SetRecord::table(store).list_under(&format!("{}-", function.name())).await.map_err(unavailable)?;
+    Ok(by_function(listing.whole().map_err(unavailable)?).remove(&function).unwrap_or_default())
 }
 
-/// The sets whose names begin with a prefix, by their function, the newest last.
-async fn listed(store: &dyn Store, prefix: &str) -> Result<BTreeMap<Function, Vec<SetRecord>>, Status> {
-    let listed = store.list(&format!("{SETS}{prefix}")).await;
-    let (entries, _) = listed.map_err(|error| Status::unavailable(error.to_string()))?;
-    let sets = entries.iter().filter_map(|entry| serde_json::from_slice::<SetRecord>(&entry.value).ok());
+fn unavailable(error: impl std::error::Error) -> Status {
+    Status::unavailable(error.to_string())
+}
+
+/// The sets that are not draining, by their function, the newest last.
+fn by_function(sets: BTreeMap<String, SetRecord>) -> BTreeMap<Function, Vec<SetRecord>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
-    for set in sets.filter(|set| set.state != SetState::Draining) {
+    for set in sets.into_values().filter(|set| set.state != SetState::Draining) {
         all.entry(set.function).or_default().push(set);
     }
     all.values_mut().for_each(|sets| sets.sort_by_key(|set| set_number(&set.name)));
-    Ok(all)
+    all
 }
 
 /// The set that executes the calls on a state.
@@ -65,15 +72,27 @@ pub async fn newest_set(store: &dyn Store, function: Function) -> Result<SetReco
     sets_of(store, function).await?.pop().ok_or_else(|| Status::unavailable("its pods are not running"))
 }
 
-/// The set that has each state, or waits for it.
+/// The set that has each state, or waits for it. The result is complete only if no record is [`unreadable`].
 ///
 /// # Errors
 /// When the store can't be reached.
 pub async fn holders(store: &dyn Store) -> Result<BTreeMap<Function, SetRecord>, Status> {
-    let states = listed(store, "").await?.into_iter().filter(|(function, _)| function.keeps_state());
+    let sets = SetRecord::table(store).list().await.map_err(unavailable)?.readable;
+    let states = by_function(sets).into_iter().filter(|(function, _)| function.keeps_state());
     Ok(states
         .filter_map(|(function, sets)| Some((function, holder(&sets).or(sets.last())?.clone())))
         .collect())
+}
+
+/// The records of functions and of stateful sets that can't be read.
+///
+/// # Errors
+/// When the store can't be reached.
+pub async fn unreadable(store: &dyn Store) -> Result<Vec<Unreadable>, Status> {
+    let mut sets = SetRecord::table(store).list().await.map_err(unavailable)?.unreadable;
+    sets.retain(|name, _| keeps_state(name));
+    let functions = deployed::table(store).list().await.map_err(unavailable)?.unreadable;
+    Ok(functions.into_values().chain(sets.into_values()).collect())
 }
 
 /// The newest of these sets that has had the state.

@@ -1,0 +1,59 @@
+//! Records in the database that can't be parsed.
+
+use super::counter;
+use quorate_tests::{Data, NONE, Platform};
+
+/// Replaces a record, and returns what it was.
+fn replace(data: &Data, key: &str, value: &[u8]) -> Vec<u8> {
+    let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
+    let read = "SELECT value FROM entries WHERE CAST(key AS TEXT) = ?1";
+    let former = database.query_row(read, [key], |row| row.get(0)).expect("the record exists");
+    let write = "UPDATE entries SET value = ?2 WHERE CAST(key AS TEXT) = ?1";
+    database.execute(write, (key, value)).expect("it can be written");
+    former
+}
+
+async fn expect_incomplete_backup(data: &Data, key: &str) {
+    let backup = data.run(&["backup", &data.place("backup")]).await;
+    assert!(backup.code == Some(3) && backup.stderr.contains(key), "{backup:?}");
+}
+
+/// Starts a platform on which the record of `bank` is unreadable, and returns it with the intact record.
+async fn damaged() -> (Platform, Vec<u8>) {
+    let data = counter::up(NONE, &["bank", "other"]).await.stop().await;
+    let intact = replace(&data, "functions/bank", b"?");
+    let platform = Platform::up_on(data, NONE).await;
+    assert_eq!(platform.result("other.add(0)").await, "2");
+    (platform, intact)
+}
+
+#[tokio::test]
+async fn a_function_with_an_unreadable_record_keeps_its_state_and_its_module() {
+    let (platform, intact) = damaged().await;
+    // Both have the same module.
+    platform.data.answer(&["functions", "remove", "other", "--delete-state"]).await;
+    let data = platform.stop().await;
+    replace(&data, "functions/bank", &intact);
+    std::fs::remove_dir_all(data.path().join("platform/modules")).expect("it is a cache");
+    let platform = Platform::up_on(data, NONE).await;
+    assert_eq!(platform.result("bank.add(0)").await, "2");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn commands_name_the_unreadable_record_of_their_function() {
+    let (platform, _) = damaged().await;
+    let called = platform.post("/v1/functions/bank.add", "0").await;
+    assert!(called.status == 503 && called.text.contains("functions/bank"), "{}", called.text);
+    let deployed = counter::deploy(&platform, "bank", None, &[]).await;
+    assert!(deployed.code == Some(3) && deployed.stderr.contains("functions/bank"), "{deployed:?}");
+    expect_incomplete_backup(&platform.data, "functions/bank").await;
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_backup_does_not_skip_a_state_whose_set_is_unreadable() {
+    let data = counter::up(NONE, &["bank"]).await.stop().await;
+    replace(&data, "sets/bank-s1-0", b"?");
+    expect_incomplete_backup(&data, "sets/bank-s1-0").await;
+}
