@@ -238,3 +238,14 @@ async fn a_platform_with_tokens_only_accepts_requests_with_a_valid_one() {
     .await;
     platform.stop().await;
 }
+
+#[tokio::test]
+async fn concurrent_commands_lose_no_change_of_the_tokens() {
+    let data = Data::empty();
+    let make =
+        async |number| data.answer(&["tokens", "make", &format!("token{number}"), "--scope", "read"]).await;
+    make(0).await;
+    tokio::join!(data.answer(&["tokens", "revoke", "token0"]), futures::future::join_all((1..=16).map(make)));
+    let listed = data.answer(&["tokens", "list"]).await;
+    assert!(listed.matches("token").count() == 16 && !listed.contains("token0"), "{listed}");
+}

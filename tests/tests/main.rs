@@ -19,4 +19,5 @@ mod receipts;
 mod slow;
 mod state;
 mod stored;
+mod sudo;
 mod tls;

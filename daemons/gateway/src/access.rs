@@ -1,6 +1,6 @@
 //! Authentication by bearer tokens, authorisation by their scopes, and their rate limits.
 
-use super::problem::{FORBIDDEN, RATE, UNAUTHORIZED};
+use super::problem::{FORBIDDEN, RATE, UNAUTHORIZED, UNAVAILABLE};
 use crate::api::Problem;
 use axum::{
     extract::{FromRequestParts, MatchedPath},
@@ -11,10 +11,12 @@ use quorate_transport::token::{Scope, Token, TokenError, Tokens};
 use std::{
     collections::HashMap,
     convert::Infallible,
+    io,
     net::{IpAddr, SocketAddr},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 use utoipa::openapi::{OpenApi, PathItem, path::Operation};
 
@@ -78,8 +80,8 @@ struct Strangers {
 
 struct CachedTokens {
     tokens: Option<Arc<Tokens>>,
-    /// Modification time and size of the file when it was read.
-    version: Option<(SystemTime, u64)>,
+    /// That of the file when it was read; `None` while it can't be read.
+    version: Option<Version>,
     looked: Instant,
     /// Each token's rate limiter, by the token's name.
     allowances: HashMap<String, TokenBucket>,
@@ -109,7 +111,7 @@ impl Access {
     /// The configured access control for a gateway that listens at `listen`.
     pub(super) fn new(config: &Config, listen: SocketAddr) -> Result<Self, AccessError> {
         let path = config.gateway.tokens(&config.data);
-        let version = version(&path);
+        let version = Some(version(&path));
         let tokens = Tokens::read(&path)?.map(Arc::new);
         let is_local = listen.ip().is_loopback();
         if config.gateway.access == Rule::Auto && tokens.is_none() && !is_local {
@@ -160,6 +162,11 @@ impl Access {
         now: Instant,
     ) -> Result<Caller, Problem> {
         let Some((tokens, mut known)) = self.tokens(now) else { return Ok(Caller::default()) };
+        if known.version.is_none() {
+            return Err(UNAVAILABLE.with(
+                "the gateway can't read its file of tokens, so it accepts none; its log has the cause",
+            ));
+        }
         let token = bearer(headers).and_then(|text| tokens.find(text)).ok_or_else(|| {
             UNAUTHORIZED.with(
                 "send `Authorization: Bearer TOKEN` with a valid token; `quorate tokens make` creates one",
@@ -203,13 +210,13 @@ impl Access {
 }
 
 impl CachedTokens {
-    /// Reads the file again if it has changed. While it is unreadable, the former tokens stay valid.
+    /// Reads the file again if it has changed. While it is unreadable, no token is valid, because any may be revoked.
     fn look(&mut self, path: &Path, now: Instant) {
         if now.saturating_duration_since(self.looked) < LOOK_EVERY {
             return;
         }
         self.looked = now;
-        let version = version(path);
+        let version = Some(version(path));
         if version == self.version {
             return;
         }
@@ -218,7 +225,10 @@ impl CachedTokens {
             Ok(None) if self.tokens.is_some() => self.tokens = Some(Arc::default()),
             Ok(tokens) => self.tokens = tokens.map(Arc::new),
             Err(error) => {
-                tracing::error!(%error, "can't read the file of tokens; the former tokens stay valid");
+                if self.version.take().is_some() {
+                    tracing::error!(%error, "can't read the file of tokens; refusing all tokens until it can be read");
+                }
+                self.tokens = Some(Arc::default());
                 return;
             }
         }
@@ -239,9 +249,12 @@ impl CachedTokens {
     }
 }
 
-fn version(path: &Path) -> Option<(SystemTime, u64)> {
-    let about = std::fs::metadata(path).ok()?;
-    Some((about.modified().ok()?, about.len()))
+/// A file's inode, its size, and the time of the last change of its content, owner or permissions.
+type Version = Result<(u64, u64, i64, i64), io::ErrorKind>;
+
+fn version(path: &Path) -> Version {
+    let about = std::fs::metadata(path).map_err(|error| error.kind())?;
+    Ok((about.ino(), about.len(), about.ctime(), about.ctime_nsec()))
 }
 
 /// The bearer token in the headers. The name of the scheme is case-insensitive (RFC 9110, section 11.1).
@@ -344,6 +357,16 @@ mod tests {
         tokens.make("first", vec![Scope::Submit], None).expect("made");
         tokens.write(&config.gateway.tokens(folder.path())).expect("written");
         assert!(access.asks_for_tokens(start + LOOK_EVERY));
+    }
+
+    #[test]
+    fn an_unreadable_first_file_of_tokens_closes_the_gateway() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let config = Config { data: folder.path().into(), ..Config::default() };
+        let access = Access::new(&config, config.listen).expect("only this machine reaches it");
+        std::fs::create_dir(&access.path).expect("made");
+        let refused = access.check(&headers(&[]), &[Scope::Read], Instant::now() + LOOK_EVERY);
+        assert_eq!(refused.expect_err("it is closed").status, 503);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //! journal would contradict each other.
 
 use crate::{control::Daemon, process::keep_private};
+use quorate_transport::check_owner;
 use std::{
     fs::{File, TryLockError},
     io::{self, Read, Seek, Write},
@@ -129,10 +130,16 @@ fn is_locked(path: PathBuf) -> Result<bool, DataLockError> {
 /// # Errors
 /// When the folder is not writable.
 pub fn check(data: &Path) -> Result<(), DataLockError> {
-    std::fs::create_dir_all(data)
+    prepare(data)
         .and_then(|()| tempfile::tempfile_in(data))
         .map(drop)
         .map_err(|source| DataLockError::Unusable { path: data.to_owned(), source })
+}
+
+/// Creates the folder. Its lock file tells which user runs the platform: the folder itself may be another user's volume.
+fn prepare(data: &Path) -> io::Result<()> {
+    check_owner(&platform(data))?;
+    std::fs::create_dir_all(data)
 }
 
 fn platform(data: &Path) -> PathBuf {
@@ -144,7 +151,7 @@ fn lock(data: &Path, path: &Path, share: LockMode, me: &str) -> Result<File, Dat
         let path = path.to_owned();
         |source| DataLockError::Unusable { path, source }
     };
-    std::fs::create_dir_all(data).and_then(|()| keep_private(data)).map_err(unusable(data))?;
+    prepare(data).and_then(|()| keep_private(data)).map_err(unusable(data))?;
     let mut file = File::options()
         .create(true)
         .truncate(false)

@@ -175,9 +175,10 @@ async fn new_and_revoked_tokens_take_effect_soon() {
     assert_eq!(status(&bench, &submit, Method::POST, "/v1/expressions", SUM).await, 401);
     // A damaged file must not give access to anybody.
     std::fs::write(&path, "rubbish").expect("written");
-    tokio::time::sleep(Duration::from_millis(1100)).await; // waits for something that must not happen
-    assert_eq!(status(&bench, &new, Method::POST, "/v1/expressions", SUM).await, 202);
-    assert_eq!(bench.send(Method::POST, "/v1/expressions", SUM).await.0, StatusCode::UNAUTHORIZED);
+    tokio::time::timeout(PATIENCE, until(new.clone(), 503)).await.expect("it may be revoked");
+    assert_eq!(bench.send(Method::POST, "/v1/expressions", SUM).await.0, StatusCode::SERVICE_UNAVAILABLE);
+    tokens.write(&path).expect("written");
+    tokio::time::timeout(PATIENCE, until(new.clone(), 202)).await.expect("it is valid again");
     std::fs::remove_file(&path).expect("removed");
     tokio::time::timeout(PATIENCE, until(new, 401)).await.expect("nobody is left");
 }

@@ -156,6 +156,7 @@ impl Folder {
 
     /// Creates the subfolder, and keeps other processes from running in it.
     pub(super) fn lock(&self, home: &Path) -> Result<File, Error> {
+        quorate_transport::check_owner(home).map_err(Error::at(home))?;
         create(home)?;
         let lock = File::open(home).map_err(Error::at(home))?;
         match lock.try_lock() {

@@ -60,6 +60,7 @@ fn show(settings: &ConfigOptions, global: &GlobalOptions) -> Result<(), Failure>
 
 async fn make(settings: &ConfigOptions, global: &GlobalOptions) -> Result<(), Failure> {
     let config = settings.load(&[])?.config;
+    crate::data_lock::check(&config.data)?;
     let identities = Identities::at(&config.data);
     let _progress = progress("creating keys");
     let mut made = Vec::new();

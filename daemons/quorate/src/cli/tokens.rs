@@ -64,6 +64,12 @@ impl Tokens {
         };
         let config = settings.load(&[])?.config;
         let path = config.gateway.tokens(&config.data);
+        let writes = match self {
+            Self::Make(_) => true,
+            Self::Revoke(_) => path.exists(),
+            Self::List(_) => false,
+        };
+        let _lock = writes.then(|| Known::lock(&path)).transpose()?;
         let mut known = Known::read(&path)?.unwrap_or_default();
         match self {
             Self::Make(Make { name, scopes, rate, .. }) => {

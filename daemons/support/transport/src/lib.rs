@@ -8,6 +8,7 @@ pub mod build_info;
 mod file_backed;
 pub mod identity;
 pub mod network;
+mod ownership;
 pub mod pod;
 pub mod proto;
 mod temporary_file;
@@ -15,4 +16,5 @@ pub mod tls;
 pub mod token;
 pub mod witness;
 
+pub use ownership::check_owner;
 pub use temporary_file::write_durably;

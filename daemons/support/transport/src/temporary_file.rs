@@ -7,7 +7,7 @@ use std::{
 };
 use tempfile::NamedTempFile;
 
-fn folder_of(path: &Path) -> &Path {
+pub(crate) fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
@@ -23,7 +23,11 @@ pub(crate) fn temporary_file(path: &Path, bytes: &[u8]) -> io::Result<NamedTempF
 /// # Errors
 /// When it can't be written, or when it exists and `replaces` is false.
 pub fn write_durably(path: &Path, bytes: &[u8], replaces: bool) -> io::Result<()> {
-    let draft = temporary_file(path, bytes)?;
+    persist(temporary_file(path, bytes)?, path, replaces)
+}
+
+/// Gives a temporary file its name, so that it survives a loss of power.
+pub(crate) fn persist(draft: NamedTempFile, path: &Path, replaces: bool) -> io::Result<()> {
     draft.as_file().sync_all()?;
     if replaces { draft.persist(path) } else { draft.persist_noclobber(path) }?;
     File::open(folder_of(path))?.sync_all()

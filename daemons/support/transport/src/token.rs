@@ -4,7 +4,10 @@
 //! SHA-256 digest, so reading the file does not give access. A slower hash is not necessary, because nobody
 //! can guess 256 bits. `quorate tokens` writes the file, and gateways reload it when it changes.
 
-use crate::temporary_file::temporary_file;
+use crate::{
+    ownership::keep_readers,
+    temporary_file::{folder_of, persist, temporary_file},
+};
 use quorate_formats::{hex, text::utf8};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
@@ -244,7 +247,19 @@ impl Tokens {
         Ok(())
     }
 
-    /// Writes the file atomically, readable only by its owner.
+    /// Waits until no other command changes the tokens, and keeps others waiting until the result is dropped. Otherwise, a
+    /// concurrent command could bring a revoked token back. Creates the file's folder.
+    ///
+    /// # Errors
+    /// When the folder can't be created or read.
+    pub fn lock(path: &Path) -> Result<fs::File, TokenError> {
+        let folder = fs::create_dir_all(folder_of(path)).and_then(|()| fs::File::open(folder_of(path)));
+        let folder = folder.map_err(|source| TokenError::File { path: path.into(), source })?;
+        let _ = folder.lock(); // some network file systems can't lock a folder
+        Ok(folder)
+    }
+
+    /// Writes the file atomically, for those who could read it before. A new one is readable only by its owner.
     ///
     /// # Errors
     /// When the file can't be written.
@@ -254,9 +269,8 @@ impl Tokens {
         let write = || {
             fs::create_dir_all(path.parent().unwrap_or(Path::new("")))?;
             let draft = temporary_file(path, &text)?;
-            draft.as_file().sync_all()?;
-            draft.persist(path).map_err(|error| error.error)?;
-            Ok(())
+            keep_readers(draft.as_file(), path)?;
+            persist(draft, path, true)
         };
         write().map_err(|source| TokenError::File { path: path.into(), source })
     }

@@ -1,0 +1,45 @@
+//! Commands that root runs on the data folder of a service with a user of its own. These tests need root.
+
+use quorate_tests::Data;
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::{MetadataExt, PermissionsExt, chown},
+    path::Path,
+};
+
+const SERVICE: u32 = 61234;
+
+fn give(path: &Path, user: u32) {
+    chown(path, Some(user), Some(SERVICE)).expect("only root can give a file away");
+}
+
+#[tokio::test]
+async fn the_service_can_read_the_tokens_that_root_has_changed() {
+    let data = Data::empty();
+    let path = data.path().join("tokens.json");
+    let access =
+        || path.metadata().map(|about| (about.uid(), about.gid(), about.mode() & 0o777)).expect("it exists");
+    give(data.path(), SERVICE);
+    data.answer(&["tokens", "make", "first", "--scope", "admin"]).await;
+    assert_eq!(access(), (SERVICE, SERVICE, 0o600));
+
+    // In a folder such as /etc, the service reads the file as its owner, or through its group.
+    chown(data.path(), Some(0), Some(0)).expect("it is root");
+    data.answer(&["tokens", "make", "second", "--scope", "admin"]).await;
+    assert_eq!(access(), (SERVICE, SERVICE, 0o600));
+    give(&path, 0);
+    fs::set_permissions(&path, Permissions::from_mode(0o640)).expect("it is root");
+    data.answer(&["tokens", "revoke", "first"]).await;
+    assert_eq!(access(), (0, SERVICE, 0o640));
+}
+
+#[tokio::test]
+async fn root_creates_nothing_where_another_user_has_run_a_platform() {
+    let data = Data::empty();
+    give(&data.file("up.lock", ""), SERVICE);
+    for arguments in [&["keys", "make"][..], &["eval", "1+2"], &["up"], &["cluster"]] {
+        let refused = data.run(arguments).await;
+        assert!(refused.code == Some(2) && refused.stderr.contains("belongs to user 61234"), "{refused:?}");
+    }
+    assert_eq!(fs::read_dir(data.path()).expect("it can be read").count(), 1);
+}
