@@ -20,6 +20,10 @@ async fn a_failed_expression_lists_the_calls_that_took_effect() {
     assert_eq!(fail("1 / (2 - 2) + north.add(0)").await, json!([]));
     assert_eq!(platform.result("10 * north.value(0) + south.value(0)").await, "21");
 
+    let failed = platform.data.run(&["eval", "--json", "north.add(0) + south.refuse(0)"]).await;
+    let error: Value = serde_json::from_str(&failed.stderr).expect("is JSON");
+    assert_eq!(error["effects"], json!([{ "function": "north.add", "at": 0 }]));
+
     let answer = platform.post("/v1/functions/north.id?wait=60", "").await;
     assert_eq!(answer.header("location"), format!("/v1/expressions/{}", answer.text));
     platform.stop().await;

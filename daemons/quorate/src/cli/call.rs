@@ -83,7 +83,7 @@ impl Call {
 
     /// An error without its place in an expression that nobody has written.
     fn explained(&self, failure: Failure) -> Failure {
-        let Failure::Expression { mut kind, mut detail, log, .. } = failure else { return failure };
+        let Failure::Expression { mut kind, mut detail, problem, .. } = failure else { return failure };
         if kind == "wrong-operands" && self.input.len() > 1 {
             detail += "; an input with spaces needs quotes around it";
         }
@@ -99,6 +99,6 @@ impl Call {
             );
             kind = "unknown-function".into();
         }
-        Failure::Expression { kind, detail, span: None, text: String::new(), log }
+        Failure::Expression { kind, detail, span: None, text: String::new(), problem }
     }
 }

@@ -43,7 +43,13 @@ pub enum Exit {
 pub(crate) enum Failure {
     /// The expression is malformed, or evaluating it failed, for example with a division by zero.
     #[error("{detail}")]
-    Expression { kind: String, detail: String, span: Option<[usize; 2]>, text: String, log: Option<String> },
+    Expression {
+        kind: String,
+        detail: String,
+        span: Option<[usize; 2]>,
+        text: String,
+        problem: Option<Box<Problem>>,
+    },
     #[error("{0}")]
     Config(#[from] ConfigErrors),
     #[error(transparent)]
@@ -216,7 +222,7 @@ impl Failure {
             detail: error.kind.to_string(),
             span: Some([error.span.start, error.span.end]),
             text: text.to_owned(),
-            log: None,
+            problem: None,
         }
     }
 
@@ -224,8 +230,8 @@ impl Failure {
     pub(crate) fn of_client(error: ClientError, text: &str) -> Self {
         match error {
             ClientError::Problem(problem) if is_of_expression(&problem) => {
-                let Problem { kind, detail, span, log, .. } = *problem;
-                Self::Expression { kind, detail, span, text: text.to_owned(), log }
+                let (kind, detail, span) = (problem.kind.clone(), problem.detail.clone(), problem.span);
+                Self::Expression { kind, detail, span, text: text.to_owned(), problem: Some(problem) }
             }
             error => Self::Client(error),
         }
@@ -347,8 +353,15 @@ impl Failure {
             if let Self::Expression { span: Some(span), .. } = self {
                 error["span"] = serde_json::json!(span);
             }
-            if let Self::Expression { log: Some(log), .. } = self {
-                error["log"] = serde_json::json!(log);
+            if let Self::Expression { problem: Some(problem), .. }
+            | Self::Client(ClientError::Problem(problem)) = self
+            {
+                if let Some(log) = &problem.log {
+                    error["log"] = serde_json::json!(log);
+                }
+                if let Some(effects) = &problem.effects {
+                    error["effects"] = serde_json::json!(effects);
+                }
             }
             if let Self::Undecided { path: Some(path), .. } = self {
                 error["signed"] = serde_json::json!(path.to_string_lossy());
@@ -358,8 +371,8 @@ impl Failure {
         }
         match self {
             Self::Config(errors) => eprintln!("{errors}"),
-            Self::Expression { kind, detail, span, text, log } => {
-                if let Some(log) = log {
+            Self::Expression { kind, detail, span, text, problem } => {
+                if let Some(log) = problem.as_ref().and_then(|problem| problem.log.as_ref()) {
                     eprintln!("{}", tame(log.trim_end()));
                 }
                 eprintln!("error: {detail} ({kind})");

@@ -201,7 +201,7 @@ impl Run {
 
 /// An error of the function, in the form of the platform's errors.
 fn failure(kind: &str, detail: String) -> Failure {
-    Failure::Expression { kind: kind.to_owned(), detail, span: None, text: String::new(), log: None }
+    Failure::Expression { kind: kind.to_owned(), detail, span: None, text: String::new(), problem: None }
 }
 
 fn number(text: &str) -> Result<Value, Failure> {
@@ -210,7 +210,7 @@ fn number(text: &str) -> Result<Value, Failure> {
         detail: error.to_string(),
         span: Some([error.span().start, error.span().end]),
         text: text.to_owned(),
-        log: None,
+        problem: None,
     })
 }
 

@@ -171,7 +171,7 @@ fn refusal(failure: &quorate_group::Failure) -> Failure {
         _ => "the call has failed, and changed nothing",
     };
     let (kind, detail) = (failure.kind.clone(), quorate_config::excerpt::tame(detail).replace('\n', "\\n"));
-    Failure::Expression { kind, detail, span: None, text: String::new(), log: None }
+    Failure::Expression { kind, detail, span: None, text: String::new(), problem: None }
 }
 
 /// Verifies a receipt of a group: of a refusal if `is_refusal`, and otherwise of a result.
