@@ -43,3 +43,16 @@ async fn root_creates_nothing_where_another_user_has_run_a_platform() {
     }
     assert_eq!(fs::read_dir(data.path()).expect("it can be read").count(), 1);
 }
+
+#[tokio::test]
+async fn root_does_not_replace_the_card_of_another_users_member() {
+    let data = Data::empty();
+    let init =
+        |address| ["member", "init", "acme", "--address", address, "--voter", "acme.pub", "--data", "acme"];
+    data.answer(&["group", "key", "acme"]).await;
+    let card = data.answer(&init("127.0.0.1:7500")).await;
+    give(&data.path().join("acme/card.json"), SERVICE);
+    let refused = data.run(&init("127.0.0.1:7600")).await;
+    assert!(refused.code == Some(2) && refused.stderr.contains("belongs to user 61234"), "{refused:?}");
+    assert_eq!(data.answer(&init("127.0.0.1:7500")).await, card);
+}

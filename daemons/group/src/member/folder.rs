@@ -99,8 +99,14 @@ impl Folder {
             return Ok(same);
         }
         let card = Card { issued_ms: now_ms().max(card.issued_ms + 1), ..card }.signed(&keys.replica);
+        self.check_owner()?;
         write_file(&self.0.join(CARD), card.to_json().as_bytes(), true)?;
         Ok(card)
+    }
+
+    /// Keeps root from writing files that the member's own user could not read.
+    fn check_owner(&self) -> Result<(), Error> {
+        quorate_transport::check_owner(&self.0.join(CARD)).map_err(Error::at(&self.0))
     }
 
     /// The member's latest card.
@@ -156,7 +162,7 @@ impl Folder {
 
     /// Creates the subfolder, and keeps other processes from running in it.
     pub(super) fn lock(&self, home: &Path) -> Result<File, Error> {
-        quorate_transport::check_owner(home).map_err(Error::at(home))?;
+        self.check_owner()?;
         create(home)?;
         let lock = File::open(home).map_err(Error::at(home))?;
         match lock.try_lock() {

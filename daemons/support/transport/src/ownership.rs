@@ -18,8 +18,8 @@ pub fn check_owner(created: &Path) -> io::Result<()> {
         Ok(user @ 1..) if geteuid().is_root() => Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             format!(
-                "it belongs to user {user}, who could not read what root writes; start the service, run this command as that \
-                 user, or give the data folder to root with `chown -R`"
+                "it belongs to user {user}, who could not read what root writes; run this command as that user \
+                 (`sudo -u`), or give the data folder to root with `chown -R`"
             ),
         )),
         _ => Ok(()),
