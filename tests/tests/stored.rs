@@ -232,8 +232,18 @@ async fn continues_with_functions(way: Way) {
     assert_eq!(shout("call-1", "gruß").await, shouted);
     assert_eq!(shout("call-1", "other").await.0, 422);
     assert_eq!(shout("new-call", "gruß").await, shouted);
-    let all = "price(2, 250) + 2^3 * max(1, 2) - round(abs(-10) / 3)";
-    assert_eq!(stored.expression("new", all).await["result"], "513");
+    // A copy needs new keys for each of nine sets, which a busy machine can't generate while one request waits.
+    let growing = [
+        ("price(2, 250)", "500"),
+        ("2^3", "8"),
+        ("8 * max(1, 2)", "16"),
+        ("round(abs(-10) / 3)", "3"),
+        ("price(2, 250) + 2^3 * max(1, 2) - round(abs(-10) / 3)", "513"),
+    ];
+    for (expression, result) in growing {
+        let answer = stored.expression(&format!("new-{result}"), expression).await;
+        assert_eq!(answer["result"], result, "{answer}");
+    }
     if way == Way::Upgrade {
         stored.sign_with_former_keys("add-0", "3+5", "8").await;
     }
