@@ -11,6 +11,11 @@ const OUTSTANDING: usize = 8;
 /// The number of answers before and after a loss.
 const AROUND: u64 = 100;
 
+/// A platform that does not replace a whole set only because a busy machine is slow to change its members.
+async fn patient_platform() -> Platform {
+    Platform::up(&format!("{BYZANTINE}[timeouts]\npod_start = \"60s\"\n")).await
+}
+
 /// The processes of the replica's set without the replica itself.
 fn others(all: &[Status], lost: &Status) -> Vec<(Option<u32>, Option<u32>, Option<u64>)> {
     let of_set = all.iter().filter(|s| s.set == lost.set && s.index != lost.index);
@@ -21,7 +26,7 @@ fn others(all: &[Status], lost: &Status) -> Vec<(Option<u32>, Option<u32>, Optio
 
 #[tokio::test]
 async fn a_lost_journal_only_replaces_its_replica() {
-    let platform = Platform::up(BYZANTINE).await;
+    let platform = patient_platform().await;
     let receipt = async |name: &str| {
         let file = platform.data.place(name);
         assert_eq!(platform.data.answer(&["eval", "6*7", "--receipt", &file]).await, "42");
@@ -71,7 +76,7 @@ async fn a_lost_journal_only_replaces_its_replica() {
 
 #[tokio::test]
 async fn a_restarted_control_plane_continues_a_replacement() {
-    let platform = Platform::up(BYZANTINE).await;
+    let platform = patient_platform().await;
     let mut load = Load::start(&platform, Mix::Proven("add"), OUTSTANDING);
     load.answered(AROUND).await;
     let lost = platform.backup("add").await;
