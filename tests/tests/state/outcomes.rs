@@ -60,9 +60,12 @@ async fn interrupted(platform: &Platform, command: &[&str]) -> Value {
     let silent = platform.replicas("west-s1").await.split_off(2);
     silent.iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
     let expression = json!({ "expression": "west.add(south.add(north.add(0)))" }).to_string();
+    // A slow first start of a function leaves the same line in the log.
+    let earlier = platform.log().len();
     let accepted = platform.post("/v1/expressions?wait=0", &expression).await;
     eventually("that the scheduler has put the request off", || async {
-        platform.log().iter().any(|line| line.contains("the outcome of calls is unknown")).then_some(())
+        let is_put_off = |line: &String| line.contains("the outcome of calls is unknown");
+        platform.log()[earlier..].iter().any(is_put_off).then_some(())
     })
     .await;
     platform.data.answer(command).await;
