@@ -1,0 +1,67 @@
+//! The outputs of the state machine.
+
+use crate::{
+    facts::Journal,
+    record::{GroupId, Record},
+};
+
+/// One effect. A member is the index of a replica, or `None` for the worker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "there is only one at a time")]
+pub enum Action {
+    /// Replaces the record.
+    Store(Record),
+    /// Generates keys for the group with this number, and then stores its record. All its members are due then.
+    Create(u64),
+    /// Reserves the name of a group, which never executes a call again.
+    Retire(GroupId),
+    /// Deletes the record of a group, and leaves its journals.
+    Forget(GroupId),
+    /// Deletes the journals of a group, and then its record.
+    Delete(GroupId),
+    /// Deletes the journals and keys of the replicas that have left a group.
+    Prune(GroupId),
+    /// Stores what is known about a replica's journal.
+    Note(GroupId, usize, Journal),
+    /// Writes [`Record::stamp_max`] and the state's identity beside a replica's journal.
+    Stamp(GroupId, usize),
+    /// Starts a member, after its former process has ended.
+    Start(GroupId, Option<usize>),
+    /// Ends a member, which is due from then on.
+    Halt(GroupId, Option<usize>),
+    /// Stores that a group uses this build's rules of execution.
+    Upgrade(GroupId),
+    /// Gives the backup's snapshot to a group, like any other restore.
+    Restore(GroupId),
+    /// Signs a reconfiguration, and submits it until the group has executed it.
+    Reconfigure(GroupId, Change),
+    /// Stores that the next worker of a group switches to a version, and that the present one does not count any more.
+    Install {
+        /// The group.
+        group: GroupId,
+        /// The version.
+        version: u32,
+        /// Whether it may go back across a migration.
+        is_forced: bool,
+    },
+    /// Stores that later workers of a group start with this version, and ask for no switch.
+    Pin(GroupId, u32),
+    /// Stores which version is current.
+    Settle {
+        /// That version.
+        current: u32,
+        /// The desired version about which the replicas have decided.
+        decided: Option<u32>,
+    },
+}
+
+/// A reconfiguration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Replaces a replica that has lost its journal or has lied.
+    Repair(usize),
+    /// Replaces a replica whose turn it is.
+    Renew(usize),
+    /// Takes the next step towards this number of replicas.
+    Resize(usize),
+}

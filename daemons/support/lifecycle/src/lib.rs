@@ -1,0 +1,52 @@
+//! The life cycle of a function's state, as a state machine without I/O.
+//!
+//! The cluster service collects the [`Facts`] about one function from its store, its pods and its disks. It asks for the
+//! [`next`] action, carries that out, and repeats this until there is none. The machine's only memory is its [`Record`] in the
+//! store, so a crash between two actions and a write whose response was lost need no rules of their own.
+//!
+//! `tests/simulation.rs` checks these invariants:
+//!
+//! 1. At most one replica group of a state executes calls.
+//! 2. A replica that has voted never starts without its journal, or with an older copy of it.
+//! 3. At most one reconfiguration is open, and a renewal never makes more than f replicas absent.
+//! 4. A state that has existed never begins empty. Only an operator or a backup gives it a new group.
+//! 5. Journals are deleted only when their successors have the state, or when their function was removed.
+//! 6. The current version is one that the replicas have reported.
+//! 7. New rules of execution begin only when no member with older ones runs.
+//! 8. Once faults end, the function reaches its size and version, or names why it has stopped. A recovery then works.
+
+mod action;
+mod check;
+mod facts;
+mod groups;
+mod members;
+mod record;
+mod stamps;
+mod versions;
+
+pub use action::{Action, Change};
+pub use facts::{Backup, Deployed, Disk, Facts, Found, Group, Journal, Pod, Process, Replica, Report, Wish};
+pub use record::{GroupId, Occasion, Record, Stop};
+
+/// What has to happen now; `None` until the facts change.
+#[must_use]
+pub fn next(facts: &Facts) -> Option<Action> {
+    if facts.deployed == Deployed::Unreadable {
+        return check::report(facts);
+    }
+    // Each rule relies on those before it having nothing to do.
+    let rules: [fn(&Facts) -> Option<Action>; 11] = [
+        groups::note,
+        groups::retire,
+        groups::wind_up,
+        check::note_journals,
+        check::note_reports,
+        check::report,
+        groups::begin,
+        stamps::advance,
+        members::run,
+        versions::follow,
+        members::change,
+    ];
+    rules.iter().find_map(|rule| rule(facts))
+}

@@ -1,0 +1,136 @@
+//! Runs the state machine against a model of store, pods and disks, in which a seed draws faults and commands.
+//!
+//! `world` has the model, `service` carries out actions and checks them, `pods` lets processes make progress, and `events`
+//! has what operators and accidents do. `SEED=n` runs one seed and prints its steps.
+
+mod events;
+mod pods;
+mod service;
+mod world;
+
+use quorate_lifecycle::{Deployed, Facts, Process, Stop};
+use world::{Checked, Invariant, World, ensure};
+
+const STEPS: usize = 1000;
+
+/// Hides or changes a fact, which has the effect of a mistake in the rule that needs it.
+type Mistake = fn(&mut Facts);
+
+fn run(seed: u64, mistake: Mistake, is_shown: bool) -> Checked<World> {
+    let mut world = World::new(seed, mistake, is_shown);
+    let calm = world.random.u32(8..60);
+    for _ in 0..STEPS {
+        match world.random.u32(..calm) {
+            0 => world.disturb(),
+            turn if turn % 2 == 0 => _ = world.act()?,
+            _ => _ = world.let_pods_work(false)?,
+        }
+    }
+    world.deploy();
+    come_to_rest(&mut world)?;
+    if let Some(stop) = world.store.record.stop {
+        ensure(world.has_had_accident || stop == Stop::NoState, Invariant::Progress)?;
+        world.abandon();
+        come_to_rest(&mut world)?;
+        world.restore();
+        come_to_rest(&mut world)?;
+    }
+    let facts = world.facts();
+    let (Some(group), Deployed::Stateful(wish)) = (facts.keeper(), facts.deployed) else {
+        return Err(Invariant::Progress);
+    };
+    let is_whole =
+        group.replicas.iter().all(|replica| replica.pod.process == Process::CaughtUp && !replica.has_lied);
+    ensure(is_whole && [group.voters, group.replicas.len()] == [wish.replicas; 2], Invariant::Progress)?;
+    ensure(
+        facts.record.stop.is_none() && wish.next.is_none() && facts.groups.len() == 1,
+        Invariant::Progress,
+    )?;
+    ensure(world.agreed[&group.id].version == wish.current, Invariant::ReportedVersion)?;
+    Ok(world)
+}
+
+fn come_to_rest(world: &mut World) -> Checked {
+    for _ in 0..STEPS {
+        if !world.act()? && !world.let_pods_work(true)? {
+            return Ok(());
+        }
+    }
+    Err(Invariant::Progress)
+}
+
+fn check_seeds(count: u64) {
+    let chosen = std::env::var("SEED").ok().map(|seed| seed.parse().expect("SEED is a number"));
+    let mut seen = std::collections::HashSet::new();
+    for seed in chosen.map_or(0..count, |seed| seed..seed + 1) {
+        let world = run(seed, |_| (), chosen.is_some())
+            .unwrap_or_else(|broken| panic!("SEED={seed} breaks {broken:?}"));
+        seen.extend(world.actions);
+    }
+    assert!(chosen.is_some() || seen.len() == 16, "the runs have needed only {} kinds of action", seen.len());
+}
+
+#[test]
+fn the_invariants_hold() {
+    check_seeds(2000);
+}
+
+#[test]
+fn a_hundred_thousand_seeds_keep_the_invariants() {
+    check_seeds(100_000);
+}
+
+#[test]
+fn a_mistake_is_noticed_for_each_invariant() {
+    use Invariant::*;
+    fn replicas(facts: &mut Facts) -> impl Iterator<Item = &mut quorate_lifecycle::Replica> {
+        facts.groups.iter_mut().flat_map(|group| &mut group.replicas)
+    }
+    fn count_starting_replicas(facts: &mut Facts) {
+        let starting = replicas(facts).filter(|replica| replica.pod.process == Process::Starting);
+        starting.for_each(|replica| replica.pod.process = Process::CaughtUp);
+    }
+    let mistakes: [(&str, Invariant, Mistake); 13] = [
+        ("a retired worker is left running", OneGroup, |facts| {
+            facts.groups.retain(|group| !group.is_retired)
+        }),
+        ("nobody looks for journals", NoForgottenVote, |facts| {
+            replicas(facts).for_each(|it| it.disk.has_journal = true)
+        }),
+        ("stamps are not written", NoForgottenVote, |facts| facts.reads_journals = false),
+        ("a newer stamp is accepted", NoForgottenVote, |facts| {
+            facts.found.iter_mut().for_each(|it| (it.stamp, it.epoch) = (0, 0))
+        }),
+        ("an open reconfiguration is ignored", SafeChange, |facts| {
+            facts.groups.iter_mut().for_each(|it| it.is_reconfiguring = false)
+        }),
+        ("a renewal does not wait", SafeChange, count_starting_replicas),
+        ("unknown journals are ignored", NoEmptyState, |facts| facts.found.clear()),
+        ("a stopped function recovers by itself", NoEmptyState, |facts| {
+            if let (Deployed::Stateful(wish), Some(_)) = (&mut facts.deployed, facts.record.stop) {
+                wish.abandoned = facts.record.next_number.checked_sub(1);
+            }
+        }),
+        ("pruning does not wait", NoLostCopy, count_starting_replicas),
+        ("an unreadable function counts as removed", NoLostCopy, |facts| {
+            if facts.deployed == Deployed::Unreadable {
+                facts.deployed = Deployed::Stateless;
+            }
+        }),
+        ("a refused version counts as installed", ReportedVersion, |facts| {
+            for group in &mut facts.groups {
+                group.report.iter_mut().for_each(|report| report.version = group.version);
+            }
+        }),
+        ("members with old rules keep running", SameRules, |facts| {
+            facts.groups.iter_mut().for_each(|it| it.has_other_rules = false)
+        }),
+        ("a liar stays", Progress, |facts| replicas(facts).for_each(|it| it.has_lied = false)),
+    ];
+    for (what, invariant, mistake) in mistakes {
+        assert!(
+            (0..5000).any(|seed| run(seed, mistake, false).err() == Some(invariant)),
+            "nothing notices that {what}"
+        );
+    }
+}

@@ -1,0 +1,131 @@
+//! Carries out the actions of the state machine, and checks each against what has really happened.
+
+use super::world::{Accidents, Checked, Invariant, World, ensure, keys};
+use quorate_lifecycle::{Action, Backup, Change, Deployed, Group, GroupId, Journal, Pod, Process, next};
+
+pub(super) fn pod(group: &mut Group, member: Option<usize>) -> &mut Pod {
+    member.map_or(&mut group.worker, |index| &mut group.replicas[index].pod)
+}
+
+impl World {
+    /// Returns whether there was something to do.
+    pub(super) fn act(&mut self) -> Checked<bool> {
+        self.now_ms += 1;
+        let mut facts = self.facts();
+        (self.mistake)(&mut facts);
+        let Some(action) = next(&facts) else { return Ok(false) };
+        self.show(&action);
+        self.actions.insert(std::mem::discriminant(&action));
+        self.check(&action)?;
+        self.carry_out(action);
+        Ok(true)
+    }
+
+    fn check(&mut self, action: &Action) -> Checked {
+        match *action {
+            Action::Create(0) => {
+                let has_disks = self.disks.keys().any(|(id, ..)| self.used.contains(id));
+                let is_known = self.accidents != Accidents::Store && !self.used.is_empty();
+                ensure(!has_disks && !is_known, Invariant::NoEmptyState)
+            }
+            Action::Create(_) => ensure(self.store.may_succeed, Invariant::NoEmptyState),
+            Action::Delete(id) => ensure(self.removed.contains(&id), Invariant::NoLostCopy),
+            Action::Prune(id) => ensure(
+                keys(self.store.group(id)).all(|key| self.votes.contains_key(&key)),
+                Invariant::NoLostCopy,
+            ),
+            Action::Start(id, Some(index)) => {
+                let group = self.store.group(id);
+                let key = (id, index, group.replicas[index].joined);
+                let remembered = self.disks.get(&key).and_then(|folder| folder.votes).unwrap_or(0);
+                let is_deleted = self.removed.contains(&id);
+                ensure(
+                    is_deleted || remembered == self.votes.get(&key).copied().unwrap_or(0),
+                    Invariant::NoForgottenVote,
+                )
+            }
+            Action::Reconfigure(id, change) => {
+                ensure(!self.store.orders.contains_key(&id), Invariant::SafeChange)?;
+                let (Change::Renew(renewed), group) = (change, self.store.group(id)) else { return Ok(()) };
+                let is_absent = |index: &usize| {
+                    *index == renewed || group.replicas[*index].pod.process != Process::CaughtUp
+                };
+                ensure((0..group.voters).filter(is_absent).count() <= group.voters / 3, Invariant::SafeChange)
+            }
+            Action::Settle { current, .. } => {
+                let runs = self.facts().keeper().map(|keeper| self.agreed[&keeper.id].version);
+                ensure(runs.is_none_or(|runs| runs == current), Invariant::ReportedVersion)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn carry_out(&mut self, action: Action) {
+        let store = &mut self.store;
+        match action {
+            Action::Store(record) => store.record = record,
+            Action::Create(number) => {
+                self.creating = store.record.since.map(|since| GroupId { since, number, life: self.now_ms });
+            }
+            Action::Retire(id) => {
+                store.group(id).is_retired = true;
+                store.reserved.push(id);
+            }
+            Action::Forget(id) => {
+                store.groups.retain(|group| group.id != id);
+                store.unreadable.retain(|other| *other != id);
+            }
+            Action::Delete(id) => {
+                self.disks.retain(|key, _| key.0 != id);
+                // The second effect may not happen.
+                if self.random.bool() {
+                    store.groups.retain(|group| group.id != id);
+                }
+            }
+            Action::Prune(id) => {
+                let group = store.group(id);
+                self.disks.retain(|key, _| key.0 != id || keys(group).any(|own| own == *key));
+                group.has_leftovers = false;
+            }
+            Action::Note(id, index, journal) => store.group(id).replicas[index].journal = journal,
+            Action::Stamp(id, index) => {
+                let folder =
+                    self.disks.entry((id, index, store.group(id).replicas[index].joined)).or_default();
+                (folder.stamp, folder.epoch) = (store.record.stamp_max, store.record.epoch);
+            }
+            Action::Start(id, member) => {
+                let group = store.group(id);
+                *pod(group, member) = Pod { process: Process::Starting, is_due: false };
+                self.outdated.remove(&(id, member));
+                match member.map(|index| (index, group.replicas[index])) {
+                    None => (group.report, group.incarnation) = (None, group.incarnation + 1),
+                    Some((index, replica)) if replica.journal == Journal::None => {
+                        self.disks.entry((id, index, replica.joined)).or_default().votes.get_or_insert(0);
+                    }
+                    Some(_) => {}
+                }
+            }
+            Action::Halt(id, member) => {
+                *pod(store.group(id), member) = Pod { process: Process::Ending, is_due: true }
+            }
+            Action::Upgrade(id) => store.group(id).has_other_rules = false,
+            Action::Restore(_) => self.backup = Backup::Restoring,
+            Action::Reconfigure(id, change) => _ = store.orders.insert(id, change),
+            Action::Install { group, version, is_forced } => {
+                let group = store.group(group);
+                (group.version, group.switch, group.report, group.worker.is_due) =
+                    (version, Some(is_forced), None, true);
+            }
+            Action::Pin(id, version) => {
+                let group = store.group(id);
+                (group.version, group.switch) = (version, None);
+            }
+            Action::Settle { current, decided } => {
+                if let Deployed::Stateful(wish) = &mut store.deployed {
+                    wish.current = current;
+                    wish.next.take_if(|(next, _)| Some(*next) == decided);
+                }
+            }
+        }
+    }
+}
