@@ -103,7 +103,13 @@ async fn request(engine: &Engine, client: u64, conclude: bool) {
     let got = inbound.receive(1, LEASE, WAIT).await.expect("received");
     let message: serde_json::Value = serde_json::from_slice(&got[0].body).expect("JSON");
     let id = message["id"].as_str().and_then(|id| id.parse().ok()).expect("an id");
-    let outcome = &Outcome { result: Ok("16".into()), nodes: 3, elapsed_ms: 1.5, timeline: Vec::new() };
+    let outcome = &Outcome {
+        result: Ok("16".into()),
+        nodes: 3,
+        elapsed_ms: 1.5,
+        timeline: Vec::new(),
+        changes: Vec::new(),
+    };
     let end = Conclusion {
         id,
         outcome,

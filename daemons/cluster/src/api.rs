@@ -1,6 +1,9 @@
 //! The cluster service's API: gRPC, and REST on the same port.
 
-use crate::backend::{Backend, BackendError, PodDaemon};
+use crate::{
+    backend::{Backend, BackendError, PodDaemon},
+    copies::CopyService,
+};
 use axum::{
     Json, Router,
     extract::{Path, State},
@@ -21,6 +24,7 @@ use quorate_transport::{
     proto::{
         self,
         cluster_server::{Cluster as ClusterApi, ClusterServer},
+        copies_server::CopiesServer,
     },
 };
 use serde_json::json;
@@ -84,10 +88,10 @@ pub enum Request {
 pub(super) async fn serve(
     incoming: Incoming,
     ask: mpsc::Sender<Request>,
-    engine: Arc<Engine>,
-    (backend, identities): (Arc<dyn Backend>, Identities),
+    copies: CopyService,
     shutdown: Shutdown,
 ) {
+    let CopyService { engine, backend, identities, .. } = copies.clone();
     let api = Api { ask, engine, backend, identities };
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<ClusterServer<Api>>().await;
@@ -99,7 +103,10 @@ pub(super) async fn serve(
         .route("/v1/sets/{name}", get(get_set).delete(delete_set))
         .route("/v1/functions/{function}/sets", axum::routing::post(create_set))
         .with_state(api.clone());
-    let routes = Routes::from(rest).add_service(ClusterServer::new(api)).add_service(health_service);
+    let routes = Routes::from(rest)
+        .add_service(ClusterServer::new(api))
+        .add_service(CopiesServer::new(copies))
+        .add_service(health_service);
     if let Err(error) = incoming.serve(routes, Some(shutdown)).await {
         tracing::error!(%error, "the cluster service can't serve its API");
     }

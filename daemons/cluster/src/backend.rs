@@ -12,7 +12,7 @@ use quorate_transport::{
     tls::Role,
 };
 use serde::{Deserialize, Serialize};
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 use zeroize::Zeroizing;
 
 /// Starts and stops pods.
@@ -82,6 +82,22 @@ pub trait Backend: Send + Sync + 'static {
     /// When the backend can't be reached.
     async fn has_data(&self, spec: &PodSpec) -> Result<bool, BackendError> {
         Ok(spec.journal().exists())
+    }
+
+    /// The set and the [`life`](quorate_records::set::life) of each group that has journals on volumes.
+    ///
+    /// # Errors
+    /// When the backend can't be reached.
+    async fn volumes(&self) -> Result<BTreeSet<(String, String)>, BackendError> {
+        Ok(BTreeSet::new())
+    }
+
+    /// Deletes the volumes of such a group.
+    ///
+    /// # Errors
+    /// When the backend can't be reached.
+    async fn delete_volumes(&self, _set: &str, _life: &str) -> Result<(), BackendError> {
+        Ok(())
     }
 
     /// Deletes the journals of a group's former members, after all of its current `replicas` have become ready.

@@ -5,6 +5,9 @@
 
 mod api;
 pub mod backend;
+pub mod backup;
+mod copies;
+mod disks;
 pub mod reconcile;
 mod service;
 

@@ -25,7 +25,7 @@ pub enum Change {
 ///
 /// Sets that are not ready are removed first, then the newest ones. A set that is being created can't be
 /// removed yet. The others stay until it exists, so that it is the one to be removed. Sets that are to be
-/// replaced don't count, and are removed as soon as the desired number of other sets is ready.
+/// replaced don't count, and are removed as soon as the desired number of other sets is ready. Sets with state follow their life cycle instead.
 pub fn reconcile(
     sets: &BTreeMap<String, SetRecord>,
     replaced: &BTreeSet<String>,
@@ -35,7 +35,7 @@ pub fn reconcile(
     let mut changes = Vec::new();
     let there = sets.values().map(|set| set.function);
     let functions: BTreeSet<Function> = there.chain(desired.keys().copied()).collect();
-    for function in functions {
+    for function in functions.into_iter().filter(|function| !function.keeps_state()) {
         let wanted = desired.get(&function).copied().unwrap_or(0) as usize;
         let being_made = making.values().filter(|of| **of == function).count();
         let there = sets.values().filter(|set| set.function == function && set.state != SetState::Draining);
@@ -44,13 +44,12 @@ pub fn reconcile(
         let have = staying.len() + being_made;
         let free = (0..).map(|n| format!("{}-{n}", function.name()));
         let free = free.filter(|name| !replaced.contains(name));
-        // A second set would have another state.
-        let free = free.take(if function.keeps_state() { 1 } else { usize::MAX });
+
         let free = free.filter(|name| !sets.contains_key(name) && !making.contains_key(name));
         changes.extend(free.take(wanted.saturating_sub(have)).map(|name| Change::Create { function, name }));
         let serving = staying.iter().filter(|set| set.state == SetState::Ready).count();
-        // A set with state is never given up for nothing.
-        let gone = going.into_iter().filter(|_| serving >= wanted.max(function.keeps_state().into()));
+
+        let gone = going.into_iter().filter(|_| serving >= wanted);
         let surplus = staying.len().saturating_sub(wanted);
         let surplus = staying.into_iter().take(surplus);
         changes.extend(surplus.chain(gone).map(|set| Change::Drain { name: set.name.clone() }));

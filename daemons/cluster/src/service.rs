@@ -7,20 +7,22 @@
 
 mod creation;
 mod environment;
-mod installation;
 mod journals;
 mod leftovers;
 mod members;
 mod startup;
+mod states;
 mod succession;
 mod upkeep;
 
 use crate::{
     api::{self, Request},
     backend::{Backend, BackendError, PodDaemon, PodEvent, Stop},
+    backup,
+    copies::{CopyService, Inspection},
     reconcile::{self, Change},
 };
-use quorate_config::{Config, Replication};
+use quorate_config::{Config, PodBackend, Replication};
 use quorate_engines::{
     Engine,
     queue::{Message, Queue, QueueError, QueueName},
@@ -34,7 +36,8 @@ use quorate_process::{
 use quorate_records::{
     deployed,
     fault::Fault,
-    set::{CONDEMNED, LOST, MemberState, SetRecord, SetState, desired_sets, keeps_state},
+    set::{CONDEMNED, Journal, LOST, MemberState, SetRecord, SetState, desired_sets, keeps_state},
+    states::States,
     table::catch_unreadable,
 };
 use quorate_transport::{
@@ -132,6 +135,9 @@ pub enum ClusterError {
         /// Why.
         source: serde_json::Error,
     },
+    /// The journals of states can't be searched.
+    #[error("can't search for journals: {0}")]
+    Disks(#[source] std::io::Error),
     /// The service can't listen.
     #[error("the cluster service's listening socket is unusable: {0}")]
     Listen(#[source] std::io::Error),
@@ -146,6 +152,7 @@ impl ClusterError {
             Self::Store(_)
                 | Self::Queue(_)
                 | Self::Module { .. }
+                | Self::Disks(_)
                 | Self::Backend(BackendError::Unavailable { .. })
         )
     }
@@ -166,7 +173,11 @@ async fn work(setup: Setup) -> Result<(), ClusterError> {
     let incoming = setup.network.listen(setup.listener, "cluster", &[Role::Control]);
     let incoming = incoming.map_err(ClusterError::Listen)?;
     let identities = Identities::at(&setup.config.data);
-    let serving = api::serve(incoming, ask, engine, (backend, identities.clone()), setup.shutdown.clone());
+    let (inspections, inspected) = mpsc::channel(REQUESTS_MAX);
+    let state = (setup.config.backend == PodBackend::Process).then(|| setup.state.clone());
+    let states = Arc::new(States::new(setup.network));
+    let copies = CopyService { state, engine, backend, identities: identities.clone(), states, inspections };
+    let serving = api::serve(incoming, ask, copies.clone(), setup.shutdown.clone());
     // The API must stop when this future is dropped, because the service is no longer the leader then.
     let mut server = JoinSet::new();
     server.spawn(serving);
@@ -199,12 +210,17 @@ async fn work(setup: Setup) -> Result<(), ClusterError> {
         whole: HashMap::new(),
         sized: HashMap::new(),
         delays: HashMap::new(),
-        stops: BTreeMap::new(),
+        states: states::Observations::new(copies)?,
         stock_after: Some(Instant::now()),
         shutdown: setup.shutdown,
     };
     cluster.load(setup.fresh).await?;
-    cluster.drive((setup.pods, requests, making_done, orders), events, address).await
+    // A temporary platform has its state elsewhere.
+    if cluster.state == backup::state_folder(&cluster.config.data) {
+        server.spawn(backup::take_regularly(Arc::clone(&cluster.config)));
+    }
+    cluster.drive((setup.pods, requests, inspected, making_done, orders), events, address).await?;
+    cluster.stamp_states().await
 }
 
 /// The service's inputs: events of pods, requests, and the keys and orders that were generated in the
@@ -212,6 +228,7 @@ async fn work(setup: Setup) -> Result<(), ClusterError> {
 type Inbox = (
     mpsc::UnboundedReceiver<PodEvent>,
     mpsc::Receiver<Request>,
+    mpsc::Receiver<Inspection>,
     mpsc::UnboundedReceiver<(String, creation::CreatedKeys)>,
     mpsc::UnboundedReceiver<succession::SignedOrder>,
 );
@@ -264,8 +281,7 @@ struct Cluster {
     sized: HashMap<String, u64>,
     /// The sets whose change of size or renewal has to wait.
     delays: HashMap<String, upkeep::Delay>,
-    /// What this service has last reported about each state: why its replicas can't answer, or nothing.
-    stops: BTreeMap<Function, Option<String>>,
+    states: states::Observations,
 }
 
 impl Cluster {
@@ -287,10 +303,10 @@ impl Cluster {
         }
         let sets = SetRecord::table(self.engine.store()).list().await?;
         self.sets.extend(sets.readable);
-        for (name, unreadable) in sets.unreadable {
-            // Another set would begin without the state.
+        for name in sets.unreadable.into_keys() {
             if keeps_state(&name) {
-                return Err(ClusterError::Record { name, source: unreadable.source });
+                self.states.unreadable.insert(name);
+                continue;
             }
             // The service creates other sets instead. The name stays reserved, and so do all remaining files of the set.
             self.replaced.insert(name);
@@ -317,17 +333,20 @@ impl Cluster {
 
         // Sets of functions that were removed while this service was not running must not start again.
         self.clean().await?;
-        let outdated = self.update_rules().await?;
-        let mut missing = self.compare(fresh).await?;
-        if !fresh {
-            missing.extend(outdated);
-        }
+        let missing = self.compare(fresh).await?;
         self.look_for_journals(&missing).await?;
         for (pod, incarnation) in missing {
             self.start_again(&pod, incarnation).await?;
         }
-
-        self.install_next().await
+        // An operator may have brought journals back.
+        let forgive = |set: &mut SetRecord| {
+            let missing = set.replicas.iter_mut().filter(|replica| replica.journal == Journal::Missing);
+            missing.for_each(|replica| replica.journal = Journal::Begun);
+        };
+        for name in Vec::from_iter(self.keepers().filter(|_| fresh).map(|set| set.name.clone())) {
+            self.update(&name, forgive).await?;
+        }
+        self.touch_states().await
     }
 
     /// Compares the records with the running pods. Processes the pods' messages again, and treats missing
@@ -345,6 +364,7 @@ impl Cluster {
         }
         let now = Instant::now();
         self.started.retain(|_, at| now.duration_since(*at) < RECENT);
+        self.on_listed(&running);
         let mut events = Vec::new();
         let mut missing = Vec::new();
         for member in self.sets.values().flat_map(SetRecord::members) {
@@ -363,6 +383,8 @@ impl Cluster {
                 None if member.state == MemberState::Down => {}
                 // It may still wait for the end of its predecessor.
                 None if self.started.contains_key(&member.pod) => {}
+                // Its life cycle holds it back.
+                None if self.states.due.contains_key(&member.pod) => {}
                 None => events.push(PodEvent::Ended {
                     pod: member.pod.clone(),
                     incarnation: member.incarnation,
@@ -385,7 +407,7 @@ impl Cluster {
 
     async fn drive(
         &mut self,
-        (mut pods, mut requests, mut made, mut orders): Inbox,
+        (mut pods, mut requests, mut inspections, mut made, mut orders): Inbox,
         bus: Arc<dyn Queue>,
         address: SocketAddr,
     ) -> Result<(), ClusterError> {
@@ -402,8 +424,7 @@ impl Cluster {
         while !*shutdown.borrow() {
             let step = async {
                 self.apply_desired().await?;
-                self.keep_up();
-                self.report_stops().await?;
+                self.report_delays();
                 let wake_at = self.wake_at().max(ticked + TICK);
                 tokio::select! {
                     biased;
@@ -418,10 +439,15 @@ impl Cluster {
                     Some((name, keys)) = made.recv() => self.on_keys(&name, keys).await,
                     Some(order) = orders.recv() => self.on_order(order).await,
                     Some(request) = requests.recv() => self.on_request(request).await,
+                    Some((name, _done)) = inspections.recv() => self.inspect(name).await,
+                    Some(Ok((name, finished))) = self.states.tasks.join_next() => {
+                        self.states.on_finished(name, finished);
+                        Ok(())
+                    }
                     Some(message) = fault_messages.recv() => self.on_fault_message(&bus, message).await,
                     () = functions_changed.notified() => {
                         self.clean_soon();
-                        self.install_next().await
+                        self.touch_states().await
                     }
                     () = tokio::time::sleep_until(wake_at.into()) => {
                         ticked = Instant::now();
@@ -448,7 +474,7 @@ impl Cluster {
                 Change::Drain { name } => self.drain(&name, "there are enough others").await?,
             }
         }
-        Ok(())
+        self.advance_states().await
     }
 
     async fn on_request(&mut self, request: Request) -> Result<(), ClusterError> {
@@ -494,10 +520,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Makes a set accept no more operations, and removes it soon. A module that keeps state has only one set, which is the
-    /// state: this ends it only when a new group has taken over, and [`Cluster::clean`] when nobody needs it any more.
+    /// Makes a set accept no more operations, and removes it soon. Only its life cycle ends a set with state.
     async fn drain(&mut self, set: &str, why: &str) -> Result<(), ClusterError> {
-        if self.sets.get(set).is_some_and(|set| set.function.keeps_state()) && !self.replaced.contains(set) {
+        if keeps_state(set) {
             return Ok(());
         }
         tracing::info!(%set, "draining a worker set, because {why}");
@@ -523,6 +548,7 @@ impl Cluster {
 
     async fn set_desired(&mut self, function: Function, count: u32) -> Result<(), ClusterError> {
         desired_sets(self.engine.store()).put(function.name(), &count).await?;
+        self.states.touch(function);
         self.desired.insert(function, count);
         Ok(())
     }
@@ -540,7 +566,7 @@ impl Cluster {
     fn limit_of(&self, set: &SetRecord) -> Option<Duration> {
         match set.state {
             // It can't be replaced, so its members are started again as often as necessary.
-            SetState::Starting | SetState::Paused if set.function.keeps_state() => None,
+            _ if set.function.keeps_state() => None,
             SetState::Starting => Some(self.time_to_start(&set.name)),
             SetState::Ready => None,
             SetState::Paused => Some(self.config.timeouts.fault_pause),
@@ -609,6 +635,7 @@ impl Cluster {
             }
         }
         self.end_successions().await?;
+        self.touch_renewals();
         self.stock_identities();
         if self.clean_at.is_some_and(|at| at <= now) {
             self.clean().await?;

@@ -118,7 +118,8 @@ spec:
         - protocol: TCP
           port: 7401
 ---
-# Other daemons tell the cluster service how many worker sets a function needs. It connects to all pods.
+# Other daemons tell the cluster service how many worker sets a function needs. It connects to all pods, and
+# asks workers for the identity of their state.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -145,6 +146,13 @@ spec:
       ports:
         - protocol: TCP
           port: 7403
+    - to:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/component: worker
+      ports:
+        - protocol: TCP
+          port: 7401
 ---
 # The admin probes workers and replicas, and receives their accusations.
 apiVersion: networking.k8s.io/v1
@@ -221,7 +229,7 @@ spec:
             matchExpressions:
               - key: app.kubernetes.io/component
                 operator: In
-                values: [scheduler, admin, gateway]
+                values: [scheduler, admin, gateway, cluster]
       ports:
         - protocol: TCP
           port: 7401

@@ -219,3 +219,30 @@ tests:
             exp_annotations:
               summary: add-0-replica-1 has not been ready for five minutes
               description: One more fault may stop its group. See `quorate status` for its state, and `quorate faults` for the repair.
+  - name: a function stops, and its backups are incomplete from then on
+    interval: 1m
+    input_series:
+      - series: quorate_states_stopped
+        values: 0x9 1x200
+      - series: quorate_backup_timestamp_seconds
+        values: 0x200
+      - series: quorate_backup_interval_seconds
+        values: 3600x200
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: QuorateStateStopped
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: A stateful function waits for an operator
+              description: "`quorate status` names the function, the cause and the command."
+      - eval_time: 2h
+        alertname: QuorateBackupOld
+        exp_alerts: []
+      - eval_time: 3h
+        alertname: QuorateBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The newest complete backup is 3h 0m 0s old
+              description: Backups fail or are incomplete. The platform's log says why.

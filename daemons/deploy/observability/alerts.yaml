@@ -121,3 +121,19 @@ groups:
         annotations:
           summary: "etcd member {{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota"
           description: At 100%, etcd refuses writes, and the platform stops repairing and scaling. Run `etcdctl defrag` on each member, then `etcdctl alarm disarm`.
+      - alert: QuorateStateStopped
+        expr: max(quorate_states_stopped) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: A stateful function waits for an operator
+          description: "`quorate status` names the function, the cause and the command."
+      - alert: QuorateBackupOld
+        expr: time() - quorate_backup_timestamp_seconds > 2 * quorate_backup_interval_seconds
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The newest complete backup is {{ $value | humanizeDuration }} old"
+          description: Backups fail or are incomplete. The platform's log says why.

@@ -25,6 +25,7 @@ export function repair({ type, done, alone, replaced_ms: ms }) {
   if (done === "removed") return "It was removed, because it was no longer needed.";
   const took = ms == null ? (type === 4 ? "" : ", not ready yet") : ` in ${span(ms)}`;
   if (alone) return `Another replica took its place${took}.`;
+  if (done === "waiting") return "Its function waits for an operator.";
   return done === "replaced" ? `Its whole worker set was replaced${took}.` : `It was restarted${took}.`;
 }
 

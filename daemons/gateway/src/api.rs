@@ -13,6 +13,7 @@ pub use quorate_records::{
     function_log::{LogEntry, LogPart},
     receipt::{SignedResult, VerifiedReceipt},
     scaling::ScalingStatus,
+    states::StateCopy,
 };
 pub use quorate_request::{Effect, FunctionLimits, NodeRun, Settings};
 
@@ -308,6 +309,7 @@ pub struct FaultStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven_by: Option<String>,
     /// The repair. `restarted`: the pod was restarted; `replaced`: it was replaced, with its whole worker set unless `alone`;
+    /// `waiting`: its function waits for an operator;
     /// `removed`: it was no longer needed; `noted`: nothing was done, because the evidence is not sufficient.
     pub done: String,
     /// Whether a replica with another key takes its place in the same group.
@@ -333,6 +335,9 @@ pub struct DeployedFunction {
     pub name: String,
     /// The version that new requests call.
     pub current: u32,
+    /// The version that was current before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<u32>,
     /// All versions, oldest first.
     pub versions: Vec<FunctionVersion>,
     /// The version that becomes current as soon as the replicas have agreed to continue their state with it.
@@ -460,16 +465,66 @@ pub struct Restoration {
     pub force: bool,
     /// Accepts a state that a later version has migrated, although the current one has no `migrate`.
     pub skip_migration: bool,
+    /// With `new_group`: accepts the snapshot of another state.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub use_file: bool,
+}
+
+/// The state of a function, or what is left of one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[non_exhaustive]
+pub struct StateStatus {
+    /// The function, as it was deployed.
+    pub function: String,
+    /// The id of the state, which its journals and snapshots have, too; absent until replicas have reported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// A number that each restore and each recovery raises.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<u64>,
+    /// Why it waits for an operator, and what to do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<String>,
+    /// The journals and snapshots that no running group uses.
+    pub copies: Vec<StateCopy>,
+}
+
+/// Some calls that a restore or a recovery has undone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[non_exhaustive]
+pub struct UndonePart {
+    /// The calls.
+    pub calls: Vec<UndoneCall>,
+    /// Where the next part begins: the value for `from`. Absent after the last one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<Uuid>,
+}
+
+/// A call that had changed a state, and that the state does not contain.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[non_exhaustive]
+pub struct UndoneCall {
+    /// The id of its request.
+    pub id: Uuid,
+    /// When that was accepted, in milliseconds since the Unix epoch.
+    pub accepted_ms: u64,
+    /// The function, such as `account.transfer`.
+    pub function: String,
+    /// Where the call begins in the expression, in bytes.
+    pub at: usize,
 }
 
 /// A state that has replaced the former one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Restored {
     /// Its size.
     pub size: StateSize,
     /// When a saved state was last changed, in milliseconds since the Unix epoch. Later changes are not in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_ms: Option<u64>,
+    /// The name of the copy that has the former state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<String>,
 }
 
 /// How a module is deployed.

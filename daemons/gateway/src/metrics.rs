@@ -39,11 +39,31 @@ impl Metrics {
             "Dead letters: messages that were received too often without success"
         );
         describe_gauge!("quorate_expressions_accepted", "Requests that are accepted and not finished");
+        describe_gauge!("quorate_states_stopped", "Stateful functions that wait for an operator");
+        describe_gauge!(
+            "quorate_backup_timestamp_seconds",
+            Unit::Seconds,
+            "When the newest complete backup was taken; 0 if a schedule has taken none"
+        );
+        describe_gauge!(
+            "quorate_backup_interval_seconds",
+            Unit::Seconds,
+            "The intended time between two backups"
+        );
         Self {
             done: histogram!("quorate_expression_duration_seconds", "outcome" => "done"),
             failed: histogram!("quorate_expression_duration_seconds", "outcome" => "failed"),
             responses: Mutex::default(),
         }
+    }
+
+    pub(super) fn stopped(&self, states: usize) {
+        gauge!("quorate_states_stopped").set(states as f64);
+    }
+
+    pub(super) fn backup(&self, taken: Duration, every: Duration) {
+        gauge!("quorate_backup_timestamp_seconds").set(taken);
+        gauge!("quorate_backup_interval_seconds").set(every);
     }
 
     pub(super) fn answered(&self, record: &Record, took: Duration) {

@@ -78,6 +78,8 @@ kinds! {
     NOT_RESTORABLE = "not-restorable", UNPROCESSABLE_ENTITY, "This can't become the state";
     OUTCOME_UNKNOWN = "outcome-unknown", INTERNAL_SERVER_ERROR, "The request may have taken effect";
     ANSWER_FORGOTTEN = "answer-forgotten", GONE, "The answer to a call is no longer kept";
+    UNDONE = "undone", GONE, "A restore has undone the request";
+    NOT_LISTABLE = "not-listable", NOT_IMPLEMENTED, "The requests can't be listed";
     TRAP = "trap", INTERNAL_SERVER_ERROR, "The function crashed";
     INTERNAL = "internal", INTERNAL_SERVER_ERROR, "The gateway failed";
 }

@@ -230,8 +230,13 @@ mod tests {
     /// The status of a request to a program that has ended well and answered so, and whether it is kept as a failure.
     fn after(answer: Result<StatusCode, &Problem>) -> (Status, bool) {
         let (recent, id) = (Recent::default(), Uuid::nil());
-        let outcome =
-            Some(Outcome { result: Ok(String::new()), nodes: 1, elapsed_ms: 1.0, timeline: Vec::new() });
+        let outcome = Some(Outcome {
+            result: Ok(String::new()),
+            nodes: 1,
+            elapsed_ms: 1.0,
+            timeline: Vec::new(),
+            changes: Vec::new(),
+        });
         let record = Record {
             id,
             request: Request::default(),

@@ -3,6 +3,7 @@
 mod backups;
 mod calls;
 mod changes;
+mod copies;
 pub(crate) mod deployment;
 mod environment;
 mod expressions;
@@ -19,6 +20,7 @@ mod requests;
 mod scaling;
 mod state;
 mod token;
+mod undone;
 
 use crate::{access::RouteScopes, api::Problem, gateway::Gateway, guard::around, openapi::Document, problem};
 use axum::{
@@ -62,6 +64,9 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
         routes!(state::state),
         routes!(state::alarms),
         routes!(backups::save, backups::restore),
+        routes!(copies::states),
+        routes!(copies::discard),
+        routes!(undone::undone),
         routes!(functions::choose),
         routes!(functions::remove_version),
         routes!(platform::scale),

@@ -220,7 +220,7 @@ fn outcome(request: &Request) -> Outcome {
         }),
     };
     let nodes = u32::try_from(parsed.plan().len()).expect("small");
-    Outcome { result, nodes, elapsed_ms: 1.5, timeline: Vec::new() }
+    Outcome { result, nodes, elapsed_ms: 1.5, timeline: Vec::new(), changes: Vec::new() }
 }
 
 fn problem(text: &str) -> Problem {
@@ -580,7 +580,13 @@ async fn a_lasting_failure_does_not_suggest_a_retry() {
         log: None,
         effects: None,
     };
-    let outcome = Outcome { result: Err(failure), nodes: 1, elapsed_ms: 1.0, timeline: Vec::new() };
+    let outcome = Outcome {
+        result: Err(failure),
+        nodes: 1,
+        elapsed_ms: 1.0,
+        timeline: Vec::new(),
+        changes: Vec::new(),
+    };
     let id = answer(&text).id;
     bench.engine.records().finish(id, outcome, None).await.expect("finishes");
     let (_, text) = bench.send(Method::GET, &format!("/v1/expressions/{id}"), "").await;

@@ -92,6 +92,10 @@ impl Program {
         Ok(Self { function, code: Code::Deployed(Arc::new(deployed)) })
     }
 
+    pub(crate) fn of_state(function: Function, module: Arc<StateModule>) -> Self {
+        Self { function, code: Code::State(module) }
+    }
+
     /// The function.
     #[must_use]
     pub fn function(&self) -> Function {

@@ -4,7 +4,10 @@
 //! state by a saved one. `modules` loads the code, and `books` and `schedule` say where everything is in the pages. The module is a
 //! part of the state, so a replica that restarts executes each operation with the module that was current then, and with the
 //! version of this service that was: `first` has version 0. `bare` lends all this to services with rules of their own.
+//!
+//! `snapshot` reads and writes saved states, `adoption` has what travels with them, and `replay` gets one out of journals.
 
+mod adoption;
 mod alarms;
 mod bare;
 mod books;
@@ -12,13 +15,16 @@ mod calls;
 mod first;
 mod modules;
 mod releases;
+mod replay;
 mod restore;
 mod schedule;
+pub(crate) mod snapshot;
 #[cfg(test)]
 mod tests;
 
 pub use bare::{Bare, Failure, Invocation};
-pub use restore::Saved;
+pub use replay::{JournalFolder, replay};
+pub use snapshot::{Saved, inspect};
 
 use crate::room::Room;
 use books::Books;
@@ -27,11 +33,11 @@ use first::First;
 use quorate_formats::{
     encoding::Encoded,
     environment::{EnvironmentKey, StateKey},
-    state::{Order, RULES_OF_ALARMS, Reply, Staged, Status},
+    state::{Order, RULES_OF_ALARMS, RULES_OF_LINEAGE, Reply, Staged, Status},
 };
 use quorate_pbft::{Context, Sequence, State};
 use quorate_wasm::Module;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, atomic::AtomicBool};
 
 /// The digest that identifies the values of environment variables, if there are some.
 type Variables = Option<[u8; 32]>;
@@ -42,6 +48,8 @@ pub(crate) struct StateModule {
     set: String,
     /// The key of the variables in the state.
     key: Option<EnvironmentKey>,
+    /// Whether it has failed to open them.
+    has_wrong_key: AtomicBool,
     /// The module that was used last, with its variables. Compiling it takes long.
     compiled: Mutex<Option<(Variables, Arc<Module>)>>,
     size: Arc<StateSize>,
@@ -76,7 +84,14 @@ impl StateModule {
 
     /// One that loads its module from the state.
     fn unloaded(set: String) -> Self {
-        Self { room: Room::new(&set), set, key: None, compiled: Mutex::default(), size: Arc::default() }
+        Self {
+            room: Room::new(&set),
+            set,
+            key: None,
+            has_wrong_key: AtomicBool::new(false),
+            compiled: Mutex::default(),
+            size: Arc::default(),
+        }
     }
 
     pub(crate) fn size(&self) -> Arc<StateSize> {
@@ -90,10 +105,14 @@ impl StateModule {
         }
         let Some(order) = decoded(context, order) else { return (Reply::Invalid.to_bytes(), Bytes::new()) };
         let mut books = Books::of(state);
+        let context = &not_before(context, &books);
         books.advance(context);
+        if context.version >= RULES_OF_LINEAGE {
+            self.identify(context, &books, state);
+        }
         let (reply, log) = match order {
             Order::Call(call) => self.call(context, &call, &mut books, state),
-            Order::Install(install) => (self.install(context, &install, &mut books, state), Bytes::new()),
+            Order::Install(install) => self.install(context, &install, &mut books, state),
             Order::Tidy => (restore::tidy(&mut books, state), Bytes::new()),
             Order::Stage(part) => (restore::stage(part, Vec::new(), &mut books, state), Bytes::new()),
             Order::StageAlarms((upload, alarms)) => (
@@ -102,10 +121,14 @@ impl StateModule {
             ),
             Order::Ring(round) => self.ring(context, round, &mut books, state),
             Order::Switch(switch) => (self.switch(context, &switch, &mut books, state), Bytes::new()),
+            Order::Adopt(adoption) => self.adopt(context, &adoption, &mut books, state),
             Order::Upload(part) => (modules::upload(&part, &books, state), Bytes::new()),
-            Order::Try(_) | Order::Status | Order::List(_) | Order::Alarms(_) | Order::FailedAlarms => {
-                self.look(context, &order, &books, state)
-            }
+            Order::Try(_)
+            | Order::Status
+            | Order::Lineage
+            | Order::List(_)
+            | Order::Alarms(_)
+            | Order::FailedAlarms => self.look(context, &order, &books, state),
         };
         books.write(state);
         self.size.note(context, books.status());
@@ -129,8 +152,9 @@ impl StateModule {
     fn look(&self, context: &Context, order: &Order, books: &Books, state: &State) -> (Reply, Bytes) {
         let reply = match order {
             Order::Call(call) => return self.read_call(context, call, books, state),
-            Order::Try(install) => self.try_install(context, install, books, state),
+            Order::Try(install) => return self.try_install(context, install, books, state),
             Order::Status => Reply::Done(books.status()),
+            Order::Lineage => Reply::Lineage(adoption::lineage(state)),
             Order::List(_) | Order::Alarms(_) if books.is_waiting => Reply::Closed,
             Order::List(from) => Reply::Entries(books.live.list(state, from)),
             Order::FailedAlarms => alarms::failed(state),
@@ -140,6 +164,7 @@ impl StateModule {
             | Order::Stage(_)
             | Order::StageAlarms(_)
             | Order::Switch(_)
+            | Order::Adopt(_)
             | Order::Upload(_)
             | Order::Ring(_) => Reply::NeedsOrder(false),
         };
@@ -154,8 +179,16 @@ impl StateModule {
 
 /// An order, if the agreed version of the service knows it.
 fn decoded(context: &Context, order: &[u8]) -> Option<Order> {
-    let is_later = |order: &Order| {
-        matches!(order, Order::Ring(_) | Order::FailedAlarms | Order::Alarms(_) | Order::StageAlarms(_))
+    let first_version = |order: &Order| match order {
+        Order::Ring(_) | Order::FailedAlarms | Order::Alarms(_) | Order::StageAlarms(_) => RULES_OF_ALARMS,
+        Order::Adopt(_) | Order::Lineage => RULES_OF_LINEAGE,
+        _ => 1,
     };
-    Order::from_slice(order).filter(|order| context.version >= RULES_OF_ALARMS || !is_later(order))
+    Order::from_slice(order).filter(|order| context.version >= first_version(order))
+}
+
+/// A state from a backup may have seen a later time than its new group has agreed on.
+fn not_before(context: &Context, books: &Books) -> Context {
+    let seen = if context.version >= RULES_OF_LINEAGE { books.time_ms.saturating_mul(1_000_000) } else { 0 };
+    Context { time: context.time.max(seen), ..*context }
 }

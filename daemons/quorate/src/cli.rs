@@ -7,6 +7,7 @@ mod audit;
 mod backup;
 mod call;
 mod config;
+mod copies;
 mod daemon;
 mod data;
 mod deploy;
@@ -140,7 +141,7 @@ enum Command {
     /// Lists dead letters and returns them to their queue.
     #[command(subcommand)]
     Dlq(dlq::Dlq),
-    /// Creates a backup of a platform's data, even while it is running.
+    /// Creates a backup of a platform's data, even while it is running, or verifies one.
     Backup(backup::Backup),
     /// Deploys the project, or a WebAssembly module, as a new version of its function.
     Deploy(deploy::Deploy),

@@ -15,10 +15,10 @@ use crate::{
 };
 pub use daemon::{Daemon, Failure};
 use daemon::{LEASE, instance, listen};
-pub(crate) use life::PLACE;
 use pods::PodManager;
 use quorate_admin as admin;
 use quorate_autoscaler as autoscaler;
+pub use quorate_cluster::backup::state_folder;
 use quorate_cluster::{
     self as cluster,
     backend::process::{PodCommand, PodReport, Program},
@@ -66,12 +66,6 @@ const ALIVE_EVERY: Duration = Duration::from_secs(5);
 
 /// The time limit for a graceful shutdown of the daemons.
 const GRACE: Duration = Duration::from_secs(2);
-
-/// The folder for the state of a persistent platform.
-#[must_use]
-pub fn state_folder(data: &Path) -> PathBuf {
-    data.join("platform")
-}
 
 /// Runs the control plane until its standard input ends. If it accepts faults, administrators can make pods fail.
 ///

@@ -51,6 +51,17 @@ pub(super) struct StoredProgress {
     pub(super) proofs: Vec<StoredNodeProof>,
     #[prost(message, repeated, tag = "5")]
     pub(super) reasons: Vec<FunctionFailure>,
+    #[prost(btree_map = "uint32, message", tag = "6")]
+    pub(super) changes: std::collections::BTreeMap<u32, StoredPoint>,
+}
+
+/// When a node has changed a state (`quorate_formats::state::Point`).
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(super) struct StoredPoint {
+    #[prost(uint64, tag = "1")]
+    pub(super) epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) position: u64,
 }
 
 /// Why a deployed function has no result.

@@ -117,6 +117,7 @@ impl Work {
             work.evaluation = evaluation;
             work.done_stored = work.done();
             work.reasons = progress.reasons;
+            work.calls.changes = progress.changes;
             progress.timeline.into_iter().for_each(|run| work.ran(run.into()));
             for proof in progress.proofs {
                 work.proven(NodeId::new(proof.node), proof.into());
@@ -145,6 +146,7 @@ impl Work {
             plan_version: Plan::VERSION,
             run: self.evaluation.snapshot(),
             reasons: self.reasons.clone(),
+            changes: self.calls.changes.clone(),
             timeline: self.timeline.iter().flatten().map(Into::into).collect(),
             proofs: proofs
                 .filter_map(|(node, proof)| Some(StoredNodeProof::of(node, proof.as_ref()?)))

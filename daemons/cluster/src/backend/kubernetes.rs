@@ -371,6 +371,18 @@ impl Backend for KubernetesBackend {
         self.claims.exists(spec).await.map_err(unavailable("started"))
     }
 
+    async fn volumes(&self) -> Result<std::collections::BTreeSet<(String, String)>, BackendError> {
+        match self.claims.groups().await {
+            // A service that may not use volumes still runs the functions without state.
+            Err(error) if error.is_lasting() => Ok([].into()),
+            listed => listed.map_err(unavailable("listed")),
+        }
+    }
+
+    async fn delete_volumes(&self, set: &str, life: &str) -> Result<(), BackendError> {
+        self.claims.remove(set, life).await.map_err(unavailable("forgotten"))
+    }
+
     async fn forget_former(&self, replicas: &[PodSpec]) -> Result<(), BackendError> {
         self.claims.remove_former(replicas).await.map_err(unavailable("forgotten"))
     }

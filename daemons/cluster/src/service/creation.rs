@@ -1,11 +1,15 @@
 //! Creates sets with their keys, genesis, record and pods, and removes them.
 
-use super::{Cluster, ClusterError, environment::needs_variables, installation::code};
+use super::{Cluster, ClusterError, environment::needs_variables};
 use crate::backend::Stop;
 use quorate_config::Replication;
 use quorate_formats::{
-    backup, environment::ENVIRONMENT_BYTES_MAX, function::Function, group::set_number, hex,
-    state::MODULE_PART_BYTES_MAX,
+    backup,
+    environment::ENVIRONMENT_BYTES_MAX,
+    function::Function,
+    group::set_number,
+    hex,
+    state::{MODULE_PART_BYTES_MAX, RULES},
 };
 use quorate_pbft::{Configuration, GroupId, Limits};
 use quorate_records::{
@@ -16,8 +20,9 @@ use quorate_records::{
 use quorate_request::FunctionLimits;
 use quorate_transport::{
     identity::{self, IdentityError, SetKeys},
-    pod::{ModuleFile, PodSpec, Predecessor, StateSettings},
+    pod::{ModuleFile, PodSpec, Predecessor, StateSettings, Switch},
 };
+use quorate_wasm::Rule;
 use std::{
     path::PathBuf,
     sync::Arc,
@@ -44,6 +49,14 @@ impl KeyFailures {
     fn pause(&self) -> Duration {
         RETRY.0.saturating_mul(2u32.saturating_pow(self.times)).min(RETRY.1)
     }
+}
+
+/// What members execute that start now.
+pub(super) fn code(version: Version, switch: Option<Switch>) -> Code {
+    // Pods refuse a rule that a later release has deployed.
+    let engine =
+        Rule::of(version.rule).map_or_else(|| format!("rule {}", version.rule), |rule| rule.name().into());
+    Code { version, engine, rules: RULES, switch }
 }
 
 impl Cluster {
@@ -75,6 +88,7 @@ impl Cluster {
 
     pub(super) async fn on_keys(&mut self, name: &str, keys: CreatedKeys) -> Result<(), ClusterError> {
         let Some(function) = self.making.remove(name) else { return Ok(()) };
+        self.states.touch(function);
         let keys = match keys {
             Ok(keys) => keys,
             // The error was already logged. The next reconciliation tries again.
@@ -110,14 +124,14 @@ impl Cluster {
         };
         let record = self.new_record(function, name, keys.as_ref(), deployed)?;
         if !SetRecord::table(self.engine.store()).create(name, &record).await? {
-            // Another cluster service has created a set with this name. The next reconciliation notices it.
-            return Ok(());
+            // Another cluster service has created a set with this name, or the response to an earlier attempt was lost.
+            return self.update(name, |_| ()).await;
         }
         self.sets.insert(name.into(), record.clone());
         self.late_starts.begin(function, name);
         // The replicas are started first, because the worker waits for them.
         for member in record.replicas.iter().chain([&record.worker]) {
-            self.start_pod(&record, &member.pod).await?;
+            self.start_new(&record, member).await?;
         }
         Ok(())
     }
@@ -158,11 +172,12 @@ impl Cluster {
             }
         };
         let ordered_ms = self.engine.records().now_ms();
-        let is_waiting = function.keeps_state() && set_number(set) > 0 && self.backup_of(function).is_none();
+        let is_waiting = function.keeps_state() && set_number(set) > 0;
         Ok(SetRecord {
             deployed,
             genesis,
             ordered_ms,
+            is_restored: function.keeps_state(),
             is_waiting,
             ..SetRecord::new(set, function, replication)
         })
@@ -211,7 +226,7 @@ impl Cluster {
             probe: None,
             data: self.folder(set),
             resumes: index.is_some() && member.journal != Journal::None,
-            backup: self.backup_of(set.function),
+            backup: self.backup_of(set.function).filter(|_| !set.is_restored && set.start_ms.is_none()),
             predecessor: index.and_then(|index| self.predecessor(set, index)),
             durability: self.config.durability,
             slots: self.config.functions.of(set.function).slots,
@@ -227,24 +242,18 @@ impl Cluster {
     /// Where the journal of the replica before this one was.
     fn predecessor(&self, set: &SetRecord, index: u32) -> Option<Predecessor> {
         let joined = set.predecessor_joined(index)?;
-        let folder = self.folder(set).join(format!("{}-{}", set.name, identity::replica(index, joined)));
-        Some(Predecessor { journal: folder.join("journal"), joined })
+        Some(Predecessor { journal: self.replica_folder(set, index, joined).join("journal"), joined })
+    }
+
+    /// The folder of the replica that has joined a configuration with this index.
+    pub(super) fn replica_folder(&self, set: &SetRecord, index: u32, joined: u64) -> PathBuf {
+        self.folder(set).join(format!("{}-{}", set.name, identity::replica(index, joined)))
     }
 
     /// The file with the state for a function's new set, if the platform was started from a backup.
     pub(super) fn backup_of(&self, function: Function) -> Option<PathBuf> {
         let file = backup::file(&self.state, function.name());
         (function.keeps_state() && file.exists()).then_some(file)
-    }
-
-    /// Deletes the file with the initial state of a set when all of its replicas have the state in their journals.
-    pub(super) fn forget_backup(&self, set: &SetRecord) {
-        if set.members().all(|member| member.state == MemberState::Ready)
-            && let Some(file) = self.backup_of(set.function)
-            && let Err(error) = std::fs::remove_file(&file)
-        {
-            tracing::warn!(file = %file.display(), %error, "can't delete the backup of a state that is in use");
-        }
     }
 
     /// The folder with the modules of all sets.
@@ -311,10 +320,21 @@ impl Cluster {
             }
             return Ok(());
         }
-        self.backend.forget(name, &life(set.genesis.as_deref())).await?;
-        self.forget_keys(&set, &[]).await;
-        let folder = self.folder(&set);
-        if let Err(error) = tokio::fs::remove_dir_all(&folder).await
+        self.forget_set(&set, true).await
+    }
+
+    /// Deletes the record of a set whose pods have ended, and perhaps its journals.
+    pub(super) async fn forget_set(
+        &mut self,
+        set: &SetRecord,
+        with_journals: bool,
+    ) -> Result<(), ClusterError> {
+        let (name, folder) = (&set.name, self.folder(set));
+        // No disk belongs to a group without a genesis.
+        self.backend.forget(name, &life(set.genesis.as_deref().filter(|_| with_journals))).await?;
+        self.forget_keys(set, &[]).await;
+        if with_journals
+            && let Err(error) = tokio::fs::remove_dir_all(&folder).await
             && error.kind() != std::io::ErrorKind::NotFound
         {
             tracing::warn!(folder = %folder.display(), %error, "can't delete the files of a removed worker set");

@@ -72,8 +72,9 @@ impl Cluster {
                 tracing::info!(%function, "the function was removed; its worker sets end");
                 self.set_desired(function, 0).await?;
             }
-            let sets =
-                self.sets.values().filter(|set| set.function == function && set.state != SetState::Draining);
+            let sets = self.sets.values().filter(|set| {
+                set.function == function && set.state != SetState::Draining && !function.keeps_state()
+            });
             for name in sets.map(|set| set.name.clone()).collect::<Vec<_>>() {
                 self.update(&name, |set| set.state = SetState::Draining).await?;
             }
@@ -95,8 +96,11 @@ impl Cluster {
                 self.engine.store().delete(&entry.key).await?;
             }
         }
-        // The keys of a function from before there were such records may be needed again.
-        let is_over = |function: &str| is_left(function) && !deployed.is_free(function);
+        // The keys of a function from before there were such records may be needed again, and so may those of journals that
+        // this store does not know.
+        let is_over = |function: &str| {
+            is_left(function) && !deployed.is_free(function) && !self.states.has_journals(function)
+        };
         if let Err(error) = self.backend.retire(&self.identities, &is_over).await {
             tracing::warn!(%error, "can't delete the private keys of a removed function");
         }

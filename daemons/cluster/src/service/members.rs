@@ -32,6 +32,10 @@ impl Cluster {
         let mut by_set: BTreeMap<String, Vec<PodEvent>> = BTreeMap::new();
         for event in events {
             let (pod, incarnation) = event.of();
+            self.states.on_pod_event(&event);
+            if let Some(function) = self.set_of(pod).map(|set| set.function) {
+                self.states.touch(function);
+            }
             let current =
                 self.set_of(pod).filter(|set| set.member(pod).is_some_and(|m| m.incarnation == incarnation));
             if let Some(name) = current.map(|set| set.name.clone()) {
@@ -48,7 +52,7 @@ impl Cluster {
             })
             .await?;
             let Some(after) = &self.sets.get(&name).cloned() else { continue };
-            self.forget_backup(after);
+
             for event in &events {
                 log(&name, event, after.state);
             }
@@ -75,14 +79,18 @@ impl Cluster {
             }
             self.start_newcomers(&before).await?;
             for event in &events {
-                if let PodEvent::Message { message: FromPod::Installed { version, refused, .. }, .. } = event
-                    && let Some(set) =
-                        self.sets.get(&name).filter(|_| !self.replaced.contains(&name)).cloned()
+                if let PodEvent::Message {
+                    pod,
+                    incarnation,
+                    message: FromPod::Installed { version, refused, .. },
+                } = event
                 {
-                    self.on_installed(&set, *version, refused.as_deref()).await?;
+                    self.states.reports.insert(pod.clone(), (*incarnation, *version, refused.clone()));
                 }
             }
-            self.forget_former(after).await?;
+            if !after.function.keeps_state() {
+                self.forget_former(after).await?;
+            }
         }
         Ok(())
     }
@@ -93,7 +101,10 @@ impl Cluster {
             return self.condemn(&fault).await;
         }
         let current = self.member(&fault.pod).is_some_and(|member| member.incarnation == fault.incarnation);
-        if !current || self.due.iter().any(|(_, due)| due.pod == fault.pod) {
+        if !current
+            || self.states.due.contains_key(&fault.pod)
+            || self.due.iter().any(|(_, due)| due.pod == fault.pod)
+        {
             return Ok(());
         }
         if self.has_forgotten(&fault.set, &fault.pod).await? {
@@ -135,10 +146,10 @@ impl Cluster {
             return Ok(());
         }
         if set.function.keeps_state() {
-            if !set.still_has(&fault.pod, lie.configuration) {
-                return Ok(()); // it was replaced already
-            }
-            return self.replace_replica(&fault.set, &fault.pod, "it lied").await;
+            let latest = self.states.liars.entry(fault.pod.clone()).or_default();
+            *latest = lie.configuration.max(*latest);
+            self.states.touch(set.function);
+            return Ok(());
         }
         self.replace_whole(CONDEMNED, &fault.set, &fault.pod, &fault.seen).await
     }
@@ -157,7 +168,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Restarts a member with its former keys and files and a new incarnation.
+    /// Starts a member for the first time. With a state, the life cycle decides when.
+    pub(super) async fn start_new(&mut self, set: &SetRecord, member: &Member) -> Result<(), ClusterError> {
+        if !set.function.keeps_state() {
+            return self.start_pod(set, &member.pod).await;
+        }
+        self.states.due.insert(member.pod.clone(), member.incarnation);
+        self.states.touch(set.function);
+        Ok(())
+    }
+
+    /// Restarts a member with its former keys and files and a new incarnation. With a state, the life cycle decides when.
     pub(super) async fn start_again(&mut self, pod: &str, incarnation: u64) -> Result<(), ClusterError> {
         let Some(name) =
             self.set_of(pod).filter(|set| set.state != SetState::Draining).map(|set| set.name.clone())
@@ -165,31 +186,32 @@ impl Cluster {
             return Ok(());
         };
         let set = &self.sets[&name];
-        if set.worker.pod == pod && set.function.keeps_state() && self.replaced.contains(&name) {
-            // Two groups must never change the same state.
-            return self
-                .update(&name, |set| (set.state, set.worker.state) = (SetState::Paused, MemberState::Down))
-                .await;
+        if set.function.keeps_state() {
+            if set.member(pod).is_some_and(|member| member.incarnation == incarnation) {
+                self.states.due.entry(pod.into()).or_insert(incarnation + 1);
+                self.states.touch(set.function);
+            }
+            return Ok(());
         }
         if self.has_forgotten(&name, pod).await? {
             return self.replace_replica(&name, pod, "it has lost its journal").await;
         }
-        self.update(&name, |set| {
-            if set.worker.pod == pod && set.state == SetState::Ready {
-                set.state = SetState::Paused;
-            }
-            if let Some(member) = set.member_mut(pod).filter(|member| member.incarnation == incarnation) {
-                member.state = MemberState::Starting;
-                member.incarnation += 1;
-                (member.pid, member.has_caught_up) = (None, false);
-            }
-        })
-        .await?;
+        self.update(&name, |set| reincarnate(set, pod, incarnation)).await?;
         let Some(set) = self.sets.get(&name).cloned() else { return Ok(()) };
         if set.member(pod).is_some_and(|member| member.incarnation == incarnation + 1) {
             self.start_pod(&set, pod).await?;
         }
         Ok(())
+    }
+}
+
+/// Lets a member start with its next incarnation, if it still has this one.
+pub(super) fn reincarnate(set: &mut SetRecord, pod: &str, incarnation: u64) {
+    let Some(member) = set.member_mut(pod).filter(|member| member.incarnation == incarnation) else { return };
+    (member.state, member.incarnation) = (MemberState::Starting, incarnation + 1);
+    (member.pid, member.has_caught_up) = (None, false);
+    if set.worker.pod == pod && set.state == SetState::Ready {
+        set.state = SetState::Paused;
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) struct SignedOrder {
 }
 
 impl Cluster {
-    /// Replaces a replica that must not be restarted. This is called repeatedly until it has happened.
+    /// Replaces a replica without state that must not be restarted. This is called repeatedly until it has happened.
     pub(super) async fn replace_replica(
         &mut self,
         set: &str,
@@ -48,16 +48,13 @@ impl Cluster {
             return Ok(());
         }
         if record.too_many_lost().is_some() {
-            if record.function.keeps_state() {
-                return Ok(());
-            }
             return self
                 .replace_whole(LOST, set, pod, "too many of its replicas have lost their journals")
                 .await;
         }
         let (Some(chain), Some(index)) = (record.chain(), record.index_of(pod)) else { return Ok(()) };
         let members = chain.latest().clone();
-        let is_worn = !record.function.keeps_state() && chain.successions().len() >= SUCCESSIONS_MAX;
+        let is_worn = chain.successions().len() >= SUCCESSIONS_MAX;
         if members.operator.is_none() || is_worn {
             return self.give_up(set, pod, "a replica has lost its journal and can't be replaced").await;
         }
@@ -129,7 +126,7 @@ impl Cluster {
                 }
                 self.due.retain(|(_, fault)| fault.pod != new.pod);
                 self.restarts.remove(&new.pod);
-                self.start_pod(&after, &new.pod).await?;
+                self.start_new(&after, new).await?;
             }
         }
         Ok(())

@@ -153,7 +153,7 @@ impl Client {
         self.delete(&format!("/v1/functions/{}?delete_state=true", escaped(name))).await
     }
 
-    async fn delete(&mut self, path: &str) -> Result<(), ClientError> {
+    pub(super) async fn delete(&mut self, path: &str) -> Result<(), ClientError> {
         // The gateway deletes up to 128 MiB of modules in parts.
         let (status, body) = self.send(Method::DELETE, path, &[], Bytes::new(), WAIT * 4).await?;
         if status.is_success() {

@@ -1,7 +1,7 @@
 //! Sends and receives saved states, which may be larger than the memory.
 
 use super::{Client, ClientError, WAIT, escaped, query};
-use crate::api::{Restoration, Restored};
+use crate::api::{Restoration, Restored, StateStatus, UndoneCall, UndonePart};
 use bytes::{Bytes, BytesMut};
 use futures::stream;
 use http_body_util::{BodyExt, Empty, Limited, StreamBody};
@@ -15,14 +15,70 @@ use tokio::{
 
 /// How long the platform may be silent while it prepares or sends a state.
 const SILENCE: Duration = WAIT.saturating_mul(4);
+/// How long it may take to replay the journals of a group.
+const REPLAY: Duration = Duration::from_secs(3600);
 /// How long a restore may take.
 const RESTORE: Duration = Duration::from_secs(6 * 3600);
 /// The size of the parts in which a file is sent, and the most of a problem document that is read.
 const PART_BYTES: usize = 256 << 10;
 
 impl Client {
+    /// The states of all functions. A platform before version 0.1.4 lists none.
+    ///
+    /// # Errors
+    /// A problem that the platform reports, or a connection error.
+    pub async fn states(&mut self) -> Result<Vec<StateStatus>, ClientError> {
+        match self.call(Method::GET, "/v1/states", Bytes::new(), WAIT).await {
+            Err(ClientError::Problem(problem)) if problem.status == 404 => Ok(Vec::new()),
+            listed => listed,
+        }
+    }
+
+    /// Deletes a copy of a function's state; with `force`, even one that the function may need.
+    ///
+    /// # Errors
+    /// A problem that the platform reports, or a connection error.
+    pub async fn discard(&mut self, name: &str, copy: &str, force: bool) -> Result<(), ClientError> {
+        self.delete(&format!("/v1/functions/{}/copies/{}?force={force}", escaped(name), escaped(copy))).await
+    }
+
+    /// All calls of a function that restores and recoveries have undone.
+    ///
+    /// # Errors
+    /// A problem that the platform reports, or a connection error.
+    pub async fn undone(&mut self, name: &str) -> Result<Vec<UndoneCall>, ClientError> {
+        let (mut calls, mut from) = (Vec::new(), Some(uuid::Uuid::nil()));
+        while let Some(after) = from {
+            let path = format!("/v1/functions/{}/undone?from={after}", escaped(name));
+            let part: UndonePart = self.call(Method::GET, &path, Bytes::new(), WAIT).await?;
+            calls.extend(part.calls);
+            from = part.next;
+        }
+        Ok(calls)
+    }
+
+    /// As [`Client::save`], for the state in a copy.
+    ///
+    /// # Errors
+    /// As [`Client::save`].
+    pub async fn save_copy(
+        &mut self,
+        name: &str,
+        copy: &str,
+        to: &mut File,
+        progress: impl Fn(usize),
+    ) -> Result<(), ClientError> {
+        self.download(
+            &format!("/v1/functions/{}/backup?copy={}", escaped(name), escaped(copy)),
+            REPLAY,
+            to,
+            progress,
+        )
+        .await
+    }
+
     /// Appends a function's state to a file, and tells `progress` the length of each part. With `proven`, it is the newest
-    /// one that a replica can prove without the others. The first `skip` replicas are not asked.
+    /// one that the journals prove without a working group. The first `skip` replicas are not asked.
     ///
     /// # Errors
     /// A problem that the platform reports, a connection error, or [`ClientError::File`].
@@ -34,12 +90,21 @@ impl Client {
         progress: impl Fn(usize),
     ) -> Result<(), ClientError> {
         let path = format!("/v1/functions/{}/backup?proven={proven}&skip={skip}", escaped(name));
-        let request = self
-            .request(Method::GET, &path)
-            .body(Empty::new().map_err(|never| match never {}).boxed_unsync());
+        self.download(&path, if proven { REPLAY } else { SILENCE }, to, progress).await
+    }
+
+    async fn download(
+        &mut self,
+        path: &str,
+        patience: Duration,
+        to: &mut File,
+        progress: impl Fn(usize),
+    ) -> Result<(), ClientError> {
+        let request =
+            self.request(Method::GET, path).body(Empty::new().map_err(|never| match never {}).boxed_unsync());
         let request = request.map_err(|error| self.foreign(error.to_string()))?;
         let late = |_| ClientError::TimedOut { id: None };
-        let response = timeout(SILENCE, self.begin(request)).await.map_err(late)??;
+        let response = timeout(patience, self.begin(request)).await.map_err(late)??;
         let (status, mut body) = (response.status(), response.into_body());
         if !status.is_success() {
             let body = Limited::new(body, PART_BYTES).collect().await.map_err(|error| self.broken(error))?;

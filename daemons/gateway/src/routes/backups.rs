@@ -1,11 +1,14 @@
 //! Saves and restores the state of one function. The gateway only passes the bytes on.
 
-use super::state::refuse_if_stopped;
+use super::{
+    copies::{copy_name, of_copies},
+    state::refuse_if_stopped,
+};
 use crate::api::{Binary, Problem, Restoration, Restored, StateSize};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{NO_STATE, NOT_RESTORABLE, OUTCOME_UNKNOWN, of_replicas},
+    problem::{NO_STATE, NOT_RESTORABLE, OUTCOME_UNKNOWN, STOPPED, UNAVAILABLE, of_replicas},
 };
 use axum::{
     Json,
@@ -14,18 +17,25 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
-use futures::{StreamExt, stream};
-use quorate_formats::state::{Order, Reply, Status};
-use quorate_process::retry::{AGAIN, until};
+use futures::{StreamExt, TryStreamExt, stream};
+use quorate_formats::{
+    encoding::Encoded,
+    function::Function,
+    group::set_number,
+    state::{Order, Reply, Status},
+};
+use quorate_lifecycle::Stop;
+use quorate_process::retry::until;
 use quorate_records::{
-    deployed,
+    deployed::{self, FunctionRecord},
     set::SetRecord,
-    states::{CHECKPOINT, decoded, newest_set, sets_of},
+    states::{CHECKPOINT, StateRecord, decoded, newest_set, sets_of},
+    table::catch_unreadable,
 };
 use quorate_transport::proto::RestorePart;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::Code;
 use uuid::Uuid;
 
@@ -33,14 +43,16 @@ use uuid::Uuid;
 const SILENCE: Duration = Duration::from_secs(60);
 
 /// Query parameters.
-#[derive(Clone, Copy, Debug, Default, Deserialize, utoipa::IntoParams)]
+#[derive(Clone, Debug, Default, Deserialize, utoipa::IntoParams)]
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct Saving {
-    /// Takes the newest proven state that a replica has, which needs no working group, and may lack the last calls.
+    /// Takes the newest proven state in the journals, which needs no working group, and may lack the last calls.
     proven: bool,
     /// Leaves out this many replicas, after they have sent a file whose proof is wrong.
     skip: usize,
+    /// Takes the state in this copy, as `/v1/states` names it. The function need not be deployed.
+    copy: Option<String>,
 }
 
 /// Returns the state of a function at one moment, with the proof that its replicas held it.
@@ -56,26 +68,127 @@ pub(super) struct Saving {
 pub(super) async fn save(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
-    Query(Saving { proven, skip }): Query<Saving>,
+    Query(Saving { proven, skip, copy }): Query<Saving>,
 ) -> Result<Response, Problem> {
+    let file = |body: Body| ([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response();
+    if let Some(copy) = copy {
+        return Ok(file(read_copy(&gateway, &name, copy).await?.map_err(of_copies)?));
+    }
     let (deployed, function) = gateway.state_of(&name).await?;
     let (states, store) = (&gateway.states, gateway.engine.store());
     let parts = if proven {
-        let saved = async { states.saved(&states.survivors(store, function).await?, 0, skip).await };
-        saved.await.map_err(|status| {
+        let saved = match read_copy(&gateway, &name, String::new()).await? {
+            Ok(body) if skip == 0 => return Ok(file(body)),
+            Ok(_) => Err(tonic::Status::not_found("the journals have no other one")),
+            Err(status) if status.code() == Code::Unimplemented => {
+                async { states.saved(&states.survivors(store, function).await?, 0, skip).await }.await
+            }
+            // A replica whose disk is gone may still run.
+            Err(status) if status.code() == Code::NotFound => {
+                async { states.saved(&newest_set(store, function).await?, 0, skip).await }
+                    .await
+                    .or(Err(status))
+            }
+            Err(status) => return Err(of_copies(status)),
+        };
+        saved.map_err(|status| {
             NO_STATE.with(format!("no replica has a proven state of `{name}`: {}", status.message()))
         })?
     } else {
         refuse_if_stopped(&deployed)?;
         let checkpoint = |set| async { Ok((states.checkpoint(&set, false).await?.sequence, set)) };
         let patience = gateway.patience() + CHECKPOINT;
-        let (sequence, set) = gateway.once_started(function, None, patience, checkpoint).await?;
+        let (sequence, set) =
+            gateway.once_started(function, |_, status| !status.is_waiting, patience, checkpoint).await?;
         // The record is from before the checkpoint, when replicas that were only starting had no address.
         let now =
             sets_of(store, function).await.unwrap_or_default().into_iter().find(|now| now.name == set.name);
         states.saved(&now.unwrap_or(set), sequence, skip).await.map_err(|status| of_replicas(&status))?
     };
-    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(parts)).into_response())
+    Ok(file(Body::from_stream(parts)))
+}
+
+/// The state in a copy; without its name, the newest one in the function's journals.
+async fn read_copy(
+    gateway: &Gateway,
+    name: &str,
+    copy: String,
+) -> Result<Result<Body, tonic::Status>, Problem> {
+    let parts = gateway.copies().await?.read(copy_name(name, copy)).await;
+    Ok(parts.map(|parts| Body::from_stream(parts.into_inner().map_ok(|part| part.bytes))))
+}
+
+/// The set that is to get a state, and what the platform knows of the former state. Asks for a new group if that is necessary.
+async fn receiver(
+    gateway: &Gateway,
+    deployed: &FunctionRecord,
+    function: Function,
+    how: Restoration,
+) -> Result<(SetRecord, StateRecord), Problem> {
+    let (store, name) = (gateway.engine.store(), &deployed.name);
+    if how.new_group && catch_unreadable(StateRecord::of(store, name).await)?.is_err() {
+        StateRecord::table(store).delete(name).await?;
+    }
+    let state = gateway.inspected(name).await?;
+    let mut abandoned = deployed.abandoned.as_deref().map(set_number);
+    let needs_group = match state.life.stop {
+        None => how.new_group && how.force,
+        // A group that only waits for a state is new already.
+        Some(Stop::NoState) => !sets_of(store, function)
+            .await
+            .map_err(|status| of_replicas(&status))?
+            .iter()
+            .any(|set| set_number(&set.name) + 1 >= state.life.next_number),
+        Some(_) if how.new_group => true,
+        Some(_) => return Err(STOPPED.with(state.stopped.unwrap_or_default())),
+    };
+    if let Some(last) = state.life.next_number.checked_sub(1).filter(|_| needs_group) {
+        deployed::abandon(store, function, &format!("{}-{last}", function.name())).await?;
+        abandoned = Some(last);
+    }
+    let is_ready = |set: &SetRecord, status: &Status| {
+        let runs = status.release.map(|release| release.version);
+        let has_version =
+            !status.is_waiting || runs == set.deployed.as_ref().map(|code| code.version.version);
+        Some(set_number(&set.name)) > abandoned && has_version
+    };
+    // Replicas that can't answer this have not agreed on the newest rules yet.
+    let has_rules = |set| async move {
+        let (reply, _) = gateway.states.ask(&set, &Order::Lineage).await?;
+        if matches!(reply, Reply::Lineage(_)) {
+            Ok(set)
+        } else {
+            Err(tonic::Status::unavailable("they are being upgraded"))
+        }
+    };
+    let patience = gateway.patience().max(gateway.config.timeouts.pod_start * 2);
+    Ok((gateway.once_started(function, is_ready, patience, has_rules).await?, state))
+}
+
+/// Saves the state that a restore is about to replace, unless it is empty. Returns the name of the copy.
+async fn set_aside(gateway: &Gateway, name: &str, function: Function) -> Result<Option<String>, Problem> {
+    let copies = gateway.copies().await?;
+    let save = |set| {
+        let mut copies = copies.clone();
+        async move {
+            if matches!(gateway.states.ask(&set, &Order::Status).await?.0, Reply::Done(status) if status.bytes == 0)
+            {
+                return Ok(None);
+            }
+            let copy = copies.set_aside(copy_name(name, String::new())).await?.into_inner().copy;
+            Ok(Some(copy).filter(|copy| !copy.is_empty()))
+        }
+    };
+    let attempt = || async { save(newest_set(gateway.engine.store(), function).await?).await };
+    let is_final = |saved: &Result<_, tonic::Status>| {
+        saved.as_ref().err().is_none_or(|status| status.code() == Code::ResourceExhausted)
+    };
+    until(attempt, is_final).await.map_err(|status| {
+        UNAVAILABLE.with(format!(
+            "nothing was restored, because the present state can't be set aside: {}",
+            status.message()
+        ))
+    })
 }
 
 /// Replaces the state of a function. The replicas switch to the whole new state, or keep the former one.
@@ -98,28 +211,64 @@ pub(super) async fn restore(
     body: Body,
 ) -> Result<Json<Restored>, Problem> {
     let (deployed, function) = gateway.state_of(&name).await?;
-    let failed = |status| of_replicas(&status);
-    let newest = sets_of(gateway.engine.store(), function).await.map_err(failed)?.pop();
-    // A group that only waits for a state is new already.
-    let is_usable =
-        |set: &SetRecord| set.too_many_lost().is_none() && (set.is_waiting || !(how.new_group && how.force));
-    let abandoned = newest.filter(|set| !is_usable(set)).map(|set| set.name);
-    match &abandoned {
-        Some(set) if how.new_group => deployed::abandon(gateway.engine.store(), function, set).await?,
-        Some(_) => refuse_if_stopped(&deployed)?,
-        None => {}
-    }
-    let abandoned = abandoned.or(deployed.abandoned);
-    let patience = gateway.config.timeouts.pod_start * 2;
-    let set = gateway.once_started(function, abandoned.as_deref(), patience, async |set| Ok(set)).await?;
-    let upload = Uuid::now_v7().as_u64_pair().1;
-    let part = move |bytes, last| RestorePart {
-        bytes,
+    let (set, state) = receiver(&gateway, &deployed, function, how).await?;
+    let set_aside =
+        if how.new_group || set.is_waiting { None } else { set_aside(&gateway, &name, function).await? };
+    let first = RestorePart {
         forced: how.skip_migration,
-        last,
-        upload,
-        first: how.new_group,
+        upload: Uuid::now_v7().as_u64_pair().1,
+        first: how.new_group || set.is_waiting,
+        known: state.lineage.as_ref().map(Encoded::to_bytes).unwrap_or_default(),
+        function: if how.new_group && !how.use_file { deployed.name } else { String::new() },
+        ..RestorePart::default()
     };
+    // A deployment may have restarted the worker meanwhile.
+    let is_same = |now: &SetRecord, _: &Status| now.name == set.name;
+    let set = gateway.once_started(function, is_same, gateway.patience(), async |set| Ok(set)).await?;
+    let status = match send(&gateway, &set, first, body).await? {
+        Ok(status) => status,
+        Err(reason) if how.new_group && set.is_waiting => {
+            return Err(NOT_RESTORABLE.with(format!(
+                "{reason}; the new group waits for a state and accepts deployments, and `quorate functions recover {name}` takes what the former one can prove"
+            )));
+        }
+        Err(reason) => {
+            // The copy is superfluous, unless another restore has come between.
+            let lineage = gateway.states.ask(&set, &Order::Lineage).await.ok().map(|(reply, _)| reply);
+            if let Some(copy) = set_aside.filter(|_| lineage == Some(Reply::Lineage(state.lineage))) {
+                let _ = gateway.copies().await?.discard(copy_name(&name, copy)).await;
+            }
+            return Err(NOT_RESTORABLE.with(reason));
+        }
+    };
+    tracing::warn!(function = %name, entries = status.entries, "restored a state");
+    // The next call must not be refused, nor a retry confirmed, for what was true before.
+    let latest = match timeout(CHECKPOINT, gateway.states.ask(&set, &Order::Lineage)).await {
+        Ok(Ok((Reply::Lineage(Some(lineage)), _))) => lineage.epoch,
+        _ => state.life.epoch + 1,
+    };
+    let is_noted = |now: &Result<StateRecord, _>| {
+        now.as_ref().is_ok_and(|now| now.life.epoch >= latest && now.stopped.is_none())
+    };
+    let _ = until(|| gateway.inspected(&name), is_noted).await;
+    gateway.callees.forget();
+    let size = StateSize { count: status.entries, bytes: status.bytes };
+    Ok(Json(Restored {
+        size,
+        changed_ms: Some(status.changed_ms).filter(|changed_ms| *changed_ms > 0),
+        set_aside,
+    }))
+}
+
+/// Passes a file on to a worker. Returns the new status of its replicas, or why they have not taken the file.
+async fn send(
+    gateway: &Gateway,
+    set: &SetRecord,
+    first: RestorePart,
+    body: Body,
+) -> Result<Result<Status, String>, Problem> {
+    let (failed, function, upload) = (|status| of_replicas(&status), set.function, first.upload);
+    let part = |bytes, last| RestorePart { bytes, last, ..RestorePart::default() };
     // Without its last part, the worker knows that the file was cut off.
     let parts = stream::unfold(Some(body.into_data_stream()), move |body| async move {
         let mut body = body?;
@@ -128,9 +277,15 @@ pub(super) async fn restore(
             None => (part(Default::default(), true), None),
         })
     });
-    let (reply, reason) = match gateway.states.worker_of(&set).map_err(failed)?.restore(parts).await {
+    let (reply, reason) = match gateway
+        .states
+        .worker_of(set)
+        .map_err(failed)?
+        .restore(stream::iter([first]).chain(parts))
+        .await
+    {
         Ok(reply) => decoded(reply.into_inner()).map_err(failed)?,
-        Err(status) if status.code() == Code::InvalidArgument => return Err(failed(status)),
+        Err(status) if status.code() == Code::InvalidArgument => return Ok(Err(status.message().into())),
         // The worker may have ended after the switch. The replicas know.
         Err(broken) => {
             let store = gateway.engine.store();
@@ -147,22 +302,5 @@ pub(super) async fn restore(
             }
         }
     };
-    let Reply::Done(status) = reply else {
-        let waits = format!(
-            "; the new group waits for a state, and `quorate functions recover {name}` takes what the former one can prove"
-        );
-        return Err(NOT_RESTORABLE.with(if how.new_group { reason + &waits } else { reason }));
-    };
-    tracing::warn!(function = %name, entries = status.entries, "restored a state");
-    // The next call must not be refused for what was true before.
-    let resumed = async {
-        while matches!(deployed::find(gateway.engine.store(), &name).await, Ok(Some(now)) if now.stopped.is_some())
-        {
-            sleep(AGAIN).await;
-        }
-    };
-    let _ = timeout(gateway.config.timeouts.pod_start, resumed).await;
-    gateway.callees.forget();
-    let size = StateSize { count: status.entries, bytes: status.bytes };
-    Ok(Json(Restored { size, changed_ms: Some(status.changed_ms).filter(|changed_ms| *changed_ms > 0) }))
+    Ok(if let Reply::Done(status) = reply { Ok(status) } else { Err(reason) })
 }

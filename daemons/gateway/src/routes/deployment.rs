@@ -7,7 +7,6 @@ use super::{
     environment::{changes_of, read_deployment},
     functions::after_change,
     requests::unknown,
-    state::refuse_if_stopped,
 };
 use crate::api::{Amendment, DeployedFunction, Deployment, Problem, Settings};
 use crate::{
@@ -104,7 +103,7 @@ pub(super) async fn amend(
             .await?
             .filter(|_| !name.contains('.'))
             .ok_or_else(|| unknown(&name))?;
-        refuse_if_stopped(&before)?;
+        gateway.lacks_state(&before).await?;
         if let Some(next) = before.next {
             // Whatever the replicas decide about that version, the change belongs to the one that runs then.
             let _ = gateway.settled(before).await;
@@ -161,7 +160,7 @@ async fn follow(
              another name"
         )));
     }
-    refuse_if_stopped(&before)?;
+    let is_bare = gateway.lacks_state(&before).await?;
     new.environment = gateway.new_environment(name, before.environment(), changes).await?;
     let former = before.version(before.current).map(Described::of);
     let is_kept = |variable: &str| changes.iter().all(|(name, _)| name != variable);
@@ -181,11 +180,16 @@ async fn follow(
         before.versions.iter().map(|version| version.version).chain(before.latest + 1..deployed.latest);
     let removed: Vec<_> =
         known.filter(|version| before.latest > 0 && deployed.version(*version).is_none()).collect();
-    let settled = gateway.settled(deployed).await.map_err(|problem| {
+    let mut settled = gateway.decided(deployed, is_bare).await.map_err(|problem| {
         let notes: String =
             removed.iter().map(|version| format!("; version {version} was removed to make room")).collect();
         Problem { detail: problem.detail + &notes, ..problem }
     })?;
+    if before.state().is_none() && settled.state().is_some() {
+        // There may be journals of which the store knew nothing.
+        settled.stopped = gateway.inspected(name).await.ok().and_then(|state| state.stopped);
+        gateway.callees.forget();
+    }
     Ok(Some(after_change(StatusCode::CREATED, DeployedFunction { removed, changed, ..settled.into() })))
 }
 

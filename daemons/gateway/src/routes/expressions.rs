@@ -338,7 +338,7 @@ fn parse_id(id: &str) -> Result<Uuid, Problem> {
 impl Gateway {
     /// Reads a record; a missing or expired one is a problem document.
     async fn record(&self, id: Uuid) -> Result<Record, Problem> {
-        existing(id, self.engine.records().get(id).await?)
+        self.as_of_now(existing(id, self.engine.records().get(id).await?)?).await
     }
 
     /// Reads the receipt of a finished request.

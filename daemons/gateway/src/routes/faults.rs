@@ -13,7 +13,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use quorate_formats::group::keeps_state;
-use quorate_records::fault::{FAULTS, FailureMode, Fault, PROOFS, Repair};
+use quorate_records::{
+    fault::{FAULTS, FailureMode, Fault, PROOFS, Repair},
+    set::{Journal, SetRecord},
+};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -27,7 +30,8 @@ use uuid::Uuid;
 )]
 pub(super) async fn faults(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<FaultStatus>>, Problem> {
     let faults = Fault::table(gateway.engine.store()).list().await?;
-    Ok(Json(faults.readable.into_values().map(status).collect()))
+    let sets = SetRecord::table(gateway.engine.store()).list().await?.readable;
+    Ok(Json(faults.readable.into_values().map(|fault| status(sets.get(&fault.set), fault)).collect()))
 }
 
 /// Returns the proof that a replica lied, for `quorate verify --fault`.
@@ -54,8 +58,13 @@ pub(super) async fn proof(
     })
 }
 
-fn status(fault: Fault) -> FaultStatus {
-    let Fault { id, kind, set, pod, seen, how, lie, replaced_ms, repair, .. } = fault;
+fn status(record: Option<&SetRecord>, fault: Fault) -> FaultStatus {
+    let Fault { id, kind, set, pod, mut seen, how, lie, replaced_ms, repair, incarnation } = fault;
+    let member = record.and_then(|set| set.member(&pod)).filter(|member| member.incarnation == incarnation);
+    let is_lost = member.is_some_and(|member| matches!(member.journal, Journal::Missing | Journal::Damaged));
+    if is_lost && lie.is_none() {
+        seen = "its journal is lost".into();
+    }
     let (seconds, nanos) = id.get_timestamp().map_or((0, 0), |time| time.to_unix());
     let convicted = lie.as_ref().is_some_and(|lie| lie.convicted);
     // Until the repair is known, this is the one that the platform tries.
@@ -65,6 +74,11 @@ fn status(fault: Fault) -> FaultStatus {
         (Some(Repair::Removed), _) => ("removed", false),
         (None, FailureMode::Lying) if convicted => ("replaced", keeps_state(&set)),
         (None, FailureMode::Lying) => ("noted", false),
+        (None, _) if member.is_some() && record.is_some_and(|set| set.stopped.is_some()) => {
+            ("waiting", false)
+        }
+        (None, _) if is_lost => ("replaced", true),
+        (None, _) if record.is_none() && keeps_state(&set) => ("replaced", false),
         (Some(Repair::Restarted) | None, _) => ("restarted", false),
     };
     let how = match how {

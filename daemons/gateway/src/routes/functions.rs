@@ -1,6 +1,6 @@
 //! The routes that list deployed functions, and select and remove their versions.
 
-use super::{changes::Described, requests::unknown, state::refuse_if_stopped};
+use super::{changes::Described, requests::unknown};
 use crate::api::{Chosen, DeployedFunction, FunctionEnvironment, FunctionVersion, ModuleFunction, Problem};
 use crate::{
     extract::{Path, Query},
@@ -49,7 +49,8 @@ impl From<Version> for FunctionVersion {
 
 impl From<FunctionRecord> for DeployedFunction {
     fn from(deployed: FunctionRecord) -> Self {
-        let FunctionRecord { name, current, versions, next, refused, untried, stopped, .. } = deployed;
+        let FunctionRecord { name, current, previous, versions, next, refused, untried, stopped, .. } =
+            deployed;
         let shown = |version: Version| FunctionVersion {
             untried: untried.contains(&version.version),
             ..version.into()
@@ -57,6 +58,7 @@ impl From<FunctionRecord> for DeployedFunction {
         Self {
             name,
             current,
+            previous,
             versions: versions.into_iter().map(shown).collect(),
             next,
             refused,
@@ -134,7 +136,7 @@ pub(super) async fn choose(
     {
         return Err(KEEPS_STATE.with(format!("`{name}` keeps state, which version {version} can't continue")));
     }
-    refuse_if_stopped(&deployed)?;
+    let is_bare = gateway.lacks_state(&deployed).await?;
     let described = |number| deployed.version(number).map(Described::of);
     let changed =
         described(deployed.current).zip(described(version)).map(|(from, to)| from.changes(&to, |_| false));
@@ -142,7 +144,7 @@ pub(super) async fn choose(
         .await?
         .ok_or_else(unknown)?;
     gateway.callees.forget();
-    let function = gateway.settled(deployed).await?.into();
+    let function = gateway.decided(deployed, is_bare).await?.into();
     Ok(after_change(StatusCode::OK, DeployedFunction { changed: changed.unwrap_or_default(), ..function }))
 }
 

@@ -18,6 +18,7 @@ use quorate_formats::function::Function;
 use quorate_records::{
     deployed,
     set::{AnnouncedDaemon, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState, desired_sets},
+    states::{COMPLETE, backup_times},
 };
 use quorate_transport::{
     proto::{ReplicaStatusResponse, ScaleRequest, cluster_client::ClusterClient},
@@ -91,6 +92,10 @@ fn of_member(daemon: &str, set: &SetRecord, member: &Member) -> ProcessStatus {
         pod: Some(member.pod.clone()),
         address: member.address.clone(),
         state: match member.state {
+            // It is held back.
+            MemberState::Starting if set.stopped.is_some() && !set.is_waiting && member.pid.is_none() => {
+                "down"
+            }
             MemberState::Starting => "starting",
             MemberState::Ready if set.replicas[set.voters().len()..].contains(member) => "learning",
             MemberState::Ready => "ready",
@@ -104,7 +109,7 @@ fn of_member(daemon: &str, set: &SetRecord, member: &Member) -> ProcessStatus {
 
 /// The status of a set's worker. A healthy worker has the state of its set.
 fn of_worker(set: &SetRecord) -> ProcessStatus {
-    let mut status = ProcessStatus { stopped: set.stopped(), ..of_member("worker", set, &set.worker) };
+    let mut status = ProcessStatus { stopped: set.stopped.clone(), ..of_member("worker", set, &set.worker) };
     if set.worker.state == MemberState::Ready {
         status.state = match set.state {
             SetState::Starting => "starting",
@@ -275,14 +280,17 @@ impl Gateway {
         &self,
         patience: Duration,
     ) -> Result<ClusterClient<Channel>, Problem> {
+        Ok(ClusterClient::new(self.cluster_channel(patience).await?))
+    }
+
+    pub(super) async fn cluster_channel(&self, patience: Duration) -> Result<Channel, Problem> {
         let address =
             DaemonRecord::running(self.engine.store(), "cluster").await?.find_map(|cluster| cluster.address);
         let address = address.ok_or_else(|| UNAVAILABLE.with("no cluster service is running"))?;
-        let channel = self.network.channel(&address, Role::Control.name(), patience).map_err(|error| {
+        self.network.channel(&address, Role::Control.name(), patience).map_err(|error| {
             tracing::warn!(%error, %address, "can't connect to the cluster service");
             UNAVAILABLE.with("the cluster service is not available")
-        })?;
-        Ok(ClusterClient::new(channel))
+        })
     }
 
     async fn scale(&self, function: Function, desired: u32) -> Result<u32, Problem> {
@@ -355,10 +363,23 @@ pub(super) async fn readyz(State(gateway): State<Arc<Gateway>>) -> Result<Json<H
 )]
 pub(super) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     gateway.measure_queues().await;
+    gateway.measure_states().await;
     monitor::metrics().await
 }
 
 impl Gateway {
+    async fn measure_states(&self) {
+        if let Ok(states) = self.all_states().await {
+            self.metrics.stopped(states.iter().filter(|state| state.stopped.is_some()).count());
+        }
+        // A schedule that has never succeeded must raise the alert, too.
+        if let Ok(taken_ms) = backup_times(self.engine.store()).get(COMPLETE).await
+            && let Some(taken_ms) = taken_ms.or(self.config.backup.folder.as_ref().map(|_| 0))
+        {
+            self.metrics.backup(Duration::from_millis(taken_ms), self.config.backup.every);
+        }
+    }
+
     /// Updates the metrics of the queues, which are read only when metrics are requested. If an engine does
     /// not answer, its last values stay.
     async fn measure_queues(&self) {

@@ -271,7 +271,7 @@ impl<'a> Exchange<'a> {
         };
         match self.gateway.engine.records().get(id).await? {
             Lookup::Found(record) if !is_theirs(&record) => existing(id, Lookup::Unknown),
-            found => existing(id, found),
+            found => self.gateway.as_of_now(existing(id, found)?).await,
         }
     }
 

@@ -161,7 +161,7 @@ pub(super) async fn submit(
                 return Err(KEY_REUSED.with(format!("this key was used before {difference}")));
             }
             gateway.send_again_if_stuck(&record).await?;
-            record
+            gateway.as_of_now(record).await?
         }
         Created::Expired => return Err(EXPIRED.with(format!("request {id} has expired"))),
     };

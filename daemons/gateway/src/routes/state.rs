@@ -15,13 +15,17 @@ use quorate_formats::{
     encoding::Encoded,
     function::Function,
     hex,
-    state::{ALARMS_LISTED_MAX, Alarms, Code, Install, Order, Release, Reply, Rung, StateEntries},
+    state::{
+        ALARMS_LISTED_MAX, Alarms, Code, Install, Order, Release, Reply, Rung, StateEntries,
+        Status as StateStatus,
+    },
 };
+use quorate_lifecycle::Stop;
 use quorate_process::retry::AGAIN;
 use quorate_records::{
     deployed::{self, FunctionRecord, NewVersion, NotSwitched},
     set::SetRecord,
-    states::{newest_set, within},
+    states::{StateRecord, newest_set, sets_of, within},
 };
 use quorate_transport::proto::ScaleRequest;
 use quorate_wasm::CallError;
@@ -158,24 +162,24 @@ impl Gateway {
         }
     }
 
-    /// Makes an attempt with the newest set of a state as soon as its replicas have their module, and again if it fails, because
-    /// each deployment restarts the worker. An `abandoned` set is not asked.
+    /// Makes an attempt with the newest set of a state as soon as it `is_ready` by its record and its replicas, and again if it
+    /// fails, because each deployment restarts the worker.
     pub(super) async fn once_started<T, F: Future<Output = Result<T, Status>>>(
         &self,
         function: Function,
-        abandoned: Option<&str>,
+        is_ready: impl Fn(&SetRecord, &StateStatus) -> bool,
         patience: Duration,
         attempt: impl Fn(SetRecord) -> F,
     ) -> Result<T, Problem> {
         let store = self.engine.store();
         let once = || async {
             let set = newest_set(store, function).await?;
-            if Some(&*set.name) == abandoned {
-                return Err(Status::unavailable("their new group has not begun"));
-            }
+
             match self.states.ask(&set, &Order::Status).await? {
-                (Reply::Done(status), _) if status.release.is_some() => attempt(set).await,
-                _ => Err(Status::unavailable("they have no module yet")),
+                (Reply::Done(status), _) if status.release.is_some() && is_ready(&set, &status) => {
+                    attempt(set).await
+                }
+                _ => Err(Status::unavailable("they have no module or no state yet")),
             }
         };
         let end = Instant::now() + patience;
@@ -207,7 +211,7 @@ impl Gateway {
     ) -> Result<(Reply, String), Problem> {
         refuse_if_stopped(deployed)?;
         let ask = |set| async move { self.states.ask(&set, order).await };
-        self.once_started(function, None, self.patience(), ask).await
+        self.once_started(function, |_, status| !status.is_waiting, self.patience(), ask).await
     }
 
     /// Lets the replicas run the `migrate` of a module, and returns the size that the state would have.
@@ -239,6 +243,35 @@ impl Gateway {
                 Err(NOT_DEPLOYABLE.with(format!("this module could not continue the state: {reason}")))
             }
         }
+    }
+
+    /// Whether a function waits for a state, and no group has one that could come back. Its version can change then, because the
+    /// state that it gets may need another one. Refuses every other function that has stopped.
+    pub(super) async fn lacks_state(&self, deployed: &FunctionRecord) -> Result<bool, Problem> {
+        let Err(refusal) = refuse_if_stopped(deployed) else { return Ok(false) };
+        let (store, function) = (self.engine.store(), deployed.function());
+        match (StateRecord::of(store, &deployed.name).await?.life.stop, function) {
+            (Some(Stop::NoState), _) => Ok(true),
+            (Some(Stop::UnknownJournals(_)), Some(function))
+                if sets_of(store, function).await.is_ok_and(|sets| sets.is_empty()) =>
+            {
+                Ok(true)
+            }
+            _ => Err(refusal),
+        }
+    }
+
+    /// The record after the decision about its next version. If the function [lacks its state](Self::lacks_state), that needs no
+    /// replicas.
+    pub(super) async fn decided(
+        &self,
+        deployed: FunctionRecord,
+        lacks_state: bool,
+    ) -> Result<FunctionRecord, Problem> {
+        if let Some((function, next)) = deployed.function().zip(deployed.next).filter(|_| lacks_state) {
+            deployed::settle(self.engine.store(), function, next, Some((next, None))).await?;
+        }
+        self.settled(deployed).await
     }
 
     /// Waits until the replicas of a module with state have decided about its next version. If another one is chosen meanwhile, they

@@ -69,6 +69,7 @@ async fn end_all(bench: &Fixture) {
                 nodes: 1,
                 elapsed_ms: 1.0,
                 timeline: Vec::new(),
+                changes: Vec::new(),
             },
             receipt: None,
             is_repeatable: false,

@@ -101,7 +101,13 @@ async fn only_tokens_that_may_read_logs_show_what_a_failed_function_wrote() {
         log: log.clone(),
         effects: None,
     };
-    let outcome = Outcome { result: Err(failure), nodes: 1, elapsed_ms: 1.0, timeline: Vec::new() };
+    let outcome = Outcome {
+        result: Err(failure),
+        nodes: 1,
+        elapsed_ms: 1.0,
+        timeline: Vec::new(),
+        changes: Vec::new(),
+    };
     bench.engine.records().finish(id, outcome, None).await.expect("finishes");
     for (token, expected) in [(submit, None), (read, log.clone()), (admin, log)] {
         for part in ["", "/events"] {

@@ -111,7 +111,7 @@ impl Bare {
         let version = books.release.map_or(1, |former| former.version + 1);
         let release = Release { version, code, rule: rule.number(), keep_s: 0, answer_bytes_max: 0 };
         let install = Install { release, module, variables: Bytes::new(), is_forced, is_successor: false };
-        let Reply::Refused((_, refusal)) = self.0.install(&context, &install, &mut books, state) else {
+        let Reply::Refused((_, refusal)) = self.0.install(&context, &install, &mut books, state).0 else {
             books.write(state);
             return Ok(());
         };

@@ -38,6 +38,9 @@ pub(super) const FAILED: SortedMap = SortedMap::new((1 << 29) + (3 << 20)..(1 <<
 /// The page with the last round of alarms, and the fuel that it has taken.
 pub(super) const ROUND: u64 = (1 << 29) + (4 << 20);
 
+/// The page with the lineage.
+pub(super) const LINEAGE: u64 = ROUND + 1;
+
 /// The maps of a side.
 #[derive(Clone, Copy)]
 struct Maps {

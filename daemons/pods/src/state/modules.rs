@@ -12,7 +12,7 @@ use quorate_pbft::State;
 use quorate_wasm::{Module, Rule};
 use std::{
     borrow::Cow,
-    sync::{Arc, PoisonError},
+    sync::{Arc, PoisonError, atomic::Ordering},
 };
 
 pub(super) fn upload(part: &ModulePart, books: &Books, state: &mut State) -> Reply {
@@ -72,7 +72,8 @@ impl StateModule {
     ) -> Option<Module> {
         let module = Module::with_rule(module, Rule::of(rule)?).ok()?;
         let Some(digest) = variables else { return Some(module) };
-        let environment = self.key.as_ref()?.open(&hex::encode(&digest), sealed).ok()?;
+        let opened = self.key.as_ref()?.open(&hex::encode(&digest), sealed);
+        let environment = opened.inspect_err(|_| self.has_wrong_key.store(true, Ordering::Relaxed)).ok()?;
         Some(module.with_variables(environment.variables()))
     }
 

@@ -9,6 +9,7 @@ use super::{
     modules::bytes_of,
 };
 use crate::call::{Effects, limits_of};
+use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
     state::{Code, Install, MIGRATE, RULES_OF_ALARMS, Refusal, Release, Reply},
@@ -16,6 +17,21 @@ use quorate_formats::{
 use quorate_pbft::{Context, State};
 use quorate_wasm::{Input, Module, Signature, Surroundings, World};
 use sha2::{Digest as _, Sha256};
+
+/// A refusal, with the log of the migration that has failed.
+pub(super) struct Refused(pub(super) Refusal, Bytes);
+
+impl From<Refusal> for Refused {
+    fn from(refusal: Refusal) -> Self {
+        Self(refusal, Bytes::new())
+    }
+}
+
+impl Refused {
+    pub(super) fn reply(self, books: &Books) -> (Reply, Bytes) {
+        (Reply::Refused((books.status(), self.0)), self.1)
+    }
+}
 
 pub(super) fn migrates(module: &Module) -> bool {
     module.exports().get(MIGRATE) == Some(&Signature::Bytes)
@@ -28,14 +44,16 @@ pub(super) fn migration(
     from: u32,
     side: &Side,
     state: &State,
-) -> Result<Effects, Refusal> {
+) -> Result<Effects, Refused> {
     let around = Surroundings { entries: Some(side.before(state)), ..Surroundings::default() };
     let (world, from) = (World { time: context.time, seed: code.module }, from.to_string());
     let called =
         module.call_within(&world, MIGRATE, Input::Bytes(from.as_bytes()), &limits_of(&code.limits), around);
-    called.outcome.map_err(|error| Refusal::Migration(error.to_bytes().into()))?;
+    called
+        .outcome
+        .map_err(|error| Refused(Refusal::Migration(error.to_bytes().into()), called.log.into()))?;
     let changes = Effects { entries: called.changes, alarms: called.alarms };
-    side.after(&changes, state).map(|_| changes).ok_or(Refusal::TooLarge)
+    side.after(&changes, state).map(|_| changes).ok_or(Refusal::TooLarge.into())
 }
 
 impl StateModule {
@@ -45,12 +63,12 @@ impl StateModule {
         install: &Install,
         books: &mut Books,
         state: &mut State,
-    ) -> Reply {
+    ) -> (Reply, Bytes) {
         let Release { version, code, rule, .. } = install.release;
         if books.release.map(|former| (former.code, former.rule)) != Some((code, rule)) {
             let (module, changes) = match self.prepare(context, install, books, state) {
                 Ok(prepared) => prepared,
-                Err(refusal) => return Reply::Refused((books.status(), refusal)),
+                Err(refused) => return refused.reply(books),
             };
             books.live.apply(&changes, state);
             if !changes.entries.is_empty() {
@@ -70,7 +88,7 @@ impl StateModule {
             books.changed_ms = books.time_ms;
         }
         books.release = Some(install.release);
-        Reply::Done(books.status())
+        (Reply::Done(books.status()), Bytes::new())
     }
 
     /// The reply has the size that the state would have. The variables are those of the current version.
@@ -80,15 +98,16 @@ impl StateModule {
         install: &Install,
         books: &Books,
         state: &State,
-    ) -> Reply {
+    ) -> (Reply, Bytes) {
         let mut install = install.clone();
         install.release.code.environment = books.release.and_then(|former| former.code.environment);
         install.variables = CODE.get(state, VARIABLES).unwrap_or_default().into_owned().into();
         match self.prepare(context, &install, books, state) {
-            Ok((_, changes)) => Reply::Done(
-                Books { live: books.live.after(&changes, state).unwrap_or(books.live), ..*books }.status(),
-            ),
-            Err(refusal) => Reply::Refused((books.status(), refusal)),
+            Ok((_, changes)) => {
+                let live = books.live.after(&changes, state).unwrap_or(books.live);
+                (Reply::Done(Books { live, ..*books }.status()), Bytes::new())
+            }
+            Err(refused) => refused.reply(books),
         }
     }
 
@@ -99,7 +118,7 @@ impl StateModule {
         install: &Install,
         books: &Books,
         state: &State,
-    ) -> Result<(Module, Effects), Refusal> {
+    ) -> Result<(Module, Effects), Refused> {
         let Release { version, code, rule, .. } = install.release;
         let bytes = bytes_of(&code.module, &install.module, state);
         let is_whole = Sha256::digest(&bytes)[..] == code.module;
@@ -126,7 +145,7 @@ impl StateModule {
             None => (version < former.version && may_have_migrated()).then_some(former.version),
         };
         match crossed.filter(|migrated| *migrated != 0 && !install.is_forced) {
-            Some(migrated) => Err(Refusal::GoesBack(migrated)),
+            Some(migrated) => Err(Refusal::GoesBack(migrated).into()),
             None => Ok((module, Effects::default())),
         }
     }

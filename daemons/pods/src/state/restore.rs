@@ -10,73 +10,11 @@ use super::{
     releases::{migrates, migration},
 };
 use crate::call::Effects;
-use bytes::Bytes;
-use quorate_formats::{
-    backup,
-    state::{
-        Alarm, CallId, Fate, Kept, Origin, RULES, Refusal, Reply, STATE_BYTES_MAX, Staged, Status, Switch,
-    },
-};
+use quorate_formats::state::{Alarm, CallId, Fate, Kept, Origin, Refusal, Reply, Staged, Status, Switch};
 use quorate_pbft::{Context, State};
-use std::io;
 
 /// How many expired answers one order removes at most.
 const REMOVALS: usize = 10_000;
-
-/// The most memory for a saved state. Its pages are not full, and contain answers, too.
-const SAVED_BYTES_MAX: u64 = 3 * STATE_BYTES_MAX;
-
-/// A state from a file.
-pub struct Saved {
-    books: Books,
-    origin: Origin,
-    state: State,
-}
-
-impl Saved {
-    /// Reads a state, and checks the proof that a group held it.
-    ///
-    /// # Errors
-    /// When the file can't be read, is damaged, or has no state that this build knows.
-    pub fn read(file: impl io::Read) -> io::Result<Self> {
-        let (mut state, version) = backup::read_within(file, SAVED_BYTES_MAX)?;
-        match version {
-            0 => StateModule::migrate(&mut state),
-            1..=RULES => {}
-            _ => return Err(io::Error::other("a later release has saved this state")),
-        }
-        let books @ Books { release, migrated, position, changed_ms, live, is_waiting, .. } =
-            Books::of(&state);
-        let release =
-            release.filter(|_| !is_waiting).ok_or_else(|| io::Error::other("its group had no state"))?;
-        let origin = Origin {
-            release,
-            migrated,
-            position: position.unwrap_or(0),
-            changed_ms,
-            forgotten_ms: live.forgotten_ms,
-        };
-        Ok(Self { books, origin, state })
-    }
-
-    /// What it says about itself.
-    #[must_use]
-    pub fn origin(&self) -> Origin {
-        self.origin
-    }
-
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
-        self.books.live.all_entries(&self.state)
-    }
-
-    pub(crate) fn alarms(&self) -> impl Iterator<Item = Alarm> {
-        self.books.live.alarms().from(&Alarm::default(), &self.state)
-    }
-
-    pub(crate) fn answers(&self) -> impl Iterator<Item = (CallId, Kept)> {
-        self.books.live.all_kept(&self.state)
-    }
-}
 
 pub(super) fn tidy(books: &mut Books, state: &mut State) -> Reply {
     books.upload = 0;
@@ -102,7 +40,26 @@ pub(super) fn stage(part: Staged, alarms: Vec<Alarm>, books: &mut Books, state: 
     Reply::Done(books.status())
 }
 
+/// Makes the staged side the live one.
+pub(super) fn swap_sides(origin: Option<Origin>, books: &mut Books, state: &mut State) {
+    // A call that was told to have failed stays so, although the saved state has not heard of it.
+    let has_failed = |(_, kept): &(CallId, Kept)| matches!(kept.fate, Fate::Refused | Fate::Cancelled);
+    let room = books.room();
+    for (id, kept) in books.live.all_kept(&state.clone()).filter(has_failed) {
+        books.spare.keep(id, kept, room, state);
+    }
+    // Bare entries may contain the effect of any call so far, also of one that a former group has executed.
+    let newest_ms = if books.is_waiting { books.time_ms } else { books.live.newest_ms };
+    let forgotten_ms = origin.map_or(newest_ms, |origin| origin.forgotten_ms);
+    books.spare.forgotten_ms = books.spare.forgotten_ms.max(forgotten_ms);
+    std::mem::swap(&mut books.live, &mut books.spare);
+    books.position = books.position.max(origin.map(|origin| origin.position));
+    (books.upload, books.restored, books.is_waiting, books.changed_ms) =
+        (0, books.upload, false, books.time_ms);
+}
+
 impl StateModule {
+    /// The end of a restore in earlier versions of the service; `adoption` has that of this one.
     pub(super) fn switch(
         &self,
         context: &Context,
@@ -132,28 +89,16 @@ impl StateModule {
                 self.module(code.module, current.rule, code.environment, state).ok_or(Refusal::Unusable)?;
             if migrates(&module) {
                 let changes =
-                    migration(context, (&module, &code), origin.release.version, &books.spare, state)?;
+                    migration(context, (&module, &code), origin.release.version, &books.spare, state)
+                        .map_err(|refused| refused.0)?;
                 books.spare.apply(&changes, state);
             } else if current.version < origin.migrated && !switch.is_forced {
                 return Err(Refusal::GoesBack(origin.migrated));
             }
         }
-        // A call that was told to have failed stays so, although the saved state has not heard of it.
-        let has_failed = |(_, kept): &(CallId, Kept)| matches!(kept.fate, Fate::Refused | Fate::Cancelled);
-        let room = books.room();
-        for (id, kept) in books.live.all_kept(&state.clone()).filter(has_failed) {
-            books.spare.keep(id, kept, room, state);
-        }
-        // Bare entries may contain the effect of any call so far, also of one that a former group has executed.
-        let newest_ms = if books.is_waiting { books.time_ms } else { books.live.newest_ms };
-        let forgotten_ms = switch.origin.map_or(newest_ms, |origin| origin.forgotten_ms);
-        books.spare.forgotten_ms = books.spare.forgotten_ms.max(forgotten_ms);
-        std::mem::swap(&mut books.live, &mut books.spare);
-        books.position = books.position.max(switch.origin.map(|origin| origin.position));
         books.migrated =
             books.migrated.max(switch.origin.map_or(0, |origin| origin.migrated.min(current.version)));
-        (books.upload, books.restored, books.is_waiting, books.changed_ms) =
-            (0, switch.upload, false, books.time_ms);
+        swap_sides(switch.origin, books, state);
         Ok(())
     }
 }

@@ -23,14 +23,17 @@ use quorate_formats::{
         Reply, STATE_BYTES_MAX, Signed, Status,
     },
 };
-use quorate_pbft::Options;
+use quorate_pbft::{Options, Sequence, runtime::ClientFailed};
 use quorate_transport::{
     pod::{FromPod, PodSpec, SpecError},
     proto::{self, failure::Kind},
 };
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
@@ -49,6 +52,9 @@ const UPKEEP: Duration = Duration::from_secs(15);
 /// The size of a part of a large module. Calls wait for one part at most.
 const UPLOAD_BYTES: usize = 1 << 20;
 
+/// How much of the log of a failed migration becomes a part of the reason.
+const LOG_BYTES: usize = 1024;
+
 /// The replicas of a module with state.
 pub(super) struct Keepers {
     pub(super) replicas: Replicas,
@@ -63,6 +69,12 @@ pub(super) struct Keepers {
     spare_side: tokio::sync::Mutex<()>,
     restored: Notify,
     bell: Bell,
+    /// The latest epoch that the replicas have named.
+    epoch: AtomicU64,
+    /// The number of ordered operations that have ended.
+    ordered: AtomicU64,
+    /// The last checkpoint, with that number before it.
+    proven: tokio::sync::Mutex<Option<(u64, Sequence)>>,
 }
 
 type Failed = (Kind, String);
@@ -87,7 +99,7 @@ impl Keepers {
             is_forced: settings.switch.is_some_and(|switch| switch.is_forced),
             is_successor: set_number(&spec.set) > 0,
         };
-        let (writers, calls, spare_side, restored, bell) = Default::default();
+        let (writers, calls, spare_side, restored, bell, epoch, ordered, proven) = Default::default();
         Ok(Self {
             replicas,
             install,
@@ -97,6 +109,9 @@ impl Keepers {
             spare_side,
             restored,
             bell,
+            epoch,
+            ordered,
+            proven,
         })
     }
 
@@ -106,21 +121,39 @@ impl Keepers {
         options: Options,
         patience: Duration,
     ) -> Result<(Reply, Option<Proof>, Bytes), Failed> {
-        let (reply, proof, log) = self.replicas.submit(order, options, patience).await?;
+        let submitted = self.replicas.submit(order, options, patience).await;
+        self.ordered.fetch_add((!options.read_only).into(), Ordering::SeqCst);
+        let (reply, proof, log) = submitted?;
         let former = || (Kind::Unavailable, "the replicas run a former version of their service".to_owned());
         Ok((Reply::from_bytes(reply).ok_or_else(former)?, proof, log))
     }
 
     async fn order(&self, order: &Order, read_only: bool) -> Result<Reply, Failed> {
-        Ok(self.submit(order.to_bytes(), Options { read_only, receipt: false }, PATIENCE).await?.0)
+        Ok(self.explained(order, read_only).await?.0)
+    }
+
+    /// The reply to an order, with the reason of a refusal.
+    async fn explained(&self, order: &Order, read_only: bool) -> Result<(Reply, String), Failed> {
+        let (reply, _, log) =
+            self.submit(order.to_bytes(), Options { read_only, receipt: false }, PATIENCE).await?;
+        if let Reply::Lineage(Some(lineage)) = &reply {
+            self.epoch.fetch_max(lineage.epoch, Ordering::Relaxed);
+        }
+        let Reply::Refused((_, refusal)) = &reply else { return Ok((reply, String::new())) };
+        let reason = match String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_BYTES)..]).trim() {
+            "" => described(refusal),
+            log => format!("{}; the log of `migrate` ends with:\n{log}", described(refusal)),
+        };
+        Ok((reply, reason))
     }
 
     /// Sends an order until the replicas have carried it out or refused it. Returns the status then, and the reason.
     async fn insist(&self, order: &Order) -> (Option<Status>, Option<String>) {
         loop {
-            match self.order(order, false).await {
-                Ok(Reply::Done(status)) => return (Some(status), None),
-                Ok(Reply::Refused((status, refusal))) => return (Some(status), Some(described(&refusal))),
+            match self.explained(order, false).await {
+                Ok((Reply::Done(status), _)) => return (Some(status), None),
+                Ok((Reply::Refused((status, _)), reason)) => return (Some(status), Some(reason)),
+                Ok((Reply::Lineage(_), _)) => return (None, None),
                 Err((Kind::Invalid, detail)) => return (None, Some(detail)),
                 _ => sleep(AGAIN).await,
             }
@@ -160,6 +193,8 @@ impl Keepers {
                 );
                 continue;
             }
+            // This also waits until the replicas have agreed on the newest rules.
+            self.insist(&Order::Lineage).await;
             let version = status.release.map_or(0, |runs| runs.version);
             send(&FromPod::Installed { version, refused: refused.clone(), is_waiting: status.is_waiting });
             if !status.is_waiting {
@@ -181,8 +216,21 @@ impl Keepers {
             {
                 self.tidy().await;
             }
-            if status.changed_ms != proven_ms && self.replicas.checkpoint().await.is_ok() {
+            if status.changed_ms != proven_ms && self.checkpoint().await.is_ok() {
                 proven_ms = status.changed_ms;
+            }
+        }
+    }
+
+    /// A checkpoint with all calls that were answered. A new one takes up to a whole period of batches, so the last one serves
+    /// again if nothing was ordered since.
+    async fn checkpoint(&self) -> Result<Sequence, ClientFailed> {
+        let needed = self.ordered.load(Ordering::SeqCst);
+        let mut proven = self.proven.lock().await;
+        match *proven {
+            Some((ordered, sequence)) if ordered >= needed => Ok(sequence),
+            _ => {
+                Ok(proven.insert((self.ordered.load(Ordering::SeqCst), self.replicas.checkpoint().await?)).1)
             }
         }
     }
@@ -215,6 +263,7 @@ impl Keepers {
             }
         }
         let _in_flight = self.calls.read().await;
+        let epoch = self.epoch.load(Ordering::Relaxed);
         let options = Options { receipt: asked.receipt, ..Options::default() };
         let replied = self.submit(asked.state_call.clone(), options, patience).await?;
         if matches!(
@@ -223,7 +272,9 @@ impl Keepers {
         ) {
             self.bell.changed.notify_one();
         }
-        outcome(asked.tag, call.attempt, replied)
+        let head = if let Reply::Answered(answered) = &replied.0 { answered.head } else { None };
+        let (epoch, position) = head.map_or((0, 0), |head| (epoch, head.position));
+        Ok(proto::Outcome { epoch, position, ..outcome(asked.tag, call.attempt, replied)? })
     }
 }
 

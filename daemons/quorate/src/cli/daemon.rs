@@ -37,6 +37,7 @@ impl ControlDaemon {
     pub(super) async fn run(self, daemon: Daemon, global: GlobalOptions) -> Result<(), Failure> {
         let config = self.settings.load_own(&[])?.config;
         let _lock = DataLock::shared(&config.data, daemon)?;
+        quorate_cluster::backup::prepare_folder(&config.data)?;
         match control::run_one(daemon, config, global.program()?).await.map_err(Failure::Daemon)? {
             EndSignal::Stop => Ok(()),
             EndSignal::Hangup => Err(Failure::Interrupted),

@@ -244,6 +244,7 @@ fn report(deployed: &DeployedFunction, is_dry: bool, global: &GlobalOptions) -> 
     if global.json {
         return print_json(deployed);
     }
+    deployed.stopped.iter().for_each(|why| eprintln!("warning: the function accepts no calls: {why}"));
     if !is_dry {
         return print(&line(deployed));
     }

@@ -72,14 +72,8 @@ pub(crate) enum Failure {
     Write { path: PathBuf, source: io::Error },
     #[error("can't read {}: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
-    #[error("{} is not empty (it contains `{entry}`); choose another folder for the backup", folder.display())]
-    NotEmpty { folder: PathBuf, entry: String },
-    #[error(
-        "can't copy the state that functions keep ({0}); start the platform with `quorate up`, because its replicas have it"
-    )]
-    States(String),
     #[error(transparent)]
-    Database(#[from] quorate_engines::sqlite::OpenError),
+    Backup(#[from] quorate_cluster::backup::BackupError),
     #[error("{} is not a file of public keys: {source}", path.display())]
     Keys { path: PathBuf, source: serde_json::Error },
     #[error("invalid receipt: {0}")]
@@ -97,9 +91,9 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Simulate(#[from] SimulateError),
     #[error(
-        "version {current} of {name} is the earliest that was kept; to return to a later one, name its number"
+        "version {current} of {name} is the earliest that was kept; to return to a later one, name its number{hint}"
     )]
-    NoEarlierVersion { name: String, current: u32 },
+    NoEarlierVersion { name: String, current: u32, hint: String },
     #[error("there is no entry with the key `{key}`")]
     NoEntry { key: String },
     #[error("none of the receipt's functions is this module, whose sha256 is {sha256}")]
@@ -123,6 +117,10 @@ pub(crate) enum Failure {
     NothingToRecover(String),
     #[error("the backup in {} was written, but {lacks}", folder.display())]
     Incomplete { folder: PathBuf, lacks: String },
+    #[error("the backup in {} is incomplete: {lacks}", folder.display())]
+    Unverified { folder: PathBuf, lacks: String },
+    #[error("{} does not belong to `{name}`: {why}; nothing was changed, and --use-file takes it anyway", path.display())]
+    OtherState { path: PathBuf, name: String, why: String },
     #[error("`quorate top` needs a terminal; use `quorate top --json` or `quorate status` in a pipe")]
     NoTerminal,
     #[error(transparent)]
@@ -256,7 +254,9 @@ impl Failure {
             Self::Group(GroupError::TimedOut { .. } | GroupError::Untimely { .. })
             | Self::Undecided { .. }
             | Self::InterruptedVote => Exit::TimedOut,
-            Self::Group(_) | Self::Stopped { .. } | Self::Incomplete { .. } => Exit::Unavailable,
+            Self::Group(_) | Self::Stopped { .. } | Self::Incomplete { .. } | Self::Unverified { .. } => {
+                Exit::Unavailable
+            }
             Self::NotSwitched(_)
             | Self::LargeFile { .. }
             | Self::NotStopped { .. }
@@ -300,11 +300,10 @@ impl Failure {
             | Self::SecretLines { .. }
             | Self::SecretOfLines
             | Self::NoTerminalForSecret => Exit::Usage,
-            Self::NotEmpty { .. }
-            | Self::Database(_)
+            Self::Backup(_)
+            | Self::OtherState { .. }
             | Self::NoEarlierVersion { .. }
-            | Self::NoEntry { .. }
-            | Self::States(_) => Exit::Usage,
+            | Self::NoEntry { .. } => Exit::Usage,
             Self::Read { .. } | Self::Keys { .. } | Self::Token(_) | Self::Tls(_) | Self::Simulate(_) => {
                 Exit::Usage
             }

@@ -108,6 +108,7 @@ fn done(fault: &FaultStatus) -> String {
         other => other,
     };
     match (fault.done.as_str(), fault.replaced_ms) {
+        ("waiting", _) => "waits for an operator".into(),
         ("noted" | "removed", _) => what.into(),
         (_, Some(ms)) => format!("{what} in {ms} ms"),
         (_, None) if fault.kind == 4 => what.into(),

@@ -1,6 +1,7 @@
 //! `quorate functions`: lists deployed functions, and selects and removes their versions.
 
 use super::{
+    copies::{self, Discard},
     deploy::{functions, switched, variables},
     failure::Failure,
     options::{GlobalOptions, PlatformOptions},
@@ -28,8 +29,14 @@ pub(crate) enum Functions {
     Save(Save),
     /// Replaces the state of a function by a saved one, or by the entries that `quorate state --json` has printed.
     Restore(Restore),
-    /// Begins a new group of replicas after too many have lost their journals.
+    /// Gives the state of a stopped function to a new group of replicas, from its journals or from a file.
     Recover(Recover),
+    /// Lists the answered calls that a restore or a recovery has undone.
+    Undone(Named),
+    /// Lists the id and the epoch of each state, and the copies that were set aside.
+    States(PlatformOptions),
+    /// Deletes a copy of a state that was set aside.
+    Discard(Discard),
 }
 
 #[derive(Args, Debug)]
@@ -44,7 +51,7 @@ pub(crate) struct Named {
 pub(crate) struct RollBack {
     #[command(flatten)]
     named: Named,
-    /// The version's number; without it, the last one before the current one that has been current, too.
+    /// The version's number; without it, the highest number below the current one that has run.
     #[arg(value_name = "VERSION", help_heading = None)]
     number: Option<u32>,
     /// Lets a module without `migrate` use entries that a later version has migrated.
@@ -98,36 +105,28 @@ impl Functions {
                 let client = platform.client();
                 let version = match version {
                     Some(version) => version,
-                    None => {
-                        let function = client.function(&named.name).await?;
-                        let earlier = function
-                            .versions
-                            .iter()
-                            .filter(|version| !version.untried)
-                            .map(|version| version.version);
-                        let earlier = match function.next {
-                            // During a switch, the way back leads to the version that it began with.
-                            Some(next) if next > function.current => Some(function.current),
-                            next => {
-                                earlier.filter(|version| *version < next.unwrap_or(function.current)).max()
-                            }
-                        };
-                        earlier.ok_or(Failure::NoEarlierVersion {
-                            name: function.name,
-                            current: function.next.unwrap_or(function.current),
-                        })?
-                    }
+                    None => earlier(&client.function(&named.name).await?, global)?,
                 };
                 let chosen = client.choose(&named.name, &Chosen { version, skip_migration }).await?;
                 show(&switched(client, chosen).await?, global)
             }
+            Self::Undone(named) => copies::undone(&named.name, &named.at, global).await,
+            Self::States(at) => copies::states(&at, global).await,
+            Self::Discard(discard) => discard.run(global).await,
             Self::Save(save) => save.run(global).await,
             Self::Restore(restore) => restore.run(global).await,
             Self::Recover(recover) => recover.run(global).await,
             Self::Remove(Remove { named, number: version, delete_state }) => {
                 let mut platform = Platform::find(&named.at).await?;
                 if delete_state {
+                    // The token of a pipeline may not list them.
+                    let states = platform.client().states().await.unwrap_or_default();
                     platform.client().remove_with_state(&named.name).await?;
+                    if states.iter().any(|state| state.function == named.name && !state.copies.is_empty()) {
+                        eprintln!(
+                            "note: the copies of its state that were set aside stay; `quorate functions states` lists them"
+                        );
+                    }
                 } else {
                     platform.client().remove(&named.name, version).await?;
                 }
@@ -135,6 +134,31 @@ impl Functions {
                 print(&format!("{what}{} was removed", named.name))
             }
         }
+    }
+}
+
+/// The version to which a rollback goes. Says so if another one has run more recently.
+fn earlier(function: &DeployedFunction, global: &GlobalOptions) -> Result<u32, Failure> {
+    let DeployedFunction { name, current, next, previous, versions, .. } = function;
+    let mut ran = versions.iter().filter(|version| !version.untried).map(|version| version.version);
+    let from = next.unwrap_or(*current);
+    // During a switch, the way back leads to the version that it began with.
+    let earlier =
+        if from > *current { Some(*current) } else { ran.clone().filter(|version| *version < from).max() };
+    let other = previous
+        .filter(|previous| next.is_none() && Some(*previous) != earlier && ran.any(|kept| kept == *previous));
+    let hint = other.map(|other| format!("; version {other} ran before version {current}, and `quorate functions roll-back {name} {other}` goes to that"));
+    match (earlier, hint) {
+        (None, hint) => Err(Failure::NoEarlierVersion {
+            name: name.clone(),
+            current: from,
+            hint: hint.unwrap_or_default(),
+        }),
+        (Some(earlier), Some(hint)) if !global.json => {
+            eprintln!("note: rolling back to version {earlier}, the next lower number{hint}");
+            Ok(earlier)
+        }
+        (Some(earlier), _) => Ok(earlier),
     }
 }
 

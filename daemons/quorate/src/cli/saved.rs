@@ -4,17 +4,17 @@ use super::{
     failure::Failure,
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
-    platform::Platform,
-    status::size_of,
+    platform::{Platform, progress},
+    table::size_of,
 };
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use quorate_formats::backup;
+use quorate_formats::{hex, state::Heritage};
 use quorate_gateway::{
-    api::{Restoration, Restored},
+    api::{DeployedFunction, Restoration, Restored},
     client::{Client, ClientError},
 };
-use quorate_pods::state::Saved;
+use quorate_pods::state::inspect;
 use serde_json::json;
 use std::{
     io,
@@ -38,15 +38,16 @@ Examples:
 
 Deploy the function first. Calls see the former state until the new one is complete, and if the
 command fails, the former one stays, unless the error says otherwise. If another module has written
-a saved state, the `migrate` of the current version runs on it.";
+a saved state, the `migrate` of the current version runs on it. On one machine, the former state is
+set aside first; `quorate functions states` lists it.";
 
 const RECOVER_HELP: &str = "\
 Examples:
-  quorate functions recover bank                 from what the surviving replicas can prove
+  quorate functions recover bank                 from what its journals prove
   quorate functions recover bank bank.state      from this file, if it is newer than that
 
-The new group begins with the newest proven state, and the command says from when on calls are lost.
-The journals of the former group are deleted when the new one has the state.";
+The new group begins with the newest proven state, and has new keys. The former journals are set
+aside. `quorate functions undone bank` lists the answered calls that the state lacks.";
 
 #[derive(Args, Debug)]
 #[command(after_help = SAVE_HELP)]
@@ -55,6 +56,9 @@ pub(crate) struct Save {
     name: String,
     /// The file, which is replaced when the new one is complete.
     file: PathBuf,
+    /// Saves the state in this copy, which `quorate functions states` lists, and not the running one.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    copy: Option<String>,
     #[command(flatten)]
     at: PlatformOptions,
 }
@@ -80,6 +84,9 @@ pub(crate) struct Recover {
     name: String,
     /// A saved state of the function, or a line of JSON for each entry.
     file: Option<PathBuf>,
+    /// Takes the file even if the journals have a newer state, or if it has the state of another function.
+    #[arg(long, requires = "file")]
+    use_file: bool,
     /// Begins a new group although the platform does not know that the former one has stopped.
     #[arg(long)]
     force: bool,
@@ -95,7 +102,9 @@ impl Save {
         let mut platform = Platform::find(&self.at).await?;
         let folder =
             self.file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(".".as_ref());
-        let (draft, changed_ms) = download(platform.client(), &self.name, false, folder).await?;
+        let source = self.copy.as_deref().map_or(Source::Group, Source::Copy);
+        let (draft, heritage) = download(platform.client(), &self.name, source, folder).await?;
+        let changed_ms = heritage.origin.changed_ms;
         let write = |source| Failure::Write { path: self.file.clone(), source };
         draft.as_file().sync_all().map_err(write)?;
         let file = draft.persist(&self.file).map_err(|error| write(error.error))?;
@@ -120,63 +129,118 @@ impl Recover {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
         let client = platform.client();
-        let has_stopped = client.function(&self.name).await?.stopped.is_some();
+        let function = client.function(&self.name).await?;
+        let has_stopped = function.stopped.is_some();
         if !has_stopped && !self.force {
             return Err(Failure::NotStopped { name: self.name });
         }
         let read =
-            |path: &PathBuf| changed_ms(path).map_err(|source| Failure::Read { path: path.clone(), source });
+            |path: &PathBuf| heritage(path).map_err(|source| Failure::Read { path: path.clone(), source });
         let given = self.file.as_ref().map(|path| Ok::<_, Failure>((path, read(path)?))).transpose()?;
+        let how = Restoration {
+            new_group: true,
+            force: self.force,
+            skip_migration: self.skip_migration,
+            use_file: self.use_file,
+        };
+        // Bare entries can't be compared with anything, so the operator knows best.
+        if let Some((path, _)) = given.as_ref().filter(|(_, heritage)| self.use_file || heritage.is_none()) {
+            return tell(
+                &self.name,
+                &path.display().to_string(),
+                &upload(client, &self.name, how, path).await?,
+                global,
+            );
+        }
+        let given = given.and_then(|(path, heritage)| Some((path, heritage?)));
         let surviving = match newest(client, &self.name, has_stopped).await {
             Err(Failure::Client(ClientError::Problem(problem))) if problem.kind == "no-state" => {
                 Err(problem.detail)
             }
             downloaded => Ok(downloaded?),
         };
-        // Bare entries have no time, so the operator knows best.
+        let known = client.states().await?.into_iter().find(|state| state.function == function.name);
+        let known = known.and_then(|state| hex::decode(&state.id?)?.try_into().ok());
+        let theirs = surviving.as_ref().ok().and_then(|(_, heritage)| Some(heritage.lineage.as_ref()?.id));
+        if let Some((path, own)) = &given
+            && let Some(why) = foreign(own, &function, theirs.or(known))
+        {
+            return Err(Failure::OtherState { path: path.to_path_buf(), name: self.name, why });
+        }
         let (path, source) = match (&surviving, given) {
-            (Ok((_, theirs)), Some((path, own))) if own.is_none() || own >= *theirs => {
+            (Ok((_, theirs)), Some((path, own))) if own.point() >= theirs.point() => {
                 (&**path, path.display().to_string())
             }
-            (Ok((draft, _)), _) => (draft.path(), "a surviving replica".to_owned()),
+            (Ok((draft, _)), given) => {
+                given.iter().for_each(|(path, _)| {
+                    eprintln!("note: the journals have a newer state than {}", path.display())
+                });
+                (draft.path(), "a surviving replica".to_owned())
+            }
             (Err(why), Some((path, _))) => {
                 eprintln!("warning: {why}");
                 (&**path, path.display().to_string())
             }
             (Err(why), None) => return Err(Failure::NothingToRecover(why.clone())),
         };
-        let how = Restoration { new_group: true, force: self.force, skip_migration: self.skip_migration };
+        // The journals know better than an old database which state the function has.
+        let how = Restoration { use_file: theirs.is_some(), ..how };
         tell(&self.name, &source, &upload(client, &self.name, how, path).await?, global)
     }
 }
 
-/// The newest state of a group. One that works has all calls so far, and single replicas only those up to a checkpoint.
+/// Why a snapshot is not of this function's state. One of an earlier release has no id, so only its module can tell.
+fn foreign(saved: &Heritage, function: &DeployedFunction, id: Option<[u8; 16]>) -> Option<String> {
+    let module = hex::encode(&saved.origin.release.code.module);
+    match &saved.lineage {
+        Some(lineage) => lineage.differs_from(&function.name, id),
+        None => function
+            .versions
+            .iter()
+            .all(|version| version.sha256 != module)
+            .then(|| "no version of the function has its module".into()),
+    }
+}
+
+/// Where a state is saved from.
+#[derive(Clone, Copy, PartialEq)]
+enum Source<'a> {
+    Group,
+    Journals,
+    Copy(&'a str),
+}
+
+/// The newest state of a group. One that works has all calls so far.
 async fn newest(
     client: &mut Client,
     name: &str,
     has_stopped: bool,
-) -> Result<(NamedTempFile, Option<u64>), Failure> {
+) -> Result<(NamedTempFile, Heritage), Failure> {
     let folder = std::env::temp_dir();
     if !has_stopped {
-        match download(client, name, false, &folder).await {
+        match download(client, name, Source::Group, &folder).await {
             Err(Failure::Client(ClientError::Problem(problem)))
                 if matches!(&*problem.kind, "unavailable" | "stopped") =>
             {
-                eprintln!("warning: {}; the calls since their last checkpoint will be lost", problem.detail);
+                eprintln!("warning: {}; the calls since their last checkpoint may be lost", problem.detail);
             }
             downloaded => return downloaded,
         }
     }
-    download(client, name, true, &folder).await
+    let _progress = progress("reading the journals");
+    download(client, name, Source::Journals, &folder).await
 }
 
-/// Checks a file, and returns when its state was last changed; `None` for bare entries.
-fn changed_ms(path: &Path) -> io::Result<Option<u64>> {
-    let mut file = io::BufReader::new(std::fs::File::open(path)?);
-    if !backup::is_saved_state(&mut file)? {
-        return quorate_formats::state::read_lines(file, |_| Ok(())).map(|()| None);
+/// Checks a file, and returns what it says about itself; `None` for bare entries.
+fn heritage(path: &Path) -> io::Result<Option<Heritage>> {
+    inspect(open(path)?)
+}
+
+fn open(path: &Path) -> io::Result<std::fs::File> {
+    if path.is_dir() {
+        return Err(io::Error::other("it is a folder; a backup has the states in platform/states/"));
     }
-    Ok(Some(Saved::read(file)?.origin().changed_ms))
+    std::fs::File::open(path)
 }
 
 /// A bar on a terminal.
@@ -187,25 +251,33 @@ fn bar(doing: &'static str, bytes: Option<u64>) -> ProgressBar {
     bar.with_style(style).with_message(doing).with_finish(ProgressFinish::AndClear)
 }
 
-/// Asks one replica after the other, until one has sent a state whose proof is right. Returns it with its last change.
+/// Asks one replica after the other, until one has sent a state whose proof is right.
 async fn download(
     client: &mut Client,
     name: &str,
-    proven: bool,
+    source: Source<'_>,
     folder: &Path,
-) -> Result<(NamedTempFile, Option<u64>), Failure> {
+) -> Result<(NamedTempFile, Heritage), Failure> {
     let write = |source| Failure::Write { path: folder.to_owned(), source };
     let mut skip = 0;
     loop {
         let (draft, bar) = (NamedTempFile::new_in(folder).map_err(write)?, bar("saving", None));
         let mut file = tokio::fs::File::from_std(draft.reopen().map_err(write)?);
-        let saved = client.save(name, (proven, skip), &mut file, |bytes| bar.inc(bytes as u64)).await;
+        let progress = |bytes| bar.inc(bytes as u64);
+        let saved = match source {
+            Source::Copy(copy) => client.save_copy(name, copy, &mut file, progress).await,
+            _ => client.save(name, (source == Source::Journals, skip), &mut file, progress).await,
+        };
         saved.map_err(
             |error| if let ClientError::File(source) = error { write(source) } else { error.into() },
         )?;
-        match changed_ms(draft.path()) {
-            Ok(changed_ms) => return Ok((draft, changed_ms)),
-            Err(error) => eprintln!(
+        match (
+            heritage(draft.path()).and_then(|heritage| heritage.ok_or_else(quorate_formats::backup::damaged)),
+            source,
+        ) {
+            (Ok(heritage), _) => return Ok((draft, heritage)),
+            (Err(source), Source::Copy(copy)) => return Err(Failure::Read { path: copy.into(), source }),
+            (Err(error), _) => eprintln!(
                 "warning: a replica has sent a state that can't be used ({error}); asking the next one"
             ),
         }
@@ -215,11 +287,9 @@ async fn download(
 
 async fn upload(client: &mut Client, name: &str, how: Restoration, path: &Path) -> Result<Restored, Failure> {
     let read = |source| Failure::Read { path: path.to_owned(), source };
-    let file = tokio::fs::File::open(path).await.map_err(read)?;
+    let file = tokio::fs::File::from_std(open(path).map_err(read)?);
     let about = file.metadata().await.map_err(read)?;
-    if about.is_dir() {
-        return Err(read(io::Error::other("it is a folder; a backup has the states in platform/states/")));
-    }
+
     let bar = bar("restoring", Some(about.len()));
     Ok(client.restore(name, how, file, move |bytes| bar.inc(bytes as u64)).await?)
 }
@@ -230,11 +300,17 @@ fn tell(name: &str, source: &str, restored: &Restored, global: &GlobalOptions) -
     }
     let lost = restored.changed_ms.map(|changed_ms| {
         let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(changed_ms));
-        format!("\nIts last change was at {time}. What calls have changed since is lost, although they were answered.")
+        format!("\nIts last change was at {time}. Any later change is lost; `quorate functions undone {name}` lists the answered calls.")
+    });
+    let aside = restored.set_aside.as_ref().map(|copy| {
+        format!(
+            "\nThe former state was set aside; `quorate functions save {name} FILE --copy {copy}` saves it."
+        )
     });
     let (count, bytes) = (restored.size.count, size_of(restored.size.bytes));
     print(&format!(
-        "{name} has the state from {source}: {count} entries, {bytes}{}",
-        lost.unwrap_or_default()
+        "{name} has the state from {source}: {count} entries, {bytes}{}{}",
+        lost.unwrap_or_default(),
+        aside.unwrap_or_default()
     ))
 }

@@ -1,15 +1,19 @@
 //! `quorate status`: a platform's processes and queues.
 
 use super::{
+    copies::of_copies,
     failure::Failure,
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::Platform,
-    table::{columns, table},
+    table::{columns, size_of, table},
 };
 use clap::Args;
 use quorate_gateway::api::{BuildInfo, ProcessStatus, QueueStatus};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 #[derive(Args, Debug)]
 pub(crate) struct Status {
@@ -25,18 +29,19 @@ impl Status {
         if global.json {
             return print_json(&processes);
         }
-        let queues = client.queues().await?;
+        let (queues, states) = (client.queues().await?, client.states().await?);
+        let stops =
+            processes.iter().map(|process| &process.stopped).chain(states.iter().map(|state| &state.stopped));
+        let stops: BTreeSet<_> = stops.flatten().map(|why| format!("\n{why}.\n")).collect();
         print(&format!(
-            "platform at {}\n\n{}\n{}\n{}{}{}",
+            "platform at {}\n\n{}\n{}\n{}{}{}{}",
             client.url(),
             of_processes(&processes),
             of_queues(&queues),
             of_builds(&processes),
             of_times(&processes),
-            processes
-                .iter()
-                .filter_map(|process| Some(format!("\n{}.\n", process.stopped.as_ref()?)))
-                .collect::<String>()
+            of_copies(&states),
+            String::from_iter(stops)
         ))
     }
 }
@@ -122,15 +127,6 @@ fn of_times(processes: &[ProcessStatus]) -> String {
         format!("\nThe time of {set} stands still for up to {rest}, because it is ahead of the clocks.\n")
     };
     ahead.collect::<BTreeMap<_, _>>().into_iter().map(line).collect()
-}
-
-/// The size of a state in a unit that suits it.
-pub(super) fn size_of(bytes: u64) -> String {
-    match bytes {
-        0..1024 => format!("{bytes} B"),
-        1024..0x10_0000 => format!("{} KiB", bytes >> 10),
-        _ => format!("{} MiB", bytes >> 20),
-    }
 }
 
 fn of_queues(queues: &[QueueStatus]) -> String {

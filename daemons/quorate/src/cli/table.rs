@@ -31,3 +31,12 @@ pub(super) fn columns<'a>(header: &[&str], rows: impl Iterator<Item = &'a [Strin
     }
     text
 }
+
+/// The size of a state in a unit that suits it.
+pub(super) fn size_of(bytes: u64) -> String {
+    match bytes {
+        0..1024 => format!("{bytes} B"),
+        1024..0x10_0000 => format!("{} KiB", bytes >> 10),
+        _ => format!("{} MiB", bytes >> 20),
+    }
+}

@@ -13,7 +13,7 @@ use crate::{
     supervisor::{Platform, SupervisorError},
 };
 use clap::Args;
-use quorate_cluster::backend::process::Program;
+use quorate_cluster::{backend::process::Program, backup};
 use quorate_config::{Config, PodBackend};
 use quorate_process::shutdown::{EndSignal, asked_to_end};
 use std::{
@@ -90,8 +90,10 @@ pub(super) async fn serve(
     let data = config.data.clone();
     let certificate =
         config.gateway.tls_cert.as_ref().map(|path| path::absolute(path).unwrap_or(path.clone()));
+    backup::check_finished(&data)?;
     let _lock = DataLock::alone_as(&data, command)?;
     PlatformFile::remove(&data);
+    backup::prepare_folder(&data)?;
     // One future for both waits, so that a Ctrl-C between them is not lost.
     let mut asked_to_end = pin!(asked_to_end());
     let mut platform = Platform::start(program, config, &state_folder(&data));

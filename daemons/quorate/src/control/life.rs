@@ -4,25 +4,20 @@
 //! a copy of this folder. The addresses in the records are therefore removed, and certificates inside the
 //! platform are valid for one run only. If the folder is a copy, all worker sets are replaced: two groups
 //! with the same keys and the same journals would consider each other's replicas Byzantine. Most functions have no
-//! state, so nothing is lost. Those that keep state continue with the journals in the copy, because nothing else has it.
-//! A backup has no journals. There, new sets begin with the states that it contains, or wait for one.
+//! state, so nothing is lost. The sets with state stay, and their life cycle compares them with the journals in the copy. Only
+//! a backup, which has no journals, begins without them.
 
 use super::daemon::Failure;
+use quorate_cluster::backup::{self, PLACE};
 use quorate_config::Config;
 use quorate_engines::{Engine, registry::EMBEDDED, sqlite, store::election::LEADERS};
-use quorate_records::{
-    deployed,
-    set::{CONDEMNED, DAEMONS, Journal, SetRecord, SetState, keeps_state},
-};
-use quorate_transport::tls::Authority;
+use quorate_records::set::{CONDEMNED, DAEMONS, Journal, SetRecord, SetState, keeps_state};
+use quorate_transport::{tls::Authority, write_durably};
 use std::{
     io,
     path::Path,
     time::{Duration, UNIX_EPOCH},
 };
-
-/// The file that identifies the folder in which the platform last ran.
-pub(crate) const PLACE: &str = "place";
 
 /// Removes the announcements and leaderships of the former run. Otherwise daemons would wait until
 /// their leases expire. The former gateway's notifications are removed, too: nobody waits for them any more, and the
@@ -46,17 +41,15 @@ pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) 
     if config.tls.ca.is_none() {
         Authority::forget(&config.tls_folder())?;
     }
-    let is_copy = is_copy(state)?;
+    let (is_copy, is_backup) = (is_copy(state)?, backup::is_backup(state));
+    if is_backup {
+        backup::prepare_store(engine.store(), state).await?;
+    }
     let sets = SetRecord::table(engine.store());
     let listing = sets.list().await?;
     let unreadable = listing.unreadable.keys().map(|name| (name, None));
     for (name, set) in listing.readable.iter().map(|(name, set)| (name, Some(set))).chain(unreadable) {
-        let has_state = keeps_state(name) && state.join("sets").join(name).exists();
-        if is_copy && !has_state {
-            // Its successor says for itself whether it has stopped.
-            if let Some(set) = set.filter(|set| set.function.keeps_state()) {
-                deployed::report_stop(engine.store(), set.function, None).await?;
-            }
+        if is_backup || is_copy && !keeps_state(name) {
             // The name must not be used again, because the keys are stored by name.
             engine.store().put(&format!("{CONDEMNED}{name}"), "copied".into(), None).await?;
             sets.delete(name).await?;
@@ -77,7 +70,7 @@ pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) 
         sets.put(name, &set).await?;
     }
     if is_copy {
-        tracing::warn!(data = %state.display(), "the data folder is a copy; replacing its worker sets");
+        tracing::warn!(data = %state.display(), "the data folder is a copy; replacing its worker sets without state");
         if config.engines.records == EMBEDDED {
             // Otherwise, an expression that had made only some of its calls would never make the others.
             let after =
@@ -90,22 +83,25 @@ pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) 
             )?;
         }
     }
-    Ok(())
+    // This comes last, so that the next start repeats what a crash has interrupted.
+    Ok(note_place(state)?)
 }
 
-/// Whether the folder is a copy of the one in which the platform last ran. Stores the current folder's
-/// identity.
+/// Whether the folder is a copy of the one in which the platform last ran.
 fn is_copy(state: &Path) -> io::Result<bool> {
-    let (note, here) = (state.join(PLACE), place(state)?);
-    let before = match std::fs::read_to_string(&note) {
-        Ok(before) => Some(before),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => return Err(error),
-    };
-    if before.as_deref() != Some(&here) {
-        std::fs::write(&note, &here)?;
+    match std::fs::read_to_string(state.join(PLACE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        before => Ok(before? != place(state)?),
     }
-    Ok(before.is_some_and(|before| before != here))
+}
+
+fn note_place(state: &Path) -> io::Result<()> {
+    let note = state.join(PLACE);
+    if note.exists() && !is_copy(state)? {
+        Ok(())
+    } else {
+        write_durably(&note, place(state)?.as_bytes(), true)
+    }
 }
 
 /// An identity that distinguishes a folder from all of its copies, which are different files and were created
@@ -127,10 +123,12 @@ mod tests {
         let [original, copy, moved] = ["a", "b", "c"].map(|name| folder.path().join(name));
         std::fs::create_dir(&original).unwrap();
         assert!(!is_copy(&original).unwrap(), "it never ran");
+        note_place(&original).unwrap();
         assert!(!is_copy(&original).unwrap());
         std::fs::create_dir(&copy).unwrap();
         std::fs::copy(original.join(PLACE), copy.join(PLACE)).unwrap();
         assert!(is_copy(&copy).unwrap());
+        note_place(&copy).unwrap();
         assert!(!is_copy(&copy).unwrap(), "it has sets of its own now");
         std::fs::rename(&original, &moved).unwrap();
         assert!(!is_copy(&moved).unwrap(), "it is the same one, elsewhere");

@@ -50,7 +50,13 @@ impl Inbound {
                 Err(failure) => failure,
                 Ok(receipt) => {
                     let timeline = std::mem::take(&mut timeline);
-                    let outcome = Outcome { result: Ok(text), nodes, elapsed_ms: elapsed_ms(), timeline };
+                    let outcome = Outcome {
+                        result: Ok(text),
+                        nodes,
+                        elapsed_ms: elapsed_ms(),
+                        timeline,
+                        changes: work.changes(),
+                    };
                     let Err(failure) = self.conclude(ticket, &outcome, receipt, work.is_repeatable()).await
                     else {
                         return;
@@ -62,7 +68,13 @@ impl Inbound {
         let refusal = work.refusal().filter(|_| failure.kind == "failed");
         let receipt =
             refusal.and_then(|(node, message)| proof::receipt(&work, Ending::Refused(node, message)).ok()?);
-        let mut outcome = Outcome { result: Err(failure), nodes, elapsed_ms: elapsed_ms(), timeline };
+        let mut outcome = Outcome {
+            result: Err(failure),
+            nodes,
+            elapsed_ms: elapsed_ms(),
+            timeline,
+            changes: work.changes(),
+        };
         if self.conclude(ticket, &outcome, receipt, false).await.is_err() {
             outcome.timeline.clear();
             self.conclude_or_leave(ticket, &outcome).await;
@@ -90,7 +102,13 @@ impl Inbound {
         let elapsed_ms = milliseconds(accepted.elapsed());
         self.conclude_or_leave(
             ticket,
-            &Outcome { result: Err(failure), nodes: 0, elapsed_ms, timeline: Vec::new() },
+            &Outcome {
+                result: Err(failure),
+                nodes: 0,
+                elapsed_ms,
+                timeline: Vec::new(),
+                changes: Vec::new(),
+            },
         )
         .await;
     }

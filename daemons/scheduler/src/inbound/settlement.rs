@@ -74,6 +74,7 @@ impl Inbound {
                 && let Some((set, outcome)) = self.last_attempt(work, node).await?
             {
                 fate = outcome.fate();
+                work.note_change(node, &outcome);
                 let is_cancelled = matches!(&outcome.result, Some(proto::outcome::Result::Failure(said)) if said.reason == "deadline");
                 if work.nodes() == 1 && !is_cancelled {
                     match self.adopt(work, node, &set, outcome).await {

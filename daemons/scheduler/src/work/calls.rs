@@ -1,11 +1,13 @@
 //! The calls of a request that may change state: when each may start, and what is known of it.
 
 use super::Work;
+use crate::progress::StoredPoint;
 use quorate_dag::{NodeError, NodeId};
 use quorate_formats::{
     encoding::Encoded,
     state::{Attempt, Call, CallId, Content, Order},
 };
+use quorate_request::{CHANGES_MAX, Change, Effect};
 use quorate_transport::proto::{self, Fate};
 use std::{collections::BTreeMap, time::Instant};
 use uuid::Uuid;
@@ -31,6 +33,8 @@ pub(super) struct StateCalls {
     origin: Origin,
     /// The calls in their order, each with what its replicas have said.
     pub(super) fates: BTreeMap<NodeId, Fate>,
+    /// The calls that have changed state, by their node.
+    pub(super) changes: BTreeMap<u32, StoredPoint>,
     /// The call that has its operands, and waits for the other nodes that can run.
     held: Option<NodeId>,
     /// The call that its function has refused, with the message.
@@ -39,7 +43,13 @@ pub(super) struct StateCalls {
 
 impl StateCalls {
     pub(super) fn new(origin: Origin, nodes: impl Iterator<Item = NodeId>) -> Self {
-        Self { origin, fates: nodes.map(|node| (node, Fate::Open)).collect(), held: None, refusal: None }
+        Self {
+            origin,
+            fates: nodes.map(|node| (node, Fate::Open)).collect(),
+            changes: BTreeMap::new(),
+            held: None,
+            refusal: None,
+        }
     }
 }
 
@@ -51,6 +61,29 @@ impl Work {
     /// Its calls on state in their order, each with what is known of it.
     pub(crate) fn calls(&self) -> impl Iterator<Item = (NodeId, Fate)> {
         self.calls.fates.iter().map(|(node, fate)| (*node, *fate))
+    }
+
+    /// Remembers when a call has changed its state, if it has.
+    pub(crate) fn note_change(&mut self, node: NodeId, outcome: &proto::Outcome) {
+        if outcome.fate() == Fate::Changed && self.calls.fates.contains_key(&node) {
+            self.calls
+                .changes
+                .insert(node.get(), StoredPoint { epoch: outcome.epoch, position: outcome.position });
+        }
+    }
+
+    /// These calls, for the outcome.
+    pub(crate) fn changes(&self) -> Vec<Change> {
+        let (plan, all) = (self.graph(), &self.calls.changes);
+        let change = |(&node, &StoredPoint { epoch, position })| {
+            let node = NodeId::new(node);
+            Change {
+                effect: Effect { function: plan.function_name(node).to_owned(), at: plan.position(node) },
+                epoch,
+                position,
+            }
+        };
+        all.iter().skip(all.len().saturating_sub(CHANGES_MAX)).map(change).collect()
     }
 
     /// The call on state that its function has refused, with the message.

@@ -16,6 +16,7 @@ impl Work {
         outcome: proto::Outcome,
     ) -> Result<(), Failure> {
         let fate = outcome.fate();
+        self.note_change(node, &outcome);
         if let Some(known) = self.calls.fates.get_mut(&node) {
             *known = fate;
         }

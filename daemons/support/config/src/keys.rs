@@ -67,6 +67,9 @@ keys! {
         "timeouts.probes_missed" => Count(timeouts.probes_missed, 1..=100), "missed probes in a row after which a worker or replica counts as failed";
         "timeouts.fault_pause" => Time(timeouts.fault_pause, seconds(0, HOUR)), "how long a failed worker may take to come back before its worker set is replaced, unless the set is stateful";
         "timeouts.pod_start" => Time(timeouts.pod_start, from_ms(100, HOUR)), "how long a worker or replica may take to start; `2m` in Kubernetes";
+        "backup.folder" => File(backup.folder), "folder for [scheduled backups](data.md#scheduled-backups), best on another disk; turns them on";
+        "backup.every" => Time(backup.every, seconds(1, 365 * DAY)), "time between two scheduled backups";
+        "backup.keep" => Count(backup.keep, 1..=10_000), "number of scheduled backups that are kept; the last complete copy of each state is always kept, too";
         "engines.queues" => Engine(engines.queues, Part::Queues), "engine for queues";
         "engines.records" => Engine(engines.records, Part::Records), "engine for requests and results";
         "engines.store" => Engine(engines.store, Part::Store), "engine for metadata and leader election";

@@ -63,6 +63,27 @@ pub struct Config {
     pub kubernetes: Kubernetes,
     /// Mutual TLS inside the platform.
     pub tls: Tls,
+    /// Backups on a schedule.
+    #[serde(default)]
+    pub backup: BackupSchedule,
+}
+
+/// Backups that the platform takes by itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackupSchedule {
+    /// The folder in which each gets a folder of its own; `None`: it takes none.
+    pub folder: Option<PathBuf>,
+    /// The time between two of them.
+    pub every: Duration,
+    /// How many stay, besides the last one with each state.
+    pub keep: u32,
+}
+
+impl Default for BackupSchedule {
+    fn default() -> Self {
+        Self { folder: None, every: Duration::from_secs(24 * 3600), keep: 7 }
+    }
 }
 
 impl Default for Config {
@@ -81,6 +102,7 @@ impl Default for Config {
             engines: Engines::default(),
             kubernetes: Kubernetes::default(),
             tls: Tls::default(),
+            backup: BackupSchedule::default(),
         }
     }
 }

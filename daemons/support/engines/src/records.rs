@@ -14,6 +14,17 @@ use uuid::Uuid;
 /// The default limit for receipts.
 pub const RECEIPT_BYTES_MAX: usize = 64 << 20;
 
+/// The calls of a finished request that have changed state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Changes {
+    /// The request's ID.
+    pub id: Uuid,
+    /// When it was accepted, in milliseconds since 1970.
+    pub accepted_ms: u64,
+    /// The calls.
+    pub calls: Vec<quorate_request::Change>,
+}
+
 /// The storage of records.
 #[async_trait]
 pub trait Records: Send + Sync + 'static {
@@ -68,6 +79,19 @@ pub trait Records: Send + Sync + 'static {
     /// # Errors
     /// When the engine can't be reached.
     async fn overdue(&self, age: Duration, max: usize) -> Result<Vec<Uuid>, RecordsError>;
+
+    /// Looks at up to `max` records in the order of their IDs, after this one. Returns those with [changes](Outcome::changes), and
+    /// the last ID unless no record was left. The result is `None` if the engine can't list records.
+    ///
+    /// # Errors
+    /// When the engine can't be reached.
+    async fn changes(
+        &self,
+        _after: Uuid,
+        _max: usize,
+    ) -> Result<Option<(Vec<Changes>, Option<Uuid>)>, RecordsError> {
+        Ok(None)
+    }
 
     /// The approximate number of records that are accepted and not finished.
     ///

@@ -118,7 +118,13 @@ async fn config(endpoint: &str) -> SdkConfig {
 }
 
 fn outcome(result: &str) -> Outcome {
-    Outcome { result: Ok(result.into()), nodes: 3, elapsed_ms: 1.5, timeline: Vec::new() }
+    Outcome {
+        result: Ok(result.into()),
+        nodes: 3,
+        elapsed_ms: 1.5,
+        timeline: Vec::new(),
+        changes: Vec::new(),
+    }
 }
 
 async fn subject() -> EngineUnderTest {

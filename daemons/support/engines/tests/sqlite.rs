@@ -64,7 +64,13 @@ pub(crate) fn record(id: Uuid) -> NewRecord {
 }
 
 pub(crate) fn outcome(result: &str) -> Outcome {
-    Outcome { result: Ok(result.into()), nodes: 1, elapsed_ms: 1.5, timeline: Vec::new() }
+    Outcome {
+        result: Ok(result.into()),
+        nodes: 1,
+        elapsed_ms: 1.5,
+        timeline: Vec::new(),
+        changes: Vec::new(),
+    }
 }
 
 pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {

@@ -281,6 +281,7 @@ async fn records_agree(orders: Vec<RecordOrder>) {
                     nodes: 1,
                     elapsed_ms: 0.5,
                     timeline: Vec::new(),
+                    changes: Vec::new(),
                 };
                 let finished = records
                     .finish(Uuid::from_u128(id), outcome.clone(), receipt.then(|| "receipt".into()))

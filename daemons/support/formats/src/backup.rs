@@ -59,16 +59,24 @@ pub fn read(path: &Path) -> io::Result<State> {
 pub fn read_within(file: impl Read, bytes_max: u64) -> io::Result<(State, u32)> {
     let backup = read_backup(file, bytes_max).map_err(|failed| match failed {
         BackupFailed::Io(error) if error.kind() != io::ErrorKind::UnexpectedEof => error,
-        BackupFailed::TooLarge { .. } | BackupFailed::Invalid(InvalidBackup::Format(_)) => io::Error::other(failed),
-        _ => io::Error::other(
-            "the saved state is incomplete or was changed; copy it again as a binary file, or take another one",
-        ),
+        BackupFailed::TooLarge { .. } | BackupFailed::Invalid(InvalidBackup::Format(_)) => {
+            io::Error::other(failed)
+        }
+        _ => damaged(),
     })?;
     // Every replica of a platform includes the version and the agreed time, unless it lies.
     let version = backup
         .version()
         .ok_or_else(|| io::Error::other("the backup lacks the version and the time of its state"))?;
     Ok((backup.into_state(), version))
+}
+
+/// The error for a file that is not what was saved.
+#[must_use]
+pub fn damaged() -> io::Error {
+    io::Error::other(
+        "the saved state is incomplete or was changed; copy it again as a binary file, or take another one",
+    )
 }
 
 fn read_backup(mut file: impl Read, bytes_max: u64) -> Result<Backup, BackupFailed> {

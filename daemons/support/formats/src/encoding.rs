@@ -86,6 +86,16 @@ macro_rules! encoded {
     };
 }
 
+impl<T: Encoded> Encoded for Box<T> {
+    fn write(&self, to: &mut Vec<u8>) {
+        T::write(self, to);
+    }
+
+    fn read(from: &mut Bytes) -> Option<Self> {
+        T::read(from).map(Self::new)
+    }
+}
+
 impl<const N: usize> Encoded for [u8; N] {
     fn write(&self, to: &mut Vec<u8>) {
         to.put_slice(self);

@@ -4,11 +4,13 @@
 //! so version 0 and the later ones refuse each other's operations. `state/encodings.txt` pins the bytes, which journals and
 //! receipts contain.
 
+mod lineage;
 mod lines;
 #[cfg(test)]
 mod tests;
 
 pub use crate::function::state::{CALLER_BYTES_MAX, CallId, MIGRATE, StateEntries};
+pub use lineage::{Lineage, Point};
 pub use lines::{Line, StateEntry, read_lines};
 
 use crate::{encoded, encoding::Encoded, function::Answer};
@@ -18,10 +20,13 @@ use ring::digest::{Context, SHA256};
 
 /// The newest version of the service. Every change of what an order writes or answers, also of fuel and imports, needs
 /// another one.
-pub const RULES: u32 = 2;
+pub const RULES: u32 = 3;
 
 /// The first version of the service that has alarms and the import `previous`.
 pub const RULES_OF_ALARMS: u32 = 2;
+
+/// The first version of the service in which a state has a [`Lineage`].
+pub const RULES_OF_LINEAGE: u32 = 3;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.
 pub const MODULE_PART_BYTES_MAX: usize = 8 << 20;
@@ -62,7 +67,7 @@ encoded! {
         Tidy = 11,
         /// Adds a part of a saved state beside the current one.
         Stage(part: Staged) = 12,
-        /// Replaces the state by the staged one.
+        /// Replaces the state by the staged one, in the journals of versions before [`RULES_OF_LINEAGE`].
         Switch(switch: Switch) = 13,
         /// Adds a part of a module that is too large for one operation.
         Upload(part: ModulePart) = 14,
@@ -75,6 +80,10 @@ encoded! {
         StageAlarms(part: (u64, Vec<Alarm>)) = 33,
         /// Asks for the alarms that have failed.
         FailedAlarms = 34,
+        /// Replaces the state by the staged one.
+        Adopt(adoption: Box<Adoption>) = 35,
+        /// Asks for the [`Lineage`].
+        Lineage = 36,
     }
 }
 
@@ -289,7 +298,7 @@ encoded! {
 }
 
 encoded! {
-    /// The end of a restore.
+    /// The end of a restore, before [`RULES_OF_LINEAGE`].
     pub struct Switch {
         /// See [`Staged::upload`].
         pub upload: u64,
@@ -301,7 +310,53 @@ encoded! {
 }
 
 encoded! {
-    /// What a saved state says about itself.
+    /// The end of a restore.
+    #[derive(Default)]
+    pub struct Adoption {
+        /// See [`Staged::upload`].
+        pub upload: u64,
+        /// What travels with the state; `None` for bare entries.
+        pub heritage: Option<Heritage>,
+        /// See [`Install::is_forced`].
+        pub is_forced: bool,
+        /// What the platform remembers of the state, for a group that has none.
+        pub known: Option<Lineage>,
+        /// Whether the function never sees an earlier time than the saved state has.
+        pub keeps_time: bool,
+    }
+}
+
+encoded! {
+    /// What travels with a saved state besides its entries, alarms and answers.
+    pub struct Heritage {
+        /// Which version ran on it, and how far it has come.
+        pub origin: Origin,
+        /// Its identity; `None` if a version before [`RULES_OF_LINEAGE`] has saved it.
+        pub lineage: Option<Lineage>,
+        /// The agreed time of its last order, in milliseconds since 1970.
+        pub time_ms: u64,
+        /// Each module that has run on it, and whether a migration has come after that.
+        pub modules: Vec<([u8; 32], bool)>,
+        /// What its kept answers were executed with.
+        pub codes: Vec<Code>,
+        /// The latest alarms that have failed, with their numbers.
+        pub failed: Vec<(u64, Rung)>,
+    }
+}
+
+impl Heritage {
+    /// How far the state has come. This orders the copies of one state, whatever the clocks have shown.
+    #[must_use]
+    pub fn point(&self) -> Point {
+        Point {
+            epoch: self.lineage.as_ref().map_or(0, |lineage| lineage.epoch),
+            position: self.origin.position,
+        }
+    }
+}
+
+encoded! {
+    /// Which version ran on a saved state, and how far it has come.
     #[derive(Copy)]
     pub struct Origin {
         /// The version that ran on it.
@@ -348,6 +403,8 @@ encoded! {
         Alarms(alarms: Alarms) = 28,
         /// How many alarms have failed, and the latest of them, the newest first.
         FailedAlarms(failed: (u64, Vec<Rung>)) = 29,
+        /// The lineage; `None` while the group has no state.
+        Lineage(lineage: Option<Lineage>) = 30,
     }
 }
 

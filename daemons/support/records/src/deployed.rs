@@ -25,7 +25,7 @@ use quorate_engines::{
     clock,
     store::{Revision, Store, StoreError, Watch},
 };
-use quorate_formats::{function::Function, hex};
+use quorate_formats::{function::Function, group::set_number, hex};
 use quorate_request::Callee;
 use quorate_transport::pod::Switch;
 use ring::digest::{SHA256, digest};
@@ -341,8 +341,7 @@ pub async fn settle(
 ) -> Result<(), StoreError> {
     change_of_state(store, function, |deployed| {
         if deployed.version(runs).is_some_and(|version| version.state == deployed.state()) {
-            deployed.current = runs;
-            deployed.untried.remove(&runs);
+            deployed.run(runs);
         }
         if let Some((version, refused)) = asked.filter(|(version, _)| deployed.next == Some(*version)) {
             deployed.next = None;
@@ -367,7 +366,12 @@ pub async fn report_stop(store: &dyn Store, function: Function, why: Option<&str
 /// # Errors
 /// When the store can't be reached.
 pub async fn abandon(store: &dyn Store, function: Function, set: &str) -> Result<(), StoreError> {
-    change_of_state(store, function, |deployed| deployed.abandoned = Some(set.to_owned())).await
+    change_of_state(store, function, |deployed| {
+        // A slower command must not take back a later one.
+        deployed.abandoned =
+            deployed.abandoned.take().into_iter().chain([set.to_owned()]).max_by_key(|set| set_number(set));
+    })
+    .await
 }
 
 /// The result of a removal.

@@ -4,6 +4,7 @@
 //! them. The record contains the whole state of a set.
 
 pub use quorate_formats::group::{keeps_state, life, pod_name, succession};
+pub use quorate_lifecycle::Journal;
 
 use crate::{deployed::Version, table::Table};
 use quorate_engines::{
@@ -92,6 +93,12 @@ pub struct SetRecord {
     /// Whether its replicas have reported that they wait for a state to be restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_waiting: bool,
+    /// Why a set with state can't answer until an operator acts, and what to do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<String>,
+    /// Whether it gets a former state only through a restore. Earlier releases gave a backup's file to each replica.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
 }
 
 /// What the members of a set execute, when their function was deployed.
@@ -146,6 +153,8 @@ impl SetRecord {
             ordered_ms: 0,
             start_ms: None,
             is_waiting: false,
+            stopped: None,
+            is_restored: false,
         }
     }
 
@@ -246,22 +255,6 @@ impl SetRecord {
             .filter(|lost| *lost > self.replication.faulty() as usize)
     }
 
-    /// Why a set with state can't answer until an operator acts, and what to do.
-    #[must_use]
-    pub fn stopped(&self) -> Option<String> {
-        let (name, _) = self.function.version().filter(|_| self.function.keeps_state())?;
-        if let Some(lost) = self.too_many_lost() {
-            return Some(format!(
-                "{lost} of the {} replicas of `{name}` have lost their journals; bring the disks back, or begin a new group \
-                 with `quorate functions recover {name}`",
-                self.voters().len()
-            ));
-        }
-        self.is_waiting.then(|| {
-            format!("the replicas of `{name}` wait for its state, which `quorate functions recover {name} [FILE]` gives them")
-        })
-    }
-
     /// The name of the set's group, hexadecimal. It changes whenever the set is created again.
     #[must_use]
     pub fn group(&self) -> Option<String> {
@@ -331,22 +324,6 @@ impl Member {
             joined_ms: None,
         }
     }
-}
-
-/// What is known about the journal of a replica.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Journal {
-    /// The member has never voted, so it may begin without one.
-    None,
-    /// It may have voted, and must never start without it. This is stored before its first vote, and assumed if a record says
-    /// nothing.
-    #[default]
-    Begun,
-    /// It was not there at the last look.
-    Missing,
-    /// The replica can't use it.
-    Damaged,
 }
 
 /// The state of a pod.

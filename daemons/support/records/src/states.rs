@@ -1,10 +1,10 @@
 //! How the control plane reaches the worker and the replicas of a module with state.
 
-use crate::{
-    deployed,
-    set::{Journal, Member, SetRecord, SetState},
-    table::Unreadable,
-};
+mod record;
+
+pub use record::{COMPLETE, StateCopy, StateRecord, backup_times};
+
+use crate::set::{Journal, Member, SetRecord, SetState};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, future::join_all, stream};
 use quorate_engines::store::Store;
@@ -12,7 +12,7 @@ use quorate_formats::{
     backup,
     encoding::Encoded,
     function::Function,
-    group::{keeps_state, set_number},
+    group::set_number,
     state::{Order, Reply},
 };
 use quorate_process::retry::until;
@@ -70,29 +70,6 @@ fn by_function(sets: BTreeMap<String, SetRecord>) -> BTreeMap<Function, Vec<SetR
 /// When there is none, or the store can't be reached.
 pub async fn newest_set(store: &dyn Store, function: Function) -> Result<SetRecord, Status> {
     sets_of(store, function).await?.pop().ok_or_else(|| Status::unavailable("its pods are not running"))
-}
-
-/// The set that has each state, or waits for it. The result is complete only if no record is [`unreadable`].
-///
-/// # Errors
-/// When the store can't be reached.
-pub async fn holders(store: &dyn Store) -> Result<BTreeMap<Function, SetRecord>, Status> {
-    let sets = SetRecord::table(store).list().await.map_err(unavailable)?.readable;
-    let states = by_function(sets).into_iter().filter(|(function, _)| function.keeps_state());
-    Ok(states
-        .filter_map(|(function, sets)| Some((function, holder(&sets).or(sets.last())?.clone())))
-        .collect())
-}
-
-/// The records of functions and of stateful sets that can't be read.
-///
-/// # Errors
-/// When the store can't be reached.
-pub async fn unreadable(store: &dyn Store) -> Result<Vec<Unreadable>, Status> {
-    let mut sets = SetRecord::table(store).list().await.map_err(unavailable)?.unreadable;
-    sets.retain(|name, _| keeps_state(name));
-    let functions = deployed::table(store).list().await.map_err(unavailable)?.unreadable;
-    Ok(functions.into_values().chain(sets.into_values()).collect())
 }
 
 /// The newest of these sets that has had the state.
@@ -194,6 +171,17 @@ impl States {
     async fn stable(&self, replica: &Member) -> Result<u64, Status> {
         let mut replica = ReplicaClient::new(self.channel(replica)?);
         Ok(within(CONNECT, replica.status(ReplicaStatusRequest {})).await?.into_inner().stable)
+    }
+
+    /// The record of a set without the addresses of those replicas that do not respond, so that nobody waits for them.
+    pub async fn responding(&self, mut set: SetRecord) -> SetRecord {
+        let answers = join_all(set.replicas.iter().map(|replica| self.stable(replica))).await;
+        set.replicas
+            .iter_mut()
+            .zip(answers)
+            .filter(|(_, answer)| answer.is_err())
+            .for_each(|(replica, _)| replica.address = None);
+        set
     }
 
     /// The newest set that has had a state. This waits a while until each of its replicas with a journal answers, because one

@@ -86,6 +86,24 @@ pub struct Outcome {
     /// When and where each node ran, for `--explain`; empty if it would be too large.
     #[serde(default)]
     pub timeline: Vec<NodeRun>,
+    /// Its calls that have changed state, in their order; at most the last [`CHANGES_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<Change>,
+}
+
+/// The most [`Outcome::changes`], which have to fit into a record.
+pub const CHANGES_MAX: usize = 1000;
+
+/// A call that has changed state, and when. This tells later whether a restore has undone it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The call.
+    #[serde(flatten)]
+    pub effect: Effect,
+    /// The epoch of the state; 0 if it is unknown.
+    pub epoch: u64,
+    /// The call's position in the history of the state.
+    pub position: u64,
 }
 
 /// A time as outcomes have it: in milliseconds with at most three decimal places, so that its JSON is short.

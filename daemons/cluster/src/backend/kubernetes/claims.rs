@@ -1,6 +1,6 @@
 //! Persistent volume claims: the disks of the replicas that keep a module's state. They outlive pods and nodes.
 //!
-//! A claim has no owner whose deletion would take it along. The platform deletes it with its group, or when the group is
+//! A claim has no owner whose deletion would take it along. The platform deletes it with its function, or when the group is
 //! whole again after its replica was replaced. Claims of other groups are never deleted: if the records were lost, a set
 //! gets the name of a former one, whose disks may have the only copies of a state.
 //!
@@ -84,6 +84,14 @@ impl Claims {
             return Ok(());
         }
         self.remove_if(&replicas[0].set, |name| over.contains(name)).await
+    }
+
+    /// The set and the life of each group that has disks.
+    pub(super) async fn groups(&self) -> Result<BTreeSet<(String, String)>, CallError> {
+        let group = |claim: &PersistentVolumeClaim| {
+            Some((claim.labels().get(SET)?.clone(), manifest::life_of_claim(&claim.name_any())?.to_owned()))
+        };
+        Ok(self.list(SET).await?.iter().filter_map(group).collect())
     }
 
     /// Deletes the disks of a set's group.

@@ -1,6 +1,6 @@
 //! The gRPC service `States`: what the control plane asks of a state besides calls.
 
-use super::{Keepers, described};
+use super::Keepers;
 use futures::{StreamExt, stream::BoxStream};
 use quorate_formats::{
     encoding::Encoded,
@@ -19,8 +19,7 @@ const HOLD: Duration = Duration::from_secs(40);
 
 pub(in crate::worker) struct StatesService(pub(in crate::worker) Arc<Keepers>);
 
-fn told(reply: &Reply) -> Response<StateReply> {
-    let reason = if let Reply::Refused((_, refusal)) = reply { described(refusal) } else { String::new() };
+fn told((reply, reason): (Reply, String)) -> Response<StateReply> {
     Response::new(StateReply { bytes: reply.to_bytes(), reason })
 }
 
@@ -38,15 +37,19 @@ impl States for StatesService {
             // A migration may see the time, which is only fresh in an ordered operation.
             Some(Order::Try(install)) => {
                 self.0
-                    .with_module(install, async |install| self.0.order(&Order::Try(install), false).await)
+                    .with_module(install, async |install| self.0.explained(&Order::Try(install), false).await)
                     .await
             }
-            Some(order @ (Order::Status | Order::List(_) | Order::Alarms(_) | Order::FailedAlarms)) => {
-                self.0.order(&order, true).await
-            }
+            Some(
+                order @ (Order::Status
+                | Order::Lineage
+                | Order::List(_)
+                | Order::Alarms(_)
+                | Order::FailedAlarms),
+            ) => self.0.explained(&order, true).await,
             _ => return Err(Status::invalid_argument("this order would change the state")),
         };
-        reply.map(|reply| told(&reply)).map_err(|(_, detail)| Status::unavailable(detail))
+        reply.map(told).map_err(|(_, detail)| Status::unavailable(detail))
     }
 
     async fn checkpoint(
@@ -57,11 +60,8 @@ impl States for StatesService {
         tokio::spawn(async move {
             let hold = async {
                 let _calls = if request.get_ref().hold { Some(keepers.calls.write().await) } else { None };
-                let taken = keepers
-                    .replicas
-                    .checkpoint()
-                    .await
-                    .map_err(|error| Status::unavailable(error.to_string()));
+                let taken =
+                    keepers.checkpoint().await.map_err(|error| Status::unavailable(error.to_string()));
                 let _ = to.send(taken.map(|sequence| CheckpointResponse { sequence: sequence.0 })).await;
                 std::future::pending::<()>().await;
             };
@@ -77,6 +77,6 @@ impl States for StatesService {
         &self,
         request: Request<Streaming<RestorePart>>,
     ) -> Result<Response<StateReply>, Status> {
-        self.0.restore(request.into_inner()).await.map(|reply| told(&reply))
+        self.0.restore(request.into_inner()).await.map(told)
     }
 }

@@ -1,7 +1,7 @@
 //! The screen of `quorate top`.
 
 use super::{
-    super::{faults::time, status::size_of},
+    super::{faults::time, table::size_of},
     terminal::{Line, Span, Style, cut},
 };
 use quorate_gateway::api::{FaultStatus, ProcessStatus, QueueStatus, ScalingStatus};

@@ -99,7 +99,7 @@ async fn created(subject: &EngineUnderTest) -> Uuid {
 
 fn outcome(result: &str) -> Outcome {
     let timeline = vec![NodeRun { node: 0, set: "add-0".into(), start_ms: 0.5, end_ms: 1.25 }];
-    Outcome { result: Ok(result.into()), nodes: 3, elapsed_ms: 1.5, timeline }
+    Outcome { result: Ok(result.into()), nodes: 3, elapsed_ms: 1.5, timeline, changes: Vec::new() }
 }
 
 /// What both ways to look a record up say of it.
@@ -167,7 +167,13 @@ pub async fn a_failure_is_stored_with_its_position(subject: &EngineUnderTest) {
         span: Some([12, 13]),
         log: Some("panicked at main.rs:1\n".into()),
     };
-    let failed = Outcome { result: Err(failure), nodes: 1, elapsed_ms: 0.25, timeline: Vec::new() };
+    let failed = Outcome {
+        result: Err(failure),
+        nodes: 1,
+        elapsed_ms: 0.25,
+        timeline: Vec::new(),
+        changes: Vec::new(),
+    };
     records(subject).finish(id, failed.clone(), None).await.expect("finished");
     assert_eq!(found(subject, id).await.outcome, Some(failed));
 }

@@ -36,7 +36,13 @@ pub fn copy_and_tell(from: &Path, to: &Path, began: impl FnOnce() + Send + 'stat
         false
     };
     connection.progress_handler(COPYING, Some(tell.clone())).map_err(failed)?;
-    connection.execute("VACUUM INTO ?1", [path]).map_err(failed)?;
+    // Only the copy is written.
+    let blamed = |source| match OpenError::of(to, source) {
+        OpenError::Corrupt { .. } => OpenError::Corrupt { path: from.into() },
+        OpenError::NotADatabase { .. } => OpenError::NotADatabase { path: from.into() },
+        error => error,
+    };
+    connection.execute("VACUUM INTO ?1", [path]).map_err(blamed)?;
     tell();
     // SQLite does not sync the copy.
     File::open(to).and_then(|file| file.sync_all()).map_err(OpenError::Copy)

@@ -38,6 +38,12 @@ pub enum OpenError {
         /// The supported version.
         known: i32,
     },
+    /// The file's disk is full.
+    #[error("the disk of {} is full; make room on it", path.display())]
+    Full {
+        /// The file.
+        path: PathBuf,
+    },
     /// SQLite can't open the file.
     #[error("database {} can't be opened: {source}", path.display())]
     Failed {

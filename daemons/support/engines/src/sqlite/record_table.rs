@@ -2,7 +2,7 @@
 
 use super::{options::ms, transaction::Tx};
 use crate::records::{
-    Created, Finished, Lookup,
+    Changes, Created, Finished, Lookup,
     encoding::{Encoded, Stored, join},
 };
 use bytes::Bytes;
@@ -136,6 +136,25 @@ pub(super) fn find_ended(connection: &Connection, id: Uuid, now_ms: i64) -> rusq
         if is_open { Ok(None) } else { lookup(row, id, now_ms).map(Some) }
     });
     Ok(found.optional()?.unwrap_or(Some(Lookup::Unknown)))
+}
+
+/// See [`Records::changes`](crate::records::Records::changes).
+pub(super) fn find_changes(
+    connection: &Connection,
+    after: Uuid,
+    max: i64,
+) -> rusqlite::Result<(Vec<Changes>, Option<Uuid>)> {
+    let mut select = connection
+        .prepare_cached("SELECT id, accepted_ms, outcome FROM records WHERE id > ?1 ORDER BY id LIMIT ?2")?;
+    let (mut rows, mut found, mut last) = (select.query(params![after.as_bytes(), max])?, Vec::new(), None);
+    while let Some(row) = rows.next()? {
+        let id = *last.insert(uuid(row, 0)?);
+        let outcome: Option<quorate_request::Outcome> = parsed(row, 2)?;
+        if let Some(outcome) = outcome.filter(|outcome| !outcome.changes.is_empty()) {
+            found.push(Changes { id, accepted_ms: unsigned(row.get(1)?), calls: outcome.changes });
+        }
+    }
+    Ok((found, last))
 }
 
 fn lookup(row: &Row<'_>, id: Uuid, now_ms: i64) -> rusqlite::Result<Lookup> {

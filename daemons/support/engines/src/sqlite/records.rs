@@ -5,12 +5,12 @@ use super::{
     error::Unavailable,
     options::ms,
     record_table::{
-        PreparedOutcome, PreparedRecord, create_record, expire_records, find_ended, find_record,
-        finish_record, forget_record, saturating, unsigned, uuid,
+        PreparedOutcome, PreparedRecord, create_record, expire_records, find_changes, find_ended,
+        find_record, finish_record, forget_record, saturating, unsigned, uuid,
     },
 };
 use crate::records::{
-    Created, Finished, Lookup, NewRecord, Records, RecordsError,
+    Changes, Created, Finished, Lookup, NewRecord, Records, RecordsError,
     encoding::{Stored, split},
 };
 use async_trait::async_trait;
@@ -108,6 +108,16 @@ impl Records for SqliteRecords {
                 .collect()
         });
         overdue.await.map_err(Unavailable::of_records)
+    }
+
+    async fn changes(
+        &self,
+        after: Uuid,
+        max: usize,
+    ) -> Result<Option<(Vec<Changes>, Option<Uuid>)>, RecordsError> {
+        let max = i64::try_from(max).unwrap_or(i64::MAX);
+        let found = self.core.read(move |connection| find_changes(connection, after, max));
+        found.await.map(Some).map_err(Unavailable::of_records)
     }
 
     async fn accepted(&self) -> Result<u64, RecordsError> {

@@ -185,7 +185,10 @@ fn lengthen_log(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute_batch("BEGIN IMMEDIATE; CREATE TABLE length (bytes BLOB)")?;
     let bytes = i64::from(LOG_PAGES) * 4096;
     let lengthened = connection.execute("INSERT INTO length VALUES (zeroblob(?1))", [bytes]);
-    connection.execute_batch("ROLLBACK")?;
+    // On a full disk, SQLite has rolled back by itself.
+    if !connection.is_autocommit() {
+        connection.execute_batch("ROLLBACK")?;
+    }
     connection.pragma_update(None, "cache_size", CACHE_SIZE)?;
     // If the disk is too full or the file may not grow, continue without this optimization.
     match lengthened {
@@ -206,10 +209,19 @@ fn settle_clock(connection: &Connection, now_ms: i64) -> rusqlite::Result<()> {
     Ok(())
 }
 
+/// Whether the disk of a file has less room than SQLite needs to open a database.
+fn has_no_room(path: &Path) -> bool {
+    let disk = path.parent().and_then(|folder| rustix::fs::statvfs(folder).ok());
+    disk.is_some_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < 64 << 10)
+}
+
 impl OpenError {
     pub(super) fn of(path: &Path, source: rusqlite::Error) -> Self {
-        let path = path.into();
+        let (has_no_room, path) = (has_no_room(path), path.into());
         match source.sqlite_error_code() {
+            Some(ErrorCode::DiskFull) => Self::Full { path },
+            // SQLite reports these if there is no room for the index of the WAL, or for a new file.
+            Some(ErrorCode::SystemIoFailure | ErrorCode::CannotOpen) if has_no_room => Self::Full { path },
             Some(ErrorCode::NotADatabase) => Self::NotADatabase { path },
             Some(ErrorCode::DatabaseCorrupt) => Self::Corrupt { path },
             _ => Self::Failed { path, source },

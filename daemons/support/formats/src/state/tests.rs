@@ -36,6 +36,16 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         restored: 9,
     };
     let alarm = Alarm { name: "n".into(), at_ms: 33 };
+    let gaps = vec![(Point { epoch: 42, position: 43 }, Point { epoch: 44, position: 45 })];
+    let lineage = Some(Lineage { name: "n".into(), id: [46; 16], epoch: 47, gaps });
+    let heritage = Some(Heritage {
+        origin,
+        lineage: lineage.clone(),
+        time_ms: 48,
+        modules: vec![([49; 32], true)],
+        codes: vec![code],
+        failed: Vec::new(),
+    });
     let orders = vec![
         Order::Call(Call { id, accepted_ms: 25, attempt: Attempt::Again, content: Some(content) }),
         Order::Install(install.clone()),
@@ -50,6 +60,14 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         Order::Alarms((alarm.clone(), 34)),
         Order::StageAlarms((35, vec![alarm.clone()])),
         Order::FailedAlarms,
+        Order::Adopt(Box::new(Adoption {
+            upload: 50,
+            heritage,
+            is_forced: true,
+            known: None,
+            keeps_time: false,
+        })),
+        Order::Lineage,
     ];
     let replies = vec![
         Reply::Answered(Answered { fate, head: Some(head), answer: answer.clone() }),
@@ -71,6 +89,7 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         })),
         Reply::Alarms(Alarms { count: 38, can_ring: true, time_ms: 39, listed: vec![alarm] }),
         Reply::FailedAlarms((41, Vec::new())),
+        Reply::Lineage(lineage),
     ];
     (orders, replies)
 }

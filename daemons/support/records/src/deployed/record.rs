@@ -21,6 +21,9 @@ pub struct FunctionRecord {
     pub name: String,
     /// The version that new requests call. With state, this follows what the replicas report.
     pub current: u32,
+    /// The version that was current before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<u32>,
     /// The highest version so far. Numbers are not reused.
     pub latest: u32,
     /// The versions that were not removed, oldest first.
@@ -263,9 +266,18 @@ impl FunctionRecord {
         if continues && (version.version != self.current || self.next.is_some()) {
             (self.next, self.switch, self.refused) = (Some(version.version), switch, None);
         } else {
-            (self.current, self.next) = (version.version, None);
-            self.untried.remove(&version.version);
+            self.next = None;
+            self.run(version.version);
         }
+    }
+
+    /// Notes that a version runs from now on.
+    pub(super) fn run(&mut self, version: u32) {
+        if self.current != version {
+            self.previous =
+                Some(std::mem::replace(&mut self.current, version)).filter(|previous| *previous > 0);
+        }
+        self.untried.remove(&version);
     }
 
     /// Removes versions if the modules exceed [`KEPT_BYTES_MAX`], and returns them: those that never ran, and then the

@@ -1,0 +1,56 @@
+//! Why a backup can't be written or used.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+/// Why a backup can't be written or used at all. What an incomplete one lacks is in its manifest.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// A file can't be read or written.
+    #[error("can't {verb} {}: {source}", path.display())]
+    File {
+        /// What was tried.
+        verb: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The folder is of no use.
+    #[error("{} {why}", folder.display())]
+    Folder {
+        /// The folder.
+        folder: PathBuf,
+        /// The rest of the sentence.
+        why: String,
+    },
+    /// The platform has states, and is stopped.
+    #[error(
+        "can't copy the state that functions keep (its pods are not running); start the platform with `quorate up`, because its replicas have it"
+    )]
+    NotRunning,
+    /// A database can't be opened or copied.
+    #[error(transparent)]
+    Database(#[from] quorate_engines::sqlite::OpenError),
+    /// A database can't be read.
+    #[error(transparent)]
+    Store(#[from] quorate_engines::store::StoreError),
+    /// The platform's certificates can't be used.
+    #[error(transparent)]
+    Tls(#[from] quorate_transport::tls::TlsError),
+}
+
+pub(super) fn reading(path: &Path) -> impl Fn(io::Error) -> BackupError + Copy {
+    move |source| BackupError::File { verb: "read", path: path.into(), source }
+}
+
+pub(super) fn writing(path: &Path) -> impl Fn(io::Error) -> BackupError + Copy {
+    move |source| BackupError::File { verb: "write", path: path.into(), source }
+}
+
+pub(super) fn refused(folder: &Path, why: impl Into<String>) -> BackupError {
+    BackupError::Folder { folder: folder.into(), why: why.into() }
+}

@@ -1,0 +1,119 @@
+//! Takes backups at regular intervals, and removes those that later ones supersede.
+
+use super::{
+    error::{BackupError, reading, writing},
+    files::{Draft, PLACE, is_unfinished, state_folder},
+    manifest::{Manifest, time_in_name},
+    take::take,
+};
+use crate::disks::{entries, name_of};
+use quorate_config::Config;
+use quorate_engines::clock;
+use std::{
+    collections::BTreeSet,
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+/// The longest pause after a backup has failed.
+const RETRY: Duration = Duration::from_secs(300);
+
+/// Never returns, unless the configuration asks for no backups.
+pub(crate) async fn take_regularly(config: Arc<Config>) {
+    let (Some(folder), every) = (config.backup.folder.clone(), config.backup.every) else { return };
+    let newest = scheduled(&config, &folder).unwrap_or_default().pop();
+    let age = newest.and_then(|(_, manifest)| clock::epoch_ms().checked_sub(manifest.taken_ms));
+    let mut pause = age.map_or(Duration::ZERO, |age_ms| every.saturating_sub(Duration::from_millis(age_ms)));
+    loop {
+        tokio::time::sleep(pause).await;
+        // A backup blocks, and must not delay the end of the process.
+        let (config, folder, (done, outcome)) =
+            (Arc::clone(&config), folder.clone(), tokio::sync::oneshot::channel());
+        std::thread::spawn(move || done.send(take_next(&config, &folder)).is_ok());
+        pause = every;
+        if let Ok(Err(error)) = outcome.await {
+            tracing::error!(%error, "a scheduled backup has failed; retrying");
+            pause = every.min(RETRY);
+        }
+    }
+}
+
+/// The number in `scheduled-000012-TIME`. It orders the backups whatever the clock does.
+fn number(backup: &Path) -> Option<u64> {
+    name_of(backup).strip_prefix("scheduled-")?.split_once('-')?.0.parse().ok()
+}
+
+/// The scheduled backups of this platform, the newest last. One on which a platform has started has no manifest any more.
+fn scheduled(config: &Config, folder: &Path) -> Result<Vec<(PathBuf, Manifest)>, BackupError> {
+    let source = fs::read_to_string(state_folder(&config.data).join(PLACE)).unwrap_or_default();
+    let mut all = entries(folder).map_err(reading(folder))?;
+    all.retain(|backup| number(backup).is_some());
+    all.sort_by_key(|backup| number(backup));
+    let own = |backup: PathBuf| {
+        Manifest::read(&backup).ok()?.filter(|it| it.source == source).map(|it| (backup, it))
+    };
+    Ok(all.into_iter().filter_map(own).collect())
+}
+
+fn take_next(config: &Config, folder: &Path) -> Result<(), BackupError> {
+    let all = entries(folder).map_err(reading(folder))?;
+    for interrupted in all.iter().filter(|backup| number(backup).is_some() && is_unfinished(backup)) {
+        // This empties it, unless somebody is writing to it.
+        let _ = Draft::begin(interrupted).map(drop).map(|()| fs::remove_dir(interrupted));
+    }
+    let next = all.iter().filter_map(|backup| number(backup)).max().unwrap_or(0).saturating_add(1);
+    let to = folder.join(format!("scheduled-{next:06}-{}", time_in_name(clock::epoch_ms())));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(writing(&to))?;
+    let protect = |to: &Path| fs::set_permissions(to, fs::Permissions::from_mode(0o700));
+    match &*runtime.block_on(take(config, &to, true, protect))?.lacks {
+        [] => tracing::info!(backup = %to.display(), "took a scheduled backup"),
+        lacks => {
+            tracing::error!(backup = %to.display(), why = lacks.join("; "), "a scheduled backup is incomplete")
+        }
+    }
+    let all = scheduled(config, folder)?;
+    superseded(&all, config.backup.keep as usize)
+        .try_for_each(|backup| fs::remove_dir_all(backup).map_err(writing(backup)))
+}
+
+/// The backups that are not among the newest, and are neither the last with a state nor the last with all its calls.
+fn superseded<T>(all: &[(T, Manifest)], keep: usize) -> impl Iterator<Item = &T> {
+    let mut seen = BTreeSet::new();
+    all.iter().rev().enumerate().filter_map(move |(place, (backup, manifest))| {
+        let before = seen.len();
+        seen.extend(
+            manifest.states.iter().flat_map(|(name, state)| {
+                [false, state.complete].map(|complete| (name, &state.id, complete))
+            }),
+        );
+        (place >= keep && seen.len() == before).then_some(backup)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::manifest::SavedState, *};
+
+    #[test]
+    fn the_last_complete_copy_of_each_state_outlasts_newer_backups() {
+        let backup = |states: &[(&str, &str, bool)]| {
+            let saved = |&(name, id, complete): &(&str, &str, bool)| {
+                (name.into(), SavedState { id: Some(id.into()), complete, ..SavedState::default() })
+            };
+            Manifest { states: states.iter().map(saved).collect(), ..Manifest::default() }
+        };
+        let all = [
+            ("of a removed bank", backup(&[("bank", "0", true)])),
+            ("older", backup(&[("bank", "1", true), ("shop", "2", true)])),
+            ("last with all calls of the bank", backup(&[("bank", "1", true), ("shop", "2", true)])),
+            ("doubtful", backup(&[("bank", "1", false), ("shop", "2", true)])),
+            ("last with the bank", backup(&[("bank", "1", false), ("shop", "2", true)])),
+            ("second newest", backup(&[("shop", "2", true)])),
+            ("newest", backup(&[("shop", "2", true)])),
+        ];
+        assert_eq!(Vec::from_iter(superseded(&all, 2).copied()), ["doubtful", "older"]);
+    }
+}

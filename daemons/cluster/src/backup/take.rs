@@ -1,0 +1,265 @@
+//! Copies the database and all states as they are at one moment.
+//!
+//! The workers hold back their ordered calls from the checkpoints until the copy of the database has begun. So that nobody waits
+//! for a group that hangs, each group first has to answer a question.
+
+use super::{
+    error::{BackupError, refused, writing},
+    files::{COPIED, DATABASE, Draft, NO_PLACE, PLACE, copy, state_folder},
+    manifest::{Manifest, SavedState},
+    survey::{Holder, State, Survey},
+    verify::verify,
+};
+use crate::copies::{Source, receive};
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, future::join_all, stream::BoxStream};
+use quorate_config::Config;
+use quorate_engines::{Durability, Engine, clock, sqlite};
+use quorate_formats::{
+    backup,
+    environment::EnvironmentKey,
+    state::{Heritage, Order, Reply},
+};
+use quorate_pods::state::inspect;
+use quorate_process::retry::until;
+use quorate_records::{
+    set::SetRecord,
+    states::{COMPLETE, Checkpoint, States, backup_times, newest_set, within},
+};
+use quorate_transport::{identity::Identities, network::Network, tls::ControlTls, write_durably};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+use tonic::Status;
+
+/// For how many seconds calls may be held back in each attempt. A group that works may be executing a slow call.
+const ATTEMPTS: [u64; 5] = [5, 10, 20, 30, 30];
+
+/// How long a group may take for a question.
+const PROBE: Duration = Duration::from_secs(10);
+
+/// A group whose calls wait, and its state.
+type Held = (Checkpoint, BoxStream<'static, Result<Bytes, Status>>);
+
+struct Taking<'a> {
+    data: &'a Path,
+    to: &'a Path,
+    engine: Arc<Engine>,
+    states: States,
+    /// For each function, the number of replicas that have sent something useless.
+    skipped: BTreeMap<String, usize>,
+    /// The functions whose groups do not work, and why.
+    broken: BTreeMap<String, Status>,
+}
+
+/// Writes a backup of the platform in `config.data`, which has to be running if replicas have states. This blocks its thread.
+/// `protect` is called with the folder before anything is written to it.
+///
+/// # Errors
+/// When no backup was written. The manifest says whether it is complete.
+pub async fn take(
+    config: &Config,
+    to: &Path,
+    is_running: bool,
+    protect: impl FnOnce(&Path) -> io::Result<()>,
+) -> Result<Manifest, BackupError> {
+    let is_new = !to.exists();
+    let taken = async {
+        let draft = Draft::begin(to)?;
+        protect(to).map_err(writing(to))?;
+        match Manifest::read(&config.data)?.filter(|_| !is_running) {
+            // Opening its database would change it.
+            Some(manifest) => manifest.duplicate(&config.data, draft).map(|()| verify(to))?.await,
+            None => fill(config, draft, is_running).await,
+        }
+    };
+    taken.await.inspect_err(|_| _ = is_new.then(|| fs::remove_dir(to)))
+}
+
+async fn fill(config: &Config, draft: Draft<'_>, is_running: bool) -> Result<Manifest, BackupError> {
+    let (data, database) = (&config.data, config.data.join(DATABASE));
+    if matches!(database.try_exists(), Ok(false)) {
+        return Err(refused(&database, "does not exist; --data names the folder of the platform to back up"));
+    }
+    let engine = sqlite::open(&database, Durability::Process)?;
+    if !is_running
+        && Survey::of(engine.store(), &state_folder(data))
+            .await?
+            .states
+            .values()
+            .any(|state| state.set().is_some())
+    {
+        return Err(BackupError::NotRunning);
+    }
+    let tls = if is_running { ControlTls::of(config)? } else { None };
+    let (states, (skipped, broken)) = (States::new(Network::of_daemon(tls.as_ref())), Default::default());
+    let mut taking = Taking { data, to: draft.path(), engine: Arc::clone(&engine), states, skipped, broken };
+    let mut attempts = ATTEMPTS.map(Duration::from_secs).into_iter().peekable();
+    let mut manifest = loop {
+        let hold = attempts.next().expect("the last attempt takes what it gets");
+        if let Some(manifest) = taking.attempt(hold, attempts.peek().is_none()).await? {
+            break manifest;
+        }
+    };
+    manifest.write(draft.path())?;
+    draft.finish()?;
+    if manifest.lacks.is_empty()
+        && let Err(error) = backup_times(engine.store()).put(COMPLETE, &manifest.taken_ms).await
+    {
+        tracing::warn!(%error, "the backup is complete, but the platform can't note that");
+    }
+    Ok(manifest)
+}
+
+impl Taking<'_> {
+    async fn survey(&self) -> Result<Survey, BackupError> {
+        Survey::of(self.engine.store(), &state_folder(self.data)).await
+    }
+
+    /// Returns `None` if something has changed or failed meanwhile.
+    async fn attempt(&mut self, hold: Duration, is_last: bool) -> Result<Option<Manifest>, BackupError> {
+        let (folder, unwritten) = (state_folder(self.to), writing(self.to));
+        if folder.exists() {
+            fs::remove_dir_all(&folder).map_err(unwritten)?;
+        }
+        fs::create_dir_all(folder.join("states")).map_err(unwritten)?;
+        let before = self.survey().await?;
+        let working = self.working_groups(&before).await;
+        let held = join_all(working.iter().map(|(name, set)| within(hold, self.hold(name, set)))).await;
+        if !is_last && held.iter().any(Result::is_err) {
+            return Ok(None);
+        }
+
+        let (began, copying) = tokio::sync::oneshot::channel();
+        let (live, database, taken_ms) =
+            (self.data.join(DATABASE), self.to.join(DATABASE), clock::epoch_ms());
+        let copied = tokio::task::spawn_blocking(move || {
+            sqlite::copy_and_tell(&live, &database, move || _ = began.send(()))
+        });
+        let _ = copying.await;
+        let after = self.survey().await;
+        let release = |(mut checkpoint, parts): Held| match checkpoint.hold.message().now_or_never() {
+            None => Ok(parts),
+            Some(_) => Err(Status::unavailable("its worker has ended during the backup")),
+        };
+        let mut streams: BTreeMap<_, _> =
+            working.into_keys().zip(held.into_iter().map(|held| held.and_then(release))).collect();
+        copied.await.expect("copying does not panic")?;
+        let Survey { states, lacks } = after?;
+        let has_changed = |name: &String| {
+            before.states.get(name).zip(states.get(name)).is_none_or(|(before, now)| !before.is_same(now))
+        };
+        if !is_last
+            && (streams.values().any(Result::is_err)
+                || states.keys().chain(before.states.keys()).any(has_changed))
+        {
+            return Ok(None);
+        }
+
+        COPIED.iter().try_for_each(|part| copy(&self.data.join(part), &self.to.join(part)))?;
+        write_durably(&folder.join(PLACE), NO_PLACE.as_bytes(), true).map_err(unwritten)?;
+        let source = fs::read_to_string(state_folder(self.data).join(PLACE)).unwrap_or_default();
+        let mut manifest = Manifest { taken_ms, lacks, source, ..Manifest::default() };
+        for (name, state) in &states {
+            let file = backup::file(&folder, state.function.name());
+            let (saved, doubt) = match (
+                streams.remove(name).or_else(|| self.broken.get(name).cloned().map(Err)),
+                &state.holder,
+            ) {
+                (Some(Ok(parts)), _) => (receive(parts, &file).await.transpose(), None),
+                (_, Holder::Nobody(why)) => (None, Some(why.clone())),
+                (Some(Err(why)), _) => (None, Some(why.message().to_owned())),
+                (None, Holder::Backup) => (
+                    Some(write(
+                        &Source::File(backup::file(&state_folder(self.data), state.function.name())),
+                        &file,
+                    )),
+                    None,
+                ),
+                (None, Holder::Group(_)) => (None, None),
+            };
+            if saved.is_none() && doubt.is_none() && !is_last {
+                *self.skipped.entry(name.clone()).or_default() += 1;
+                return Ok(None);
+            }
+            let is_unsteady = saved.is_none() || has_changed(name);
+            let doubt = doubt.or_else(|| {
+                is_unsteady.then(|| "something has failed or changed during each attempt".into())
+            });
+            match saved.unwrap_or_else(|| self.replay(name, state, &file)) {
+                Ok(heritage) => {
+                    manifest.states.insert(name.clone(), SavedState::of(&heritage, doubt.is_none()));
+                    manifest.lacks.extend(
+                        doubt.map(|why| format!("its state of `{name}` may lack the last calls ({why})")),
+                    );
+                }
+                Err(error) => {
+                    let _ = fs::remove_file(&file);
+                    let cause = if error.kind() == io::ErrorKind::StorageFull {
+                        "the disk of the backup is full".into()
+                    } else {
+                        error.to_string()
+                    };
+                    manifest.lacks.push(format!(
+                        "it has no state of `{name}` ({})",
+                        Vec::from_iter([cause].into_iter().chain(doubt)).join("; ")
+                    ));
+                }
+            }
+        }
+        Ok(Some(manifest))
+    }
+
+    /// The sets that work, each with only those replicas that respond. A deployment restarts a worker, so they get
+    /// some time.
+    async fn working_groups(&mut self, survey: &Survey) -> BTreeMap<String, SetRecord> {
+        let probe = async |state: &State| {
+            let set = || newest_set(self.engine.store(), state.function);
+            match within(PROBE, self.states.ask(&set().await?, &Order::Status)).await? {
+                (Reply::Done(status), _) if status.release.is_some() && !status.is_waiting => {}
+                _ => return Err(Status::unavailable("its replicas are starting")),
+            }
+            Ok(self.states.responding(set().await?).await)
+        };
+        let asked = survey
+            .states
+            .iter()
+            .filter(|(name, state)| state.set().is_some() && !self.broken.contains_key(*name));
+        let probed = join_all(
+            asked.map(async |(name, state)| (name.clone(), until(|| probe(state), Result::is_ok).await)),
+        )
+        .await;
+        let mut working = BTreeMap::new();
+        for (name, probed) in probed {
+            match probed {
+                Ok(set) => _ = working.insert(name, set),
+                Err(why) => _ = self.broken.insert(name, why),
+            }
+        }
+        working
+    }
+
+    async fn hold(&self, name: &str, set: &SetRecord) -> Result<Held, Status> {
+        let checkpoint = self.states.checkpoint(set, true).await?;
+        let parts =
+            self.states.saved(set, checkpoint.sequence, self.skipped.get(name).copied().unwrap_or(0)).await?;
+        Ok((checkpoint, parts.boxed()))
+    }
+
+    /// Saves what the journals of a function prove.
+    fn replay(&self, name: &str, state: &State, file: &Path) -> io::Result<Heritage> {
+        let key = EnvironmentKey::new(&Identities::at(self.to).private_key().map_err(io::Error::other)?);
+        write(&Source::newest(&state_folder(self.data), name, &state.record, &key)?, file)
+    }
+}
+
+fn write(source: &Source, path: &Path) -> io::Result<Heritage> {
+    let file = File::create(path)?;
+    source.write(&file).and_then(|()| file.sync_all())?;
+    inspect(File::open(path)?)?.ok_or_else(backup::damaged)
+}

@@ -1,0 +1,189 @@
+//! The journals and snapshots of states in a platform's folder, whether or not its store knows them.
+//!
+//! ```text
+//! sets/account-s1-0/LIFE/account-s1-0-replica-2/journal/     a replica's journal
+//! sets/account-s1-0/LIFE/account-s1-0-replica-2/label.json   whose it is, and how old
+//! states/account-s1.backup                                   the snapshot in a backup
+//! states/account-s1.EPOCH-RANDOM.state                       a state that a restore has replaced
+//! ```
+
+use quorate_formats::{
+    environment::EnvironmentKey,
+    function::{Function, is_of_state, version_in},
+    group::life,
+    hex,
+};
+use quorate_lifecycle::{Found, GroupId};
+use quorate_pbft::membership::Chain;
+use quorate_pods::state::{JournalFolder, Saved, replay};
+use quorate_records::states::StateRecord;
+use quorate_transport::{pod::PodSpec, write_durably};
+use serde::{Deserialize, Serialize};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+const LABEL: &str = "label.json";
+
+/// All that is needed to compare a journal with the store, and to read it without the store.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Label {
+    /// The id of the state, hexadecimal.
+    id: Option<String>,
+    epoch: u64,
+    pub(crate) stamp: u64,
+    index: u32,
+    /// The configurations up to the one that the replica has joined, hexadecimal.
+    chain: String,
+}
+
+impl Label {
+    fn of(spec: &PodSpec) -> Option<Self> {
+        Some(Self {
+            index: spec.index?,
+            chain: hex::encode(&spec.chain().ok()?.to_bytes()),
+            ..Self::default()
+        })
+    }
+
+    /// A damaged label counts as none, so its journal counts as old.
+    pub(crate) fn read(replica: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(replica.join(LABEL)).ok()?).ok()
+    }
+
+    /// This blocks.
+    pub(crate) fn write(spec: &PodSpec, record: &StateRecord) -> io::Result<()> {
+        let label = Self {
+            id: record.lineage.as_ref().map(|lineage| hex::encode(&lineage.id)),
+            epoch: record.life.epoch,
+            stamp: record.life.stamp_max,
+            ..Self::read(&spec.data).or_else(|| Self::of(spec)).ok_or(io::ErrorKind::InvalidData)?
+        };
+        if !spec.data.exists() {
+            // The replica syncs only the folders that it creates itself.
+            fs::create_dir_all(&spec.data)?;
+            spec.data
+                .ancestors()
+                .skip(1)
+                .take(4)
+                .try_for_each(|folder| fs::File::open(folder)?.sync_all())?;
+        }
+        write_durably(&spec.data.join(LABEL), &serde_json::to_vec(&label)?, true)
+    }
+}
+
+/// The journals of one group.
+#[derive(Clone, Debug)]
+pub(crate) struct Journals {
+    /// The function, as it was deployed.
+    pub(crate) function: String,
+    pub(crate) set: String,
+    pub(crate) life: String,
+    pub(crate) found: Found,
+    /// `None` for volumes.
+    pub(crate) folder: Option<PathBuf>,
+}
+
+/// The deployed name and the group of a stateful set.
+pub(crate) fn group_of(set: &str, life: &str) -> Option<(String, GroupId)> {
+    let (function, number) = set.rsplit_once('-').filter(|(function, _)| is_of_state(function))?;
+    let (name, since) = version_in(function)?;
+    Some((name, GroupId { since, number: number.parse().ok()?, life: u64::from_str_radix(life, 16).ok()? }))
+}
+
+/// The content of a folder, sorted. Only a folder that does not exist is empty without having been read.
+pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut all = match fs::read_dir(folder) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+            Vec::new()
+        }
+        Err(error) => return Err(io::Error::new(error.kind(), format!("{}: {error}", folder.display()))),
+        Ok(listed) => listed.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?,
+    };
+    all.sort();
+    Ok(all)
+}
+
+pub(crate) fn name_of(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// The size of a file, or of all files in a folder.
+pub(crate) fn size(path: &Path) -> u64 {
+    match path.metadata() {
+        Ok(about) if about.is_file() => about.len(),
+        _ => entries(path).unwrap_or_default().iter().map(|entry| size(entry)).sum(),
+    }
+}
+
+/// The snapshots of a function.
+pub(crate) fn snapshots(state: &Path, function: &str) -> io::Result<Vec<PathBuf>> {
+    let mut all = entries(&state.join("states"))?;
+    all.retain(|file| {
+        name_of(file).split('.').next().and_then(version_in).is_some_and(|(name, _)| name == function)
+    });
+    Ok(all)
+}
+
+impl Journals {
+    pub(crate) fn on_volumes(set: String, life: String) -> Option<Self> {
+        let (function, id) = group_of(&set, &life)?;
+        Some(Self { function, set, life, found: Found { id, stamp: 0, epoch: 0 }, folder: None })
+    }
+
+    /// Those of all states.
+    pub(crate) fn find(state: &Path) -> io::Result<Vec<Self>> {
+        let mut all = Vec::new();
+        for set in entries(&state.join("sets"))? {
+            for folder in entries(&set)? {
+                let Some(mut group) = Self::on_volumes(name_of(&set).into(), name_of(&folder).into()) else {
+                    continue;
+                };
+                let replicas = entries(&folder)?;
+                for label in replicas.iter().filter_map(|replica| Label::read(replica)) {
+                    let Found { stamp, epoch, .. } = &mut group.found;
+                    (*stamp, *epoch) = (label.stamp.max(*stamp), label.epoch.max(*epoch));
+                }
+                if group.found.stamp > 0
+                    || replicas
+                        .iter()
+                        .any(|replica| replica.join("journal").try_exists().unwrap_or(replica.is_dir()))
+                {
+                    all.push(Self { folder: Some(folder), ..group });
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// Their name in commands.
+    pub(crate) fn name(&self) -> String {
+        format!("{}.{}", self.set, self.life)
+    }
+
+    /// The newest state that they prove. This blocks.
+    pub(crate) fn replay(&self, state: &Path, key: &EnvironmentKey) -> io::Result<Saved> {
+        // Earlier releases wrote no labels, but the last specification of a pod has the same facts.
+        let of_pod = |replica: &Path| {
+            let spec =
+                PodSpec::read(&state.join("pods").join(name_of(replica)).with_extension("json")).ok()?;
+            Label::of(&spec).filter(|_| life(spec.genesis.as_deref()) == self.life)
+        };
+        let journal = |replica: &PathBuf| {
+            let Label { index, chain, .. } = Label::read(replica).or_else(|| of_pod(replica))?;
+            let chain = Chain::from_abridged_bytes(&hex::decode(&chain)?).ok()?;
+            Some(JournalFolder { path: replica.join("journal"), index, chain })
+                .filter(|journal| journal.path.exists())
+        };
+        let function =
+            Function::of_state(&self.function, self.found.id.since).ok_or(io::ErrorKind::InvalidData)?;
+        let replicas = entries(self.folder.as_ref().ok_or(io::ErrorKind::Unsupported)?)?;
+        replay(
+            function,
+            &self.set,
+            &key.for_state(function.name()),
+            &Vec::from_iter(replicas.iter().filter_map(journal)),
+        )
+    }
+}

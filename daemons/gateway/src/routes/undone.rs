@@ -1,0 +1,103 @@
+//! Requests whose calls a restore or a recovery has undone.
+//!
+//! A record never changes. It has the point of each call in its state's history, and the state knows which points it lacks.
+//! So a request counts as done again if a later restore brings its calls back.
+
+use crate::{
+    api::{Problem, UndoneCall, UndonePart},
+    extract::{Path, Query},
+    gateway::Gateway,
+    problem::{NOT_LISTABLE, UNDONE},
+};
+use axum::{Json, extract::State};
+use quorate_engines::records::Changes;
+use quorate_formats::state::Point;
+use quorate_records::{deployed::module_of, states::StateRecord};
+use quorate_request::{CHANGES_MAX, Change, Failure, Record};
+use serde::Deserialize;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use uuid::Uuid;
+
+/// The number of records that one part covers.
+const PART_RECORDS: usize = 5000;
+
+/// Query parameters.
+#[derive(Clone, Copy, Debug, Default, Deserialize, utoipa::IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Listing {
+    /// Continues after an earlier answer, whose `next` this is.
+    from: Option<Uuid>,
+}
+
+fn lacks(state: &StateRecord, &Change { epoch, position, .. }: &Change) -> bool {
+    state.lineage.as_ref().is_some_and(|lineage| lineage.lacks(Point { epoch, position }))
+}
+
+/// Lists the answered calls of a function that its state does not contain, because of a restore or a recovery.
+#[utoipa::path(
+    get, path = "/v1/functions/{function}/undone", security(("token" = ["admin"])), tag = "functions",
+    params(("function" = String, Path, description = "Its name"), Listing),
+    responses(
+        (status = 200, description = "Some calls. A part can be empty although more follow", body = UndonePart),
+        (status = 404, description = "No such function, or it keeps no state", body = Problem, content_type = "application/problem+json"),
+        (status = 501, description = "The engine for records can't list them", body = Problem, content_type = "application/problem+json"),
+    ),
+)]
+pub(super) async fn undone(
+    State(gateway): State<Arc<Gateway>>,
+    Path(name): Path<String>,
+    Query(Listing { from }): Query<Listing>,
+) -> Result<Json<UndonePart>, Problem> {
+    let name = gateway.state_of(&name).await?.0.name;
+    let state = StateRecord::of(gateway.engine.store(), &name).await?;
+    let Some((requests, next)) =
+        gateway.engine.records().changes(from.unwrap_or_default(), PART_RECORDS).await?
+    else {
+        return Err(NOT_LISTABLE
+            .with("only the embedded database lists requests; each undone one says so at its own URL"));
+    };
+    let mut listed = Vec::new();
+    for Changes { id, accepted_ms, calls } in requests {
+        let own =
+            calls.into_iter().filter(|call| module_of(&call.effect.function) == name && lacks(&state, call));
+        listed.extend(own.map(|call| UndoneCall {
+            id,
+            accepted_ms,
+            function: call.effect.function,
+            at: call.effect.at,
+        }));
+    }
+    Ok(Json(UndonePart { calls: listed, next }))
+}
+
+impl Gateway {
+    /// Lets a stored request fail if one of its changes was undone.
+    pub(super) async fn as_of_now(&self, mut record: Record) -> Result<Record, Problem> {
+        let Some(outcome) = &mut record.outcome else { return Ok(record) };
+        let mut states = BTreeMap::new();
+        for name in BTreeSet::from_iter(outcome.changes.iter().map(|call| module_of(&call.effect.function))) {
+            states.insert(name, StateRecord::of(self.engine.store(), name).await?);
+        }
+        let (undone, kept): (Vec<_>, Vec<_>) =
+            outcome.changes.iter().partition(|call| lacks(&states[module_of(&call.effect.function)], call));
+        if !undone.is_empty() {
+            let functions =
+                Vec::from_iter(BTreeSet::from_iter(undone.iter().map(|call| &*call.effect.function)))
+                    .join(", ");
+            let detail = format!(
+                "{functions}: this call was executed, but an operator has since replaced the state by one without it; to make it again, use a \
+                 new Idempotency-Key"
+            );
+            let is_certain = outcome.changes.len() < CHANGES_MAX
+                && !outcome.result.as_ref().is_err_and(|failure| failure.kind == "outcome-unknown");
+            let effects = is_certain.then(|| kept.iter().map(|call| call.effect.clone()).collect());
+            outcome.result =
+                Err(Failure { kind: UNDONE.name.into(), detail, span: None, log: None, effects });
+        }
+        Ok(record)
+    }
+}

@@ -1,0 +1,225 @@
+//! Files with a state, and the orders that stage their content at a group of replicas.
+//!
+//! A file has JSON Lines, or pages with the signatures of a group ([`backup`]), or the orders themselves. The last form is for a
+//! state that was [replayed](super::replay) from journals, which nobody may sign any more:
+//!
+//! ```text
+//! file   "\0\0\0\0QRJ1" · (length u32 · order)… · SHA-256 of all that; the last order is `Adopt`
+//! ```
+
+use super::{StateModule, adoption, books::Books};
+use bytes::Bytes;
+use quorate_formats::{
+    backup,
+    encoding::Encoded,
+    state::{
+        Adoption, Alarm, Heritage, Line, MODULE_PART_BYTES_MAX, Order, Origin, RULES, STATE_BYTES_MAX,
+        Staged, read_lines,
+    },
+};
+use quorate_pbft::State;
+use quorate_wasm::{ALARM_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use sha2::{Digest as _, Sha256};
+use std::io::{self, BufRead, BufReader, Read, Write};
+
+const MAGIC: &[u8] = b"\0\0\0\0QRJ1";
+/// The most memory for a saved state. Its pages are not full, and contain answers, too.
+const SAVED_BYTES_MAX: u64 = 3 * STATE_BYTES_MAX;
+/// A part is sent when it has this many bytes.
+const PART_BYTES: usize = 1 << 20;
+/// What an entry or an answer adds to a part besides its content.
+const FRAME_BYTES: usize = 128;
+
+/// Receives the orders that stage a state. Their number for the upload is 0.
+type Stage<'a> = &'a mut dyn FnMut(Order) -> io::Result<()>;
+
+/// The pages of a state outside its group.
+pub struct Saved {
+    books: Books,
+    heritage: Heritage,
+    state: State,
+}
+
+impl Saved {
+    /// Reads a state, and checks the proof that a group held it.
+    ///
+    /// # Errors
+    /// When the file can't be read, is damaged, or has no state that this build knows.
+    pub fn read(file: impl Read) -> io::Result<Self> {
+        let (state, version) = backup::read_within(file, SAVED_BYTES_MAX)?;
+        Self::of(state, version)
+    }
+
+    pub(super) fn of(mut state: State, version: u32) -> io::Result<Self> {
+        match version {
+            0 => StateModule::migrate(&mut state),
+            1..=RULES => {}
+            _ => return Err(io::Error::other("a later release has saved this state")),
+        }
+        let books = Books::of(&state);
+        let heritage =
+            adoption::heritage(&books, &state).ok_or_else(|| io::Error::other("its group had no state"))?;
+        Ok(Self { books, heritage, state })
+    }
+
+    /// Which version ran on it, and how far it has come.
+    #[must_use]
+    pub fn origin(&self) -> Origin {
+        self.heritage.origin
+    }
+
+    /// All that it says about itself.
+    #[must_use]
+    pub fn heritage(&self) -> &Heritage {
+        &self.heritage
+    }
+
+    pub(super) fn stage(&self, to: Stage<'_>) -> io::Result<()> {
+        let (Self { books: Books { live, .. }, state, .. }, mut parts) = (self, Parts::new(to));
+        live.all_entries(state).try_for_each(|(key, value)| parts.entry(key, value))?;
+        live.alarms().from(&Alarm::default(), state).try_for_each(|alarm| parts.alarm(alarm))?;
+        for (id, kept) in live.all_kept(state) {
+            let bytes = kept.answer.as_ref().map_or(0, Bytes::len);
+            parts.part.answers.push((id, kept));
+            parts.grown(bytes)?;
+        }
+        parts.send()
+    }
+
+    /// Writes it as orders, and returns their digest, which is the same for equal states.
+    ///
+    /// # Errors
+    /// When writing fails.
+    pub fn write(&self, mut file: impl Write) -> io::Result<[u8; 32]> {
+        let mut digest = Sha256::new_with_prefix(MAGIC);
+        file.write_all(MAGIC)?;
+        let mut write = |order: Order| {
+            let framed = order.to_bytes().to_bytes();
+            digest.update(&framed);
+            file.write_all(&framed)
+        };
+        self.stage(&mut write)?;
+        write(Order::Adopt(Box::new(Adoption {
+            heritage: Some(self.heritage.clone()),
+            ..Adoption::default()
+        })))?;
+        let digest = digest.finalize();
+        file.write_all(&digest).map(|()| digest.into())
+    }
+}
+
+/// Checks a whole file, and returns what it says about itself; `None` for JSON Lines.
+///
+/// # Errors
+/// When the file can't be read, is damaged, or has no state that this build knows.
+pub fn inspect(file: impl Read) -> io::Result<Option<Heritage>> {
+    read(file, None)
+}
+
+/// The same, which can also pass on the content.
+pub(crate) fn read(mut file: impl Read, stage: Option<Stage<'_>>) -> io::Result<Option<Heritage>> {
+    let mut start = Vec::new();
+    file.by_ref().take(MAGIC.len() as u64).read_to_end(&mut start)?;
+    let ignore: Stage<'_> = &mut |_| Ok(());
+    if start == MAGIC {
+        return read_orders(BufReader::new(file), stage.map_or(ignore, |stage| stage)).map(Some);
+    }
+    let mut file = BufReader::new(start.chain(file));
+    if !backup::is_saved_state(&mut file)? {
+        return read_entries(file, Parts::new(stage.map_or(ignore, |stage| stage))).map(|()| None);
+    }
+    let saved = Saved::read(file)?;
+    stage.map_or(Ok(()), |stage| saved.stage(stage))?;
+    Ok(Some(saved.heritage))
+}
+
+fn read_orders(mut file: impl Read, stage: Stage<'_>) -> io::Result<Heritage> {
+    let mut take = |length: usize| {
+        let mut bytes = Vec::new();
+        file.by_ref()
+            .take(length.min(MODULE_PART_BYTES_MAX) as u64)
+            .read_to_end(&mut bytes)
+            .map(|_| Bytes::from(bytes))
+    };
+    let mut digest = Sha256::new_with_prefix(MAGIC);
+    loop {
+        let length = take(size_of::<u32>())?;
+        let order = take(u32::from_slice(&length).ok_or_else(backup::damaged)? as usize)?;
+        digest.update(&length);
+        digest.update(&order);
+        match Order::from_bytes(order) {
+            Some(part @ (Order::Stage(_) | Order::StageAlarms(_))) => stage(part)?,
+            Some(Order::Adopt(adoption)) => {
+                let is_whole = take(usize::MAX)? == digest.finalize()[..];
+                return adoption.heritage.filter(|_| is_whole).ok_or_else(backup::damaged);
+            }
+            _ => return Err(backup::damaged()),
+        }
+    }
+}
+
+fn read_entries(file: impl BufRead, mut parts: Parts<'_>) -> io::Result<()> {
+    let mut is_empty = true;
+    read_lines(file, |line| {
+        is_empty = false;
+        match line {
+            Line::Entry(key, value) => parts.entry(key.into(), value.into()),
+            Line::Alarm(alarm) => parts.alarm(alarm),
+        }
+    })?;
+    if is_empty {
+        return Err(io::Error::other(
+            "the file has no entries; `functions remove --delete-state` deletes a state",
+        ));
+    }
+    parts.send()
+}
+
+/// The next part for the replicas.
+struct Parts<'a> {
+    part: Staged,
+    alarms: Vec<Alarm>,
+    bytes: usize,
+    to: Stage<'a>,
+}
+
+impl<'a> Parts<'a> {
+    fn new(to: Stage<'a>) -> Self {
+        Self { part: Staged::default(), alarms: Vec::new(), bytes: 0, to }
+    }
+
+    fn entry(&mut self, key: Bytes, value: Bytes) -> io::Result<()> {
+        if !(1..=KEY_BYTES_MAX).contains(&key.len()) || value.len() > VALUE_BYTES_MAX {
+            let limits =
+                format!("a key has 1 to {KEY_BYTES_MAX} bytes, and a value at most {VALUE_BYTES_MAX}");
+            return Err(io::Error::other(limits));
+        }
+        let bytes = key.len() + value.len();
+        self.part.entries.push((key, value));
+        self.grown(bytes)
+    }
+
+    fn alarm(&mut self, alarm: Alarm) -> io::Result<()> {
+        let bytes = alarm.name.len();
+        if !(1..=ALARM_BYTES_MAX).contains(&bytes) {
+            return Err(io::Error::other(format!("the name of an alarm has 1 to {ALARM_BYTES_MAX} bytes")));
+        }
+        self.alarms.push(alarm);
+        self.grown(bytes)
+    }
+
+    fn grown(&mut self, bytes: usize) -> io::Result<()> {
+        self.bytes += bytes + FRAME_BYTES;
+        if self.bytes < PART_BYTES { Ok(()) } else { self.send() }
+    }
+
+    fn send(&mut self) -> io::Result<()> {
+        self.bytes = 0;
+        (self.to)(Order::Stage(std::mem::take(&mut self.part)))?;
+        if self.alarms.is_empty() {
+            Ok(())
+        } else {
+            (self.to)(Order::StageAlarms((0, std::mem::take(&mut self.alarms))))
+        }
+    }
+}

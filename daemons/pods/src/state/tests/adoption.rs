@@ -1,0 +1,150 @@
+//! What travels with a saved state.
+
+use super::*;
+use quorate_formats::state::{Adoption, Lineage, Point, RULES};
+
+const MIGRATE: &str = "(call $add (i32.const 10))";
+
+impl Replica {
+    /// One with the newest rules, which has run these modules as its versions, and has counted under each.
+    fn after(modules: &[&[u8]]) -> Self {
+        let mut replica = Self::empty();
+        replica.context.version = RULES;
+        for (version, module) in (1..).zip(modules) {
+            assert_eq!(replica.install(version, module, false), None);
+            replica.call(version, "count");
+        }
+        replica
+    }
+
+    /// One of a new group, which waits for a state.
+    fn successor(version: u32, module: &[u8]) -> Self {
+        let mut replica = Self::after(&[]);
+        replica.execute(&Order::Install(Install {
+            is_successor: true,
+            ..replica.installing(version, module, false)
+        }));
+        replica
+    }
+
+    fn save(&self) -> Vec<u8> {
+        let mut file = Vec::new();
+        Saved::of(self.state.clone(), RULES)
+            .and_then(|saved| saved.write(&mut file))
+            .expect("it has a state");
+        file
+    }
+
+    fn adopt(&mut self, file: &[u8], how: Adoption) -> Option<Refusal> {
+        self.execute(&Order::Tidy);
+        let upload = self.context.sequence.0;
+        let mut stage = |part| {
+            let Order::Stage(part) = part else { panic!("the counter has no alarms") };
+            assert_eq!(refused(self.execute(&Order::Stage(Staged { upload, ..part }))), None);
+            Ok(())
+        };
+        let heritage = snapshot::read(file, Some(&mut stage)).expect("it is intact");
+        refused(self.execute(&Order::Adopt(Box::new(Adoption { upload, heritage, ..how }))))
+    }
+
+    fn restore(&mut self, file: &[u8]) {
+        assert_eq!(self.adopt(file, Adoption::default()), None);
+    }
+
+    fn lineage(&mut self) -> Lineage {
+        let Reply::Lineage(Some(lineage)) = self.execute(&Order::Lineage) else { panic!("it has no state") };
+        lineage
+    }
+
+    fn count(&mut self, node: u32) -> Point {
+        self.call(node, "count");
+        Point {
+            epoch: self.lineage().epoch,
+            position: Books::of(&self.state).position.expect("it has counted"),
+        }
+    }
+}
+
+#[test]
+fn a_state_of_earlier_rules_gets_its_identity_once() {
+    let mut replica = Replica::new(&counter(""));
+    assert_eq!(replica.execute(&Order::Lineage), Reply::Invalid);
+    replica.context.version = RULES;
+    let first = replica.lineage();
+    replica.context.time += SECOND_NS;
+    assert_eq!((&*first.name, replica.lineage()), ("counter", first.clone()));
+}
+
+#[test]
+fn a_state_lacks_exactly_the_calls_that_restores_have_left_behind() {
+    let mut replica = Replica::after(&[&counter("")]);
+    let (first, early) = (replica.count(10), replica.save());
+    let (second, late) = (replica.count(11), replica.save());
+    replica.restore(&early);
+    let third = replica.count(12);
+    let lacks = |replica: &mut Replica| [first, second, third].map(|call| replica.lineage().lacks(call));
+    assert_eq!(lacks(&mut replica), [false, true, false]);
+    replica.restore(br#"{"key":"n","value":"7"}"#);
+    assert_eq!(lacks(&mut replica), [false, true, false]);
+    replica.restore(&late);
+    assert_eq!(lacks(&mut replica), [false, false, true]);
+
+    // The clock of the new group has not moved, and it uses the position of the second call again.
+    let mut successor = Replica::successor(1, &counter(""));
+    assert_eq!(
+        successor.adopt(&early, Adoption { known: Some(replica.lineage()), ..Adoption::default() }),
+        None
+    );
+    let again = successor.count(13);
+    assert_eq!((lacks(&mut successor), again.position), ([false, true, true], second.position));
+    assert!(!successor.lineage().lacks(again) && successor.lineage().id == replica.lineage().id);
+}
+
+#[test]
+fn a_function_keeps_its_id_when_it_gets_the_state_of_another_one() {
+    let mut other = Replica::after(&[]);
+    other.module.set = "other-s1-0".into();
+    other.install(1, &counter(""), false);
+    let (call, id) = (other.count(1), other.lineage().id);
+    other.restore(&Replica::after(&[&counter("")]).save());
+    assert!(other.lineage().id == id && other.lineage().lacks(call));
+}
+
+#[test]
+fn the_history_of_migrations_travels_with_a_state() {
+    let (old, new) = (plain_counter(), counter(MIGRATE));
+    let (unmigrated, migrated) = (Replica::after(&[&old]).save(), Replica::after(&[&old, &new]).save());
+    for file in [&unmigrated, &migrated] {
+        let mut successor = Replica::successor(2, &new);
+        successor.restore(file);
+        assert_eq!(successor.install(3, &old, false), Some(Refusal::GoesBack(2)));
+    }
+    // Its number says nothing about the age of a module.
+    let mut successor = Replica::successor(7, &old);
+    assert_eq!(successor.adopt(&migrated, Adoption::default()), Some(Refusal::GoesBack(2)));
+    assert_eq!(successor.adopt(&migrated, Adoption { is_forced: true, ..Adoption::default() }), None);
+}
+
+#[test]
+fn only_the_state_in_a_backup_keeps_a_time_that_is_ahead() {
+    let mut replica = Replica::after(&[&counter("")]);
+    replica.context.time += 60 * SECOND_NS;
+    replica.count(5);
+    for keeps_time in [false, true] {
+        let mut successor = Replica::successor(1, &counter(""));
+        successor.adopt(&replica.save(), Adoption { keeps_time, ..Adoption::default() });
+        successor.count(6);
+        assert_eq!(successor.status().changed_ms > replica.status().changed_ms, keeps_time);
+    }
+}
+
+#[test]
+fn any_change_of_a_replayed_state_is_noticed() {
+    let file = Replica::after(&[&counter("")]).save();
+    assert!(inspect(&file[..]).is_ok() && inspect(&[&file[..], b"\n"].concat()[..]).is_err());
+    for at in 0..file.len() {
+        let mut changed = file.clone();
+        changed[at] ^= 0x41;
+        assert!(inspect(&changed[..]).is_err() && inspect(&file[..at]).is_err(), "{at}");
+    }
+}
