@@ -19,6 +19,9 @@ const FUNCTIONS: &str = "examples/functions/rust";
 /// The function that keeps state.
 const ACCOUNT: &str = "examples/functions/state";
 
+/// The page whose commands need an accident first.
+pub(crate) const RUNBOOK: &str = "docs/runbook.md";
+
 /// All pages with their paths, except those of released versions, which never change.
 fn pages() -> Vec<(String, String)> {
     let is_page = |path: &str| path.ends_with(".md") && !path.starts_with("tests/compat/");
@@ -26,12 +29,12 @@ fn pages() -> Vec<(String, String)> {
 }
 
 /// A command in a `console` block with the position of its output.
-struct Example {
-    command: String,
-    output: Range<usize>,
+pub(crate) struct Example {
+    pub(crate) command: String,
+    pub(crate) output: Range<usize>,
 }
 
-fn examples(page: &str) -> Vec<Example> {
+pub(crate) fn examples(page: &str) -> Vec<Example> {
     let mut examples: Vec<Example> = Vec::new();
     let (mut end, mut is_console, mut is_continued) = (0, false, false);
     for line in page.split_inclusive('\n') {
@@ -56,7 +59,7 @@ fn examples(page: &str) -> Vec<Example> {
 }
 
 /// Whether a text matches a pattern, in which `…` stands for any text.
-fn is_like(text: &str, pattern: &str) -> bool {
+pub(crate) fn is_like(text: &str, pattern: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('…') else { return text == pattern };
     let Some(text) = text.strip_prefix(first) else { return false };
     let starts = text.char_indices().map(|(at, _)| at).chain([text.len()]);
@@ -64,7 +67,7 @@ fn is_like(text: &str, pattern: &str) -> bool {
 }
 
 /// Runs a command in a shell and returns the output of a terminal.
-async fn shown(platform: &Platform, command: &str) -> String {
+pub(crate) async fn shown(platform: &Platform, command: &str) -> String {
     let (_, gateway) = platform.url.split_once("://").expect("a URL has a scheme");
     // `cargo run --` stands for the program, which is already built.
     let script = format!("exec 2>&1; cargo() {{ shift 2; quorate \"$@\"; }}; {command}");
@@ -94,6 +97,7 @@ async fn commands_print_the_documented_output() {
         fs::copy(root().join(folder).join(module), platform.data.path().join(module)).expect("is there");
     }
     let mut pages = pages();
+    pages.retain(|(path, _)| path != RUNBOOK);
     // After the first token was created, the platform requires one for every request.
     pages.sort_by_key(|(_, page)| page.contains("$ quorate tokens make"));
     let mut wrong = Vec::new();

@@ -1,10 +1,14 @@
 //! Functions that keep state.
 
+mod accidents;
 mod alarms;
+mod backups;
 mod counter;
 mod members;
 mod outcomes;
 mod receipts;
+mod recovery;
+mod runbook;
 mod saved;
 mod sizes;
 mod unreadable;

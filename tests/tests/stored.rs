@@ -65,6 +65,9 @@ impl Release {
     /// Unpacks the data, and starts a platform on it.
     async fn open(self, way: Way) -> Stored {
         let data = self.unpack(if way == Way::Backup { "backup.tar.gz" } else { "data.tar.gz" });
+        if way == Way::Backup {
+            assert!(data.answer(&["backup", "--verify", "."]).await.contains("the state of account"));
+        }
         let place = data.path().join("platform/place");
         if way == Way::Upgrade && place.exists() {
             fs::remove_file(place).expect("the folder is ours");
@@ -296,6 +299,10 @@ async fn continues_with_state(release: Release, way: Way) {
     stored.assert_state(&state).await;
     assert_eq!(stored.get("/v1/functions/account").await["current"], version);
     stored.await_replicas(replicas).await;
+    eventually("that each state has an id", async || {
+        stored.get("/v1/states").await.as_array()?.iter().all(|state| state["id"].is_string()).then_some(())
+    })
+    .await;
     // It has one word from a variable, and one from a secret.
     assert_eq!(stored.post("new-request", "/f/env/c", "").await, (200, b"live hunter2 /c\n".into()));
 

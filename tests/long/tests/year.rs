@@ -5,6 +5,7 @@
 //! `YEAR_SEED` chooses the events, and `YEAR_MONTHS` the least number of months. A seed repeats the events and their
 //! order, but not their timing.
 
+mod accidents;
 mod audit;
 mod bank;
 mod calendar;
@@ -55,9 +56,15 @@ pub(crate) async fn live(site: &impl Site) {
     println!("{:.0?}: {months} months with YEAR_SEED={seed}: {tally:?}", began.elapsed());
     let count = |what: &str| tally.get(what).copied().unwrap_or(0);
     assert!(count("done") >= months * QUIET as u64, "too few requests have succeeded");
-    for what in
-        ["failed with effects", "deadline", "unknown at first", "undone by a restore", "repeated", "alarms"]
-    {
+    for what in [
+        "failed with effects",
+        "deadline",
+        "unknown at first",
+        "undone by a restore",
+        "repeated",
+        "alarms",
+        "said to be undone",
+    ] {
         assert!(count(what) > 0, "the year had no request of this kind: {what}");
     }
 }

@@ -1,6 +1,9 @@
 //! Records in the database that can't be parsed.
 
-use super::counter;
+use super::{
+    accidents::{advises, value},
+    counter,
+};
 use quorate_tests::{Data, NONE, Platform};
 
 /// Replaces a record, and returns what it was.
@@ -56,4 +59,19 @@ async fn a_backup_does_not_skip_a_state_whose_set_is_unreadable() {
     let data = counter::up(NONE, &["bank"]).await.stop().await;
     replace(&data, "sets/bank-s1-0", b"?");
     expect_incomplete_backup(&data, "sets/bank-s1-0").await;
+}
+
+#[tokio::test]
+async fn an_unreadable_record_of_a_set_or_a_state_stops_only_its_function() {
+    let data = counter::up(NONE, &["bank", "other", "shop"]).await.stop().await;
+    let damaged = [("bank", "sets/bank-s1-0"), ("shop", "states/shop")];
+    damaged.iter().for_each(|(_, key)| _ = replace(&data, key, b"?"));
+    let platform = Platform::up_on(data, NONE).await;
+    assert_eq!(platform.result("other.add(0)").await, "2");
+    for (name, key) in damaged {
+        advises(&platform, &format!("`{key}` can't be read; run the version")).await;
+        platform.data.answer(&["functions", "recover", name]).await;
+        assert_eq!(value(&platform, name).await, "1");
+    }
+    platform.stop().await;
 }

@@ -1,10 +1,13 @@
 //! A command that changes the version ends when the replicas have switched or refused.
 
-use super::counter::{self, deploy};
+use super::{
+    accidents::assert_fails,
+    counter::{self, deploy},
+};
 use quorate_tests::{NONE, Platform};
 
 const COUNTS: Option<&str> = Some("(drop (call $add))");
-const FAILS: Option<&str> = Some("(drop (call $refuse))");
+const FAILS: Option<&str> = Some("(call $log (i32.const 2) (i32.const 4)) (drop (call $refuse))");
 
 #[tokio::test]
 async fn migrations_can_be_tried_and_are_not_undone_by_accident() {
@@ -15,7 +18,9 @@ async fn migrations_can_be_tried_and_are_not_undone_by_accident() {
     assert!(refused.code == Some(2) && refused.stderr.contains("sold out"), "{refused:?}");
     assert_eq!((platform.result("counter.value(0)").await, current().await), ("1".into(), 1.into()));
 
-    assert_eq!(deploy(&platform, "counter", FAILS, &[]).await.code, Some(2));
+    for refused in [refused, deploy(&platform, "counter", FAILS, &[]).await] {
+        assert_fails(&refused, 2, "the log of `migrate` ends with:\nsold\n");
+    }
     assert_eq!(deploy(&platform, "counter", COUNTS, &[]).await.code, Some(0));
     // Another limit is a version, but no other module.
     assert_eq!(deploy(&platform, "counter", COUNTS, &["--fuel", "5000000"]).await.code, Some(0));
@@ -25,6 +30,11 @@ async fn migrations_can_be_tried_and_are_not_undone_by_accident() {
     // Version 2 never ran, and version 1 would not understand what version 3 has written.
     let refused = platform.data.run(&["functions", "roll-back", "counter"]).await;
     assert!(refused.code == Some(2) && refused.stderr.contains("--skip-migration"), "{refused:?}");
+    assert_fails(
+        &refused,
+        2,
+        "rolling back to version 1, the next lower number; version 4 ran before version 3",
+    );
     assert_eq!(current().await, 3);
     platform.data.answer(&["functions", "roll-back", "counter", "--skip-migration"]).await;
     assert_eq!((platform.result("counter.value(0)").await, current().await), ("2".into(), 1.into()));

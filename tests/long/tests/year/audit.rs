@@ -82,6 +82,8 @@ fn flaw(note: &Note, setbacks: &[Setback]) -> Option<&'static str> {
                 Some("a call took effect without the one before it")
             } else if matches!(&*problem.kind, "deadline" | "function-unavailable")
                 || is_own && order.is_doomed
+                || problem.kind == "undone"
+                    && payments.iter().any(|payment| may_be_lost(note, payment, setbacks))
             {
                 None
             } else {
@@ -111,6 +113,14 @@ pub(super) fn check(notes: &[Note], logs: &[Log], setbacks: &[Setback]) {
     let count = wrong.len();
     wrong.truncate(10);
     assert!(count == 0, "{count} things are wrong, after {setbacks:?}:\n{}", wrong.join("\n"));
+}
+
+/// Whether the logs lack a payment that the client was told of.
+pub(super) fn is_undone(note: &Note, logs: &[Log]) -> bool {
+    note.order
+        .payments
+        .iter()
+        .any(|payment| is_confirmed(note, payment) && !logs[payment.bank].contains_key(&payment.key))
 }
 
 /// Checks that the logs have nothing but the payments of these requests.

@@ -23,6 +23,15 @@ pub(super) enum Chore {
     Restart(Harm),
     /// Backs up the whole platform, and starts on the backup later.
     StartOnBackup,
+    Cause(Accident),
+}
+
+/// What the operator does by mistake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Accident {
+    LateFiles,
+    OldJournals,
+    BackupOverData,
 }
 
 /// What happens to the operator.
@@ -53,7 +62,15 @@ const CHORES: [&[Chore]; 2] = [
         Chore::Restore,
         Chore::Recover,
     ],
-    &[Chore::RecoverAtStart, Chore::Restart(Harm::Loss), Chore::Restart(Harm::Damage), Chore::StartOnBackup],
+    &[
+        Chore::RecoverAtStart,
+        Chore::Restart(Harm::Loss),
+        Chore::Restart(Harm::Damage),
+        Chore::StartOnBackup,
+        Chore::Cause(Accident::LateFiles),
+        Chore::Cause(Accident::OldJournals),
+        Chore::Cause(Accident::BackupOverData),
+    ],
 ];
 const MISHAPS: [&[Mishap]; 2] = [
     &[
@@ -145,7 +162,7 @@ impl Calendar {
         let kind = chores.draw(random, |_| true).expect("every chore fits");
         let chore = Event { kind, bank: below(random, 2), chance: below(random, 1 << 16) };
         // A group tolerates any number of crashes, but only one replica that forgets or lies.
-        let mut is_spent = [kind == Chore::StartOnBackup; 2];
+        let mut is_spent = [matches!(kind, Chore::StartOnBackup | Chore::Cause(_)); 2];
         is_spent[chore.bank] |= matches!(kind, Chore::Recover | Chore::RecoverAtStart | Chore::Restart(_));
         let count = [0, 1, 2, 2, 3, 3][below(random, 6)];
         let draw = |_| {

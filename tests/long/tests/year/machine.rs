@@ -2,7 +2,7 @@
 
 use super::site::{Door, Site};
 use quorate_gateway::api::ProcessStatus;
-use quorate_tests::{Data, NONE, Output, PATIENCE, Platform, process};
+use quorate_tests::{Data, NONE, Output, PATIENCE, Platform, eventually, process};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     cell::RefCell,
@@ -76,6 +76,33 @@ impl Machine {
     }
 
     pub(super) async fn start(&self) {
+        let platform = self.launch().await;
+        self.door.send_modify(|door| door.url = Some(platform.url.clone()));
+        self.platform.replace(Some(platform));
+    }
+
+    /// Starts the platform without clients, and stops it when its status says this about both banks.
+    pub(super) async fn start_in_vain(&self, advice: &str) {
+        self.platform.replace(Some(self.launch().await));
+        eventually(advice, async || {
+            (self.data().answer(&["status"]).await.matches(advice).count() == 2).then_some(())
+        })
+        .await;
+        self.stop().await;
+    }
+
+    /// Runs a script in the data folder.
+    pub(super) async fn shell(&self, script: &str) {
+        let output = self
+            .data()
+            .command_of(Path::new("sh"), &["-ec", script])
+            .output()
+            .await
+            .expect("there is a shell");
+        assert!(output.status.success(), "{script}: {output:?}");
+    }
+
+    async fn launch(&self) -> Platform {
         let data = self.data();
         data.file("quorate.toml", &format!("{NONE}{TIMEOUTS}"));
         let config = data.place("quorate.toml");
@@ -87,9 +114,7 @@ impl Machine {
                 .env("FAKETIME_TIMESTAMP_FILE", self.clock.path().join("now"));
             command.env("FAKETIME_CACHE_DURATION", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         });
-        let platform = platform.await;
-        self.door.send_modify(|door| door.url = Some(platform.url.clone()));
-        self.platform.replace(Some(platform));
+        platform.await
     }
 
     /// Stops the platform as Ctrl-C does.
@@ -111,6 +136,11 @@ impl Machine {
     /// Lets the stopped platform start on a backup.
     pub(super) fn go_back_to(&self, backup: Data) {
         self.data.replace(Rc::new(backup));
+        self.forget_requests();
+    }
+
+    /// Tells the clients that the platform has an older database.
+    pub(super) fn forget_requests(&self) {
         self.door.send_modify(|door| door.setbacks += 1);
     }
 

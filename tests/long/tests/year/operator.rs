@@ -4,11 +4,11 @@ use super::{
     audit::{self, Log, Setback, Tally},
     bank::{self, BANKS, BOUNCED, Migration},
     calendar::{Chore, Event, Mishap},
-    clients::{Clients, Told},
+    clients::{Clients, Note, Told},
     machine::{Harm, Machine},
     site::Site,
 };
-use quorate_gateway::api::{AlarmPart, DeployedFunction, ProcessStatus, StateEntry};
+use quorate_gateway::api::{AlarmPart, DeployedFunction, ProcessStatus, StateEntry, StateStatus};
 use quorate_tests::{Data, Http, Output, eventually_within};
 use serde::de::DeserializeOwned;
 use std::{cell::RefCell, fs, time::Instant};
@@ -17,7 +17,7 @@ use std::{cell::RefCell, fs, time::Instant};
 const FUEL: u64 = 1_000_000_000;
 
 /// The number of successful requests between a save and the return to it.
-const MEANWHILE: usize = 20;
+pub(super) const MEANWHILE: usize = 20;
 
 /// The number of requests that are sent again at the end of the year.
 const REPEATS: usize = 50;
@@ -30,7 +30,7 @@ pub(super) struct Operator<'a, S> {
     http: Http,
     /// The migration of each edition that was written.
     editions: RefCell<Vec<Migration>>,
-    setbacks: RefCell<Vec<Setback>>,
+    pub(super) setbacks: RefCell<Vec<Setback>>,
     /// The processes that have to be restarted or replaced.
     struck: RefCell<Vec<ProcessStatus>>,
 }
@@ -72,8 +72,22 @@ impl<'a, S: Site> Operator<'a, S> {
         self.clients.finish().await;
         let notes = self.clients.notes();
         let mut tally = audit::tally(&notes, &self.setbacks.borrow());
+        let logs = self.audit().await;
+        let (undone, others): (Vec<_>, Vec<_>) = notes.iter().partition(|note| audit::is_undone(note, &logs));
+        for note in undone {
+            let told = self.clients.repeat(&note.order).await;
+            assert!(
+                matches!(&told, Told::Failed(problem) if problem.kind == "undone"),
+                "{told:?} for {note:?}"
+            );
+            assert!(
+                !audit::is_undone(&Note { told, ..note.clone() }, &logs),
+                "a lost call is among the effects of {note:?}"
+            );
+            *tally.entry("said to be undone".into()).or_default() += 1;
+        }
         for note in
-            notes.iter().step_by(notes.len().div_ceil(REPEATS)).filter(|note| note.told != Told::Nothing)
+            others.iter().step_by(notes.len().div_ceil(REPEATS)).filter(|note| note.told != Told::Nothing)
         {
             match (self.clients.repeat(&note.order).await, &note.told) {
                 (Told::Failed(now), Told::Failed(then)) => {
@@ -183,7 +197,7 @@ impl<'a, S: Site> Operator<'a, S> {
         }
     }
 
-    fn machine(&self) -> &Machine {
+    pub(super) fn machine(&self) -> &Machine {
         self.site.machine().expect("the calendar has this event only for one machine")
     }
 
@@ -240,6 +254,7 @@ impl<'a, S: Site> Operator<'a, S> {
                 self.machine().harm(&replicas[chance % 4], harm);
                 self.machine().start().await;
             }
+            Chore::Cause(accident) => self.cause(accident, bank, is_calm).await,
             Chore::StartOnBackup => self.start_on_backup(is_calm).await,
         }
     }
@@ -339,39 +354,77 @@ impl<'a, S: Site> Operator<'a, S> {
             })
             .await;
         }
-        let advice = format!("quorate functions recover {name}");
-        let advises = |one: &ProcessStatus| one.stopped.as_ref().is_some_and(|why| why.contains(&advice));
-        self.in_status("the advice to recover", |all| all.iter().any(advises).then_some(())).await;
-        eventually_within(S::PATIENCE, "the record of the stop", || async {
-            self.get::<DeployedFunction>(&format!("/v1/functions/{name}")).await?.stopped
-        })
-        .await;
-        let arguments = ["functions", "recover", name, "bank.state", "--force"];
-        let mut output = self.run(&arguments[..4]).await;
-        if output.code != Some(0) {
-            assert!(!is_calm, "{output:?}");
-            // The attempt that broke off may have begun a new group already.
-            output = self.insist(&arguments, is_calm).await;
+        if is_calm {
+            self.insist(&["functions", "save", BANKS[1 - bank], "other.state"], is_calm).await;
+            self.await_advice(name).await;
+            let refused = self.run(&["functions", "recover", name, "other.state"]).await;
+            assert!(refused.stderr.contains("does not belong to"), "{refused:?}");
         }
-        println!("    {}", output.stdout.lines().next().unwrap_or_default());
+        self.follow_advice(bank, &["bank.state"], is_calm).await;
         self.setbacks.borrow_mut().push(Setback { bank, doubtful: saving..Instant::now(), undone: None });
-        self.settled(bank).await;
     }
 
-    async fn start_on_backup(&self, is_calm: bool) {
-        let (machine, began) = (self.machine(), Instant::now());
+    async fn state(&self, name: &str) -> StateStatus {
+        let listed = async || {
+            self.get::<Vec<StateStatus>>("/v1/states").await?.into_iter().find(|state| state.function == name)
+        };
+        eventually_within(S::PATIENCE, "the list of states", listed).await
+    }
+
+    async fn await_advice(&self, name: &str) {
+        let advice = format!("quorate functions recover {name}");
+        eventually_within(S::PATIENCE, &advice, async || {
+            self.state(name).await.stopped.filter(|why| why.contains(&advice))
+        })
+        .await;
+    }
+
+    /// Recovers a bank when the platform asks for that, and discards what is set aside.
+    pub(super) async fn follow_advice(&self, bank: usize, more: &[&str], is_calm: bool) {
+        let name = BANKS[bank];
+        self.await_advice(name).await;
+        let arguments = [&["functions", "recover", name], more].concat();
+        eventually_within(2 * S::PATIENCE, "a recovery", async || {
+            let output = self.run(&arguments).await;
+            assert!(output.code == Some(0) || !is_calm, "{output:?}");
+            println!("    {}", output.stdout.lines().next().unwrap_or_default());
+            // An attempt that broke off may have succeeded.
+            (output.code == Some(0) || output.stderr.contains("has not stopped")).then_some(())
+        })
+        .await;
+        self.settled(bank).await;
+        eventually_within(S::PATIENCE, "that no copy is left", async || {
+            let Some(copy) = self.state(name).await.copies.pop() else { return Some(()) };
+            self.run(&["functions", "discard", name, &copy.name]).await;
+            None
+        })
+        .await;
+    }
+
+    /// Takes a backup, which has to have both banks.
+    pub(super) async fn back_up(&self, is_calm: bool) -> Data {
         let backup = eventually_within(S::PATIENCE, "a complete backup", || async {
-            let (backup, output) = machine.back_up().await;
+            let (backup, output) = self.machine().back_up().await;
             assert!(output.code == Some(0) || !is_calm, "{output:?}");
             println!("    quorate backup: {}", [output.stdout, output.stderr].concat().trim_end());
             (output.code == Some(0)).then_some(backup)
         })
         .await;
+        let verified = backup.answer(&["backup", "--verify", "."]).await;
+        assert!(BANKS.iter().all(|name| verified.contains(name)), "{verified}");
+        backup
+    }
+
+    async fn start_on_backup(&self, is_calm: bool) {
+        let (machine, began) = (self.machine(), Instant::now());
+        let backup = self.back_up(is_calm).await;
         self.clients.succeeded(MEANWHILE).await;
         self.audit().await;
         machine.stop().await;
         machine.go_back_to(backup);
         machine.start().await;
-        self.clients.ask_again(began, Instant::now()).await;
+        let started = Instant::now();
+        self.back_up(is_calm).await;
+        self.clients.ask_again(began, started).await;
     }
 }

@@ -1,0 +1,133 @@
+//! Mistakes in the hour after a disaster. `runbook` has those for which the manual has a section.
+
+use super::{
+    accidents::{advises, assert_fails, restart_after, shell, state, value},
+    counter,
+};
+use hyper::Method;
+use quorate_tests::{NONE, Platform, eventually, process};
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn the_state_of_another_function_is_refused_and_no_journal_is_deleted() {
+    let platform = counter::up(NONE, &["bank", "shop"]).await;
+    assert_eq!(platform.result("shop.add(0)").await, "2");
+    for name in ["bank", "shop"] {
+        platform.data.answer(&["functions", "save", name, &format!("{name}.state")]).await;
+    }
+    let platform = restart_after(platform, "rm -r platform/sets/bank-s1-0/*/*-replica-[01]").await;
+    let data = &platform.data;
+    advises(&platform, "have lost their journals").await;
+    assert_eq!(value(&platform, "shop").await, "2");
+    let faults = eventually("a fault", async || {
+        Some(data.answer(&["faults"]).await).filter(|it| it.contains("replica-1"))
+    })
+    .await;
+    assert!(faults.contains("its journal is lost") && !faults.contains("restarted"), "{faults}");
+    assert_fails(&data.run(&["functions", "recover", "bank", "shop.state"]).await, 2, "the state of `shop`");
+    advises(&platform, "have lost their journals").await;
+
+    // The worker checks this, too, for clients of the API.
+    let request = platform
+        .http
+        .request(Method::PUT, &format!("{}/v1/functions/bank/backup?new_group=true", platform.url));
+    let refused = request
+        .body(std::fs::read(data.place("shop.state")).expect("it was saved"))
+        .send()
+        .await
+        .expect("an answer");
+    assert!(refused.status == 422 && refused.text().contains("the state of `shop`"), "{}", refused.text());
+    let copy =
+        state(&platform).await["copies"][0]["name"].as_str().expect("the journals are listed").to_owned();
+    assert_fails(&data.run(&["functions", "discard", "bank", &copy]).await, 2, "may be its last");
+
+    data.answer(&["functions", "recover", "bank", "shop.state", "--use-file"]).await;
+    assert_eq!(value(&platform, "bank").await, "2");
+    let data = platform.stop().await;
+    shell(
+        &data,
+        "ls platform/sets/bank-s1-0/*/*-replica-2/journal platform/sets/bank-s1-0/*/*-replica-3/journal",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_function_continues_when_its_files_have_arrived() {
+    let copy = counter::up(NONE, &["bank"]).await.stop().await.copied();
+    shell(&copy, "mv platform/sets late").await;
+    let platform = Platform::up_on(copy, NONE).await;
+    advises(&platform, "4 of the 4 replicas").await;
+    let platform = restart_after(platform, "mv late platform/sets; mv identities/bank-s1-0 late").await;
+    advises(&platform, "the keys of the replicas").await;
+    let platform =
+        restart_after(platform, "mv late identities/bank-s1-0; mkdir late; mv platform/quorate.db* late")
+            .await;
+    assert!(
+        counter::deploy(&platform, "bank", None, &[]).await.stderr.contains("the database does not know")
+    );
+    assert_eq!(platform.post("/v1/functions/bank.add", "[0]").await.json()["kind"], "stopped");
+    let platform = restart_after(platform, "rm platform/quorate.db*; mv late/* platform").await;
+    assert_eq!(value(&platform, "bank").await, "1");
+    platform.replicas("bank-s1").await;
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn journals_keep_the_last_call_and_the_guard_of_a_migration() {
+    const COUNTS: Option<&str> = Some("(drop (call $add))");
+    let platform = counter::up(NONE, &["bank"]).await;
+    assert_eq!(counter::deploy(&platform, "bank", COUNTS, &["--env", "WORD=one"]).await.code, Some(0));
+    let processes = platform.data.processes();
+    assert_eq!(platform.result("bank.add(0)").await, "3");
+    process::kill(platform.supervisor());
+    processes.iter().for_each(|process| process::kill(process.pid));
+    let data = platform.gone().await.0;
+    shell(&data, "rm platform/quorate.db*").await;
+    let platform = Platform::up_on(data, NONE).await;
+    let recover = ["functions", "recover", "bank"];
+    counter::deploy(&platform, "bank", None, &[]).await;
+    assert_fails(&platform.data.run(&recover).await, 2, "--skip-migration");
+    assert_eq!(counter::deploy(&platform, "bank", COUNTS, &[]).await.code, Some(0));
+    platform.data.answer(&recover).await;
+    assert_eq!(value(&platform, "bank").await, "3");
+    assert_fails(&platform.data.run(&["functions", "roll-back", "bank"]).await, 2, "--skip-migration");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn an_undone_request_fails_until_its_state_is_back() {
+    let platform = counter::up(NONE, &["bank", "shop"]).await;
+    let send = async |expression: &str| {
+        let body = json!({ "expression": expression }).to_string();
+        platform.post_with("/v1/expressions?wait=60", &[("idempotency-key", expression)], &body).await.json()
+    };
+    let json = async |command: &[&str]| {
+        serde_json::from_str::<Value>(
+            &platform.data.answer(&[&["functions"], command, &["--json"]].concat()).await,
+        )
+        .expect("JSON")
+    };
+    let kept = send("bank.add(0)").await;
+    json(&["save", "bank", "bank.state"]).await;
+    let (lost, read) = (send("shop.add(bank.add(0))").await, send("bank.value(0)").await);
+    let restored = json(&["restore", "bank", "bank.state"]).await;
+    assert_eq!((send("bank.add(0)").await, send("bank.value(0)").await), (kept, read));
+    let repeated = send("shop.add(bank.add(0))").await;
+    assert_eq!(
+        (&repeated["kind"], &repeated["effects"]),
+        (&json!("undone"), &json!([{ "function": "shop.add", "at": 0 }]))
+    );
+    let address = format!("/v1/expressions/{}", lost["id"].as_str().expect("an id"));
+    assert_eq!(platform.get(&address).await.json()["status"], "failed");
+    let listed = json(&["undone", "bank"]).await;
+    assert!(listed[0]["id"] == lost["id"] && listed[1].is_null(), "{listed}");
+
+    json(&[
+        "restore",
+        "bank",
+        &format!("platform/states/{}", restored["set_aside"].as_str().expect("a copy")),
+    ])
+    .await;
+    assert_eq!((send("shop.add(bank.add(0))").await, json(&["undone", "bank"]).await), (lost, json!([])));
+    platform.stop().await;
+}
