@@ -1,9 +1,6 @@
 //! Receives the bodies of requests, with limits on their size, their time and the memory of all of them.
 
-use super::{
-    connections::Requests,
-    problem::{BODY_TOO_LARGE, ENCODED_BODY, MALFORMED_BODY, OVERLOADED, SLOW_BODY},
-};
+use super::problem::{BODY_TOO_LARGE, ENCODED_BODY, MALFORMED_BODY, OVERLOADED, SLOW_BODY};
 use crate::api::Problem;
 use axum::{
     body::{Body, Bytes},
@@ -11,6 +8,7 @@ use axum::{
 };
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+use quorate_http::server::Requests;
 use std::{
     pin::Pin,
     task::{Context, Poll},

@@ -1,7 +1,4 @@
-//! A client of the gateway's HTTP API, for the commands, tests and load generators.
-//!
-//! It uses `hyper` directly on one connection. A command takes milliseconds, and a client with pools,
-//! redirects and proxies would need longer only to start.
+//! A client of the gateway's HTTP API, for the commands, tests and load generators. It has one connection.
 
 mod error;
 mod functions;
@@ -15,23 +12,17 @@ use crate::api::{
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http_body_util::{BodyExt, Full, Limited, combinators::UnsyncBoxBody};
 use hyper::{
     Method, Request, StatusCode, Uri,
     body::Incoming,
-    client::conn::http1::{SendRequest, handshake},
     header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, LOCATION, RETRY_AFTER},
 };
-use hyper_util::rt::TokioIo;
+use quorate_http::client::{self as http, Connection, NotOpened};
 use quorate_transport::tls::public;
 use rustls::pki_types::ServerName;
 use serde::de::DeserializeOwned;
 use std::{path::Path, time::Duration};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 use uuid::Uuid;
 use zeroize::Zeroizing;
@@ -58,9 +49,6 @@ const WAIT: Duration = Duration::from_secs(25);
 /// Time after the end of a `?wait=` until the response counts as lost.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// The body of a request.
-type Sent = UnsyncBoxBody<Bytes, std::io::Error>;
-
 /// A client that connects when it sends the first request, and reconnects when the connection breaks.
 pub struct Client {
     url: String,
@@ -73,7 +61,7 @@ pub struct Client {
     tls: Option<TlsConnector>,
     /// The `Authorization` header: `Bearer …`.
     credentials: Option<Zeroizing<String>>,
-    connection: Option<SendRequest<Sent>>,
+    connection: Option<Connection>,
     /// How long the last response asked to wait before another request.
     retry_after: Option<Duration>,
     /// The request that the last response has named in its `Location`.
@@ -163,41 +151,22 @@ impl Client {
     }
 
     /// Boxed for the same reason as `exchange`.
-    fn connection(&mut self) -> BoxFuture<'_, Result<&mut SendRequest<Sent>, ClientError>> {
+    fn connection(&mut self) -> BoxFuture<'_, Result<&mut Connection, ClientError>> {
         Box::pin(async move {
-            if self.connection.as_ref().is_none_or(SendRequest::is_closed) {
-                let unreachable = |source| ClientError::Unreachable { url: self.url.clone(), source };
-                let stream = timeout(CONNECT, TcpStream::connect(&self.authority))
-                    .await
-                    .unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()))
-                    .map_err(unreachable)?;
-                stream.set_nodelay(true).map_err(unreachable)?;
-                self.connection = Some(match self.name.clone() {
-                    None => self.converse(stream).await?,
-                    Some(name) => {
-                        let tls = match &self.tls {
-                            Some(tls) => tls.clone(),
-                            None => self.tls.insert(public::client(None)?).clone(),
-                        };
-                        let shaken = timeout(CONNECT, tls.connect(name, stream)).await;
-                        let shaken = shaken.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
-                        let untrusted = |source| ClientError::Untrusted { url: self.url.clone(), source };
-                        self.converse(shaken.map_err(untrusted)?).await?
-                    }
-                });
+            if self.connection.as_ref().is_none_or(Connection::is_closed) {
+                if self.name.is_some() && self.tls.is_none() {
+                    self.tls = Some(public::client(None)?);
+                }
+                let (tls, url) = (self.tls.clone().zip(self.name.clone()), self.url.clone());
+                self.connection = Some(Connection::open(&self.authority, tls, CONNECT).await.map_err(
+                    |failed| match failed {
+                        NotOpened::Tcp(source) => ClientError::Unreachable { url, source },
+                        NotOpened::Tls(source) => ClientError::Untrusted { url, source },
+                    },
+                )?);
             }
             Ok(self.connection.as_mut().expect("it was made just now"))
         })
-    }
-
-    async fn converse(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    ) -> Result<SendRequest<Sent>, ClientError> {
-        let (sender, connection) =
-            handshake(TokioIo::new(stream)).await.map_err(|source| self.broken(source))?;
-        tokio::spawn(connection);
-        Ok(sender)
     }
 
     fn foreign(&self, why: String) -> ClientError {
@@ -228,7 +197,7 @@ impl Client {
             request = request.header(*name, value);
         }
         let request = request
-            .body(Full::new(body).map_err(|never| match never {}).boxed_unsync())
+            .body(http::body(body))
             .map_err(|error| ClientError::Foreign { url: path.to_owned(), why: error.to_string() })?;
         self.exchange(request, patience).await
     }
@@ -245,12 +214,11 @@ impl Client {
     }
 
     /// Sends a request, and returns the beginning of the response.
-    async fn begin(&mut self, request: Request<Sent>) -> Result<hyper::Response<Incoming>, ClientError> {
-        let sender = self.connection().await?;
-        let sent = match sender.ready().await {
-            Ok(()) => sender.send_request(request).await,
-            Err(error) => Err(error),
-        };
+    async fn begin(
+        &mut self,
+        request: Request<http::Body>,
+    ) -> Result<hyper::Response<Incoming>, ClientError> {
+        let sent = self.connection().await?.send(request).await;
         let response = sent.map_err(|error| match error.is_parse() {
             true => self.foreign(format!("{error}; if it serves HTTPS, use https://")),
             false => self.broken(error),
@@ -271,15 +239,15 @@ impl Client {
     /// client.
     fn exchange(
         &mut self,
-        request: Request<Sent>,
+        request: Request<http::Body>,
         patience: Duration,
     ) -> BoxFuture<'_, Result<(StatusCode, Bytes), ClientError>> {
         Box::pin(async move {
             let exchange = async {
                 let response = self.begin(request).await?;
                 let status = response.status();
-                let body = Limited::new(response.into_body(), BODY_BYTES).collect().await;
-                Ok((status, body.map_err(|error| self.broken(error))?.to_bytes()))
+                let body = http::read(response.into_body(), BODY_BYTES).await;
+                Ok((status, body.map_err(|error| self.broken(error))?))
             };
             let result = timeout(patience, exchange).await.unwrap_or(Err(ClientError::TimedOut { id: None }));
             if result.is_err() {

@@ -14,7 +14,6 @@ mod bodies;
 mod builds;
 mod callees;
 pub mod client;
-mod connections;
 mod extract;
 mod forwarded;
 mod gateway;

@@ -4,8 +4,9 @@ use super::{Client, ClientError, WAIT, escaped, query};
 use crate::api::{Restoration, Restored, StateStatus, UndoneCall, UndonePart};
 use bytes::{Bytes, BytesMut};
 use futures::stream;
-use http_body_util::{BodyExt, Empty, Limited, StreamBody};
+use http_body_util::{BodyExt, StreamBody};
 use hyper::{Method, body::Frame, header::CONTENT_TYPE};
+use quorate_http::client as http;
 use std::time::Duration;
 use tokio::{
     fs::File,
@@ -100,15 +101,14 @@ impl Client {
         to: &mut File,
         progress: impl Fn(usize),
     ) -> Result<(), ClientError> {
-        let request =
-            self.request(Method::GET, path).body(Empty::new().map_err(|never| match never {}).boxed_unsync());
+        let request = self.request(Method::GET, path).body(http::body(Bytes::new()));
         let request = request.map_err(|error| self.foreign(error.to_string()))?;
         let late = |_| ClientError::TimedOut { id: None };
         let response = timeout(patience, self.begin(request)).await.map_err(late)??;
         let (status, mut body) = (response.status(), response.into_body());
         if !status.is_success() {
-            let body = Limited::new(body, PART_BYTES).collect().await.map_err(|error| self.broken(error))?;
-            return self.understand(status, &body.to_bytes());
+            let body = http::read(body, PART_BYTES).await.map_err(|error| self.broken(error))?;
+            return self.understand(status, &body);
         }
         while let Some(frame) = timeout(SILENCE, body.frame()).await.map_err(late)? {
             let part = frame.map_err(|error| self.broken(error))?.into_data().unwrap_or_default();

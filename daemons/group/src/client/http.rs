@@ -2,27 +2,20 @@
 
 use crate::{Card, tls};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     Method, Request, StatusCode,
-    client::conn::http1::{self, SendRequest},
     header::{AUTHORIZATION, HOST},
 };
-use hyper_util::rt::TokioIo;
+use quorate_http::client::{self as http, Connection, NotOpened};
 use std::{
     collections::HashMap,
     io,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-    time::timeout,
-};
 use tokio_rustls::TlsConnector;
 
-/// How long a connection may take to open.
+/// How long a connection may take to open, and its handshake.
 const CONNECTING: Duration = Duration::from_secs(5);
 /// How much of a member's reason for an error is shown.
 const REASON_CHARACTERS_MAX: usize = 200;
@@ -64,8 +57,6 @@ impl<'a> Ask<'a> {
     }
 }
 
-type Connection = SendRequest<Full<Bytes>>;
-
 /// The idle connections, by address and key.
 #[derive(Debug, Default)]
 pub(super) struct Connections(Mutex<HashMap<(String, Option<Bytes>), Vec<Connection>>>);
@@ -90,8 +81,7 @@ impl Connections {
         let (connection, status, body) = match answered {
             Some(answered) => answered,
             None => {
-                let connected =
-                    timeout(CONNECTING, connect(&ask)).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
+                let connected = connect(&ask).await;
                 let miss = if stale.is_some() { Miss::Failed } else { Miss::Unreachable };
                 let connection = connected.map_err(|error| miss(format!("{}: {error}", ask.address)))?;
                 exchange(connection, &ask).await.map_err(|error| Miss::Failed(error.to_string()))?
@@ -112,25 +102,16 @@ impl Connections {
 }
 
 async fn connect(ask: &Ask<'_>) -> io::Result<Connection> {
-    async fn begin(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> io::Result<Connection> {
-        let (connection, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        tokio::spawn(driver);
-        Ok(connection)
-    }
-    let stream = TcpStream::connect(ask.address).await?;
-    stream.set_nodelay(true)?;
-    if ask.key.is_none() {
-        return begin(stream).await;
-    }
-    let (config, name) = tls::client(ask.key, None);
-    let stream =
-        TlsConnector::from(config).connect(name, stream).await.map_err(|error| match error.kind() {
-            io::ErrorKind::InvalidData => {
-                io::Error::other("what answers there does not have the member's key")
-            }
-            _ => error,
-        })?;
-    begin(stream).await
+    let tls = ask
+        .key
+        .map(|key| tls::client(Some(key), None))
+        .map(|(config, name)| (TlsConnector::from(config), name));
+    Connection::open(ask.address, tls, CONNECTING).await.map_err(|failed| match failed {
+        NotOpened::Tls(error) if error.kind() == io::ErrorKind::InvalidData => {
+            io::Error::other("what answers there does not have the member's key")
+        }
+        NotOpened::Tcp(error) | NotOpened::Tls(error) => error,
+    })
 }
 
 async fn exchange(
@@ -142,9 +123,7 @@ async fn exchange(
     if let Some(ticket) = ask.ticket {
         request = request.header(AUTHORIZATION, [b"Bearer ", ticket].concat());
     }
-    connection.ready().await?;
-    let response =
-        connection.send_request(request.body(Full::new(ask.body.clone().unwrap_or_default()))?).await?;
+    let response = connection.send(request.body(http::body(ask.body.clone().unwrap_or_default()))?).await?;
     let status = response.status();
-    Ok((connection, status, Limited::new(response.into_body(), ask.bytes_max).collect().await?.to_bytes()))
+    Ok((connection, status, http::read(response.into_body(), ask.bytes_max).await?))
 }

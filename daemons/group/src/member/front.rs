@@ -13,22 +13,24 @@ use crate::{
     text::now_ms,
 };
 use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Full};
 use hyper::{
     Method, Request, StatusCode,
     body::{Body, Incoming},
     header,
-    server::conn::http1,
-    service::service_fn,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
+use quorate_http::server::{self, Limits, Requests, Server};
 use rustls::ServerConfig;
-use std::{convert::Infallible, net::IpAddr, num::NonZero, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    net::{IpAddr, SocketAddr},
+    num::NonZero,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
-    task::JoinSet,
-    time::{sleep, timeout},
+    time::timeout,
 };
 use tokio_rustls::TlsAcceptor;
 
@@ -45,12 +47,18 @@ const CARD_BYTES_MAX: usize = 16 << 10;
 const HEAD_TIME: Duration = Duration::from_secs(10);
 /// How long a body may take.
 const BODY_TIME: Duration = Duration::from_secs(60);
-/// After this time, a connection ends with its next answer, or else a minute later. So nobody keeps one by not reading.
-const CONNECTION_TIME: Duration = Duration::from_secs(600);
+const LIMITS: Limits = Limits {
+    // The shares of `CONNECTIONS_MAX` come first.
+    connections: 4096,
+    head_bytes: 64 << 10,
+    headers: 100,
+    head_time: HEAD_TIME,
+    handshake_time: HEAD_TIME,
+    connection_time: Duration::from_secs(600),
+    drain_time: BODY_TIME,
+};
 /// How long a request waits for entries that are not in the archive yet.
 const ARCHIVE_TIME: Duration = Duration::from_secs(5);
-/// The pause after an error of the listener. Usually the process has no more file descriptors, and some will become free.
-const REST: Duration = Duration::from_millis(50);
 /// The first byte of a TLS handshake (RFC 8446, section 5.1). No method of HTTP begins with it.
 const HANDSHAKE: u8 = 22;
 
@@ -60,6 +68,7 @@ struct Front {
     readers: Vec<PublicKey>,
     is_log_public: bool,
     rate: Rate,
+    places: Arc<Stock>,
     bodies: Arc<Stock>,
     relay: Arc<Relay>,
 }
@@ -76,69 +85,51 @@ pub(super) async fn serve(
     let percent = percent(rate);
     let (rate, bodies) = (Rate::new(rate), Stock::new(BODY_BYTES_MAX, percent));
     let relay = Arc::new(Relay::new(Arc::clone(&member), Quota::new(percent)));
-    let front = Arc::new(Front { member, tls: tls.into(), readers, is_log_public, rate, bodies, relay });
-    let (places, mut connections) = (Stock::new(CONNECTIONS_MAX, percent), JoinSet::new());
-    loop {
-        let Ok((stream, peer)) = listener.accept().await else {
-            sleep(REST).await;
-            continue;
-        };
-        while connections.try_join_next().is_some() {}
-        let stranger = stranger(peer.ip());
-        match places.take(stranger, 1) {
-            Some(place) => _ = connections.spawn(Arc::clone(&front).connection(stream, stranger, place)),
-            None => count("connection", StatusCode::TOO_MANY_REQUESTS),
-        }
-    }
+    let places = Stock::new(CONNECTIONS_MAX, percent);
+    let front = Front { member, tls: tls.into(), readers, is_log_public, rate, places, bodies, relay };
+    Server::new(front, LIMITS).accept(&listener).await;
 }
 
 /// Answers for a member that has no seat yet.
 pub(super) async fn decline(listener: &TcpListener) -> Infallible {
-    let answer = |_| async {
-        Ok::<_, Infallible>(problem(StatusCode::SERVICE_UNAVAILABLE, "it is no member yet").reply())
-    };
-    loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            sleep(REST).await;
-            continue;
+    struct Unseated;
+    impl server::Front for Unseated {
+        type Peer = ();
+        type Body = Full<Bytes>;
+
+        async fn admit(&self, _: &TcpStream, _: SocketAddr) -> Option<((), Option<TlsAcceptor>)> {
+            Some(((), None))
+        }
+
+        async fn respond(&self, _: Request<Incoming>, (): &(), _: &Requests) -> Reply {
+            problem(StatusCode::SERVICE_UNAVAILABLE, "it is no member yet").reply()
+        }
+    }
+    Server::new(Unseated, Limits { connections: 16, ..LIMITS }).accept(listener).await
+}
+
+impl server::Front for Front {
+    type Peer = (IpAddr, Held);
+    type Body = Full<Bytes>;
+
+    async fn admit(&self, stream: &TcpStream, from: SocketAddr) -> Option<(Self::Peer, Option<TlsAcceptor>)> {
+        let (stranger, mut first) = (stranger(from.ip()), [0]);
+        let Some(place) = self.places.take(stranger, 1) else {
+            count("connection", StatusCode::TOO_MANY_REQUESTS);
+            return None;
         };
-        let connection = http1::Builder::new()
-            .keep_alive(false)
-            .serve_connection(TokioIo::new(stream), service_fn(answer));
-        let _ = timeout(Duration::from_secs(1), connection).await;
+        timeout(HEAD_TIME, stream.peek(&mut first)).await.ok()?.ok()?;
+        let tls = (first == [HANDSHAKE]).then(|| self.tls.clone());
+        // A handshake costs a signature.
+        (tls.is_none() || self.rate.admits(stranger)).then_some(((stranger, place), tls))
+    }
+
+    async fn respond(&self, request: Request<Incoming>, (stranger, _): &Self::Peer, _: &Requests) -> Reply {
+        self.answer(request, *stranger).await
     }
 }
 
 impl Front {
-    async fn connection(self: Arc<Self>, stream: TcpStream, stranger: IpAddr, _place: Held) {
-        let mut first = [0];
-        let _ = stream.set_nodelay(true);
-        if !matches!(timeout(HEAD_TIME, stream.peek(&mut first)).await, Ok(Ok(1))) {
-            return;
-        }
-        if first != [HANDSHAKE] {
-            return self.speak(stream, stranger).await;
-        }
-        // A handshake costs a signature.
-        if self.rate.admits(stranger)
-            && let Ok(Ok(stream)) = timeout(HEAD_TIME, self.tls.accept(stream)).await
-        {
-            self.speak(stream, stranger).await;
-        }
-    }
-
-    async fn speak(&self, stream: impl AsyncRead + AsyncWrite + Unpin, stranger: IpAddr) {
-        let service =
-            service_fn(|request| async move { Ok::<_, Infallible>(self.answer(request, stranger).await) });
-        let mut builder = http1::Builder::new();
-        builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).max_buf_size(64 << 10);
-        let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
-        if timeout(CONNECTION_TIME, connection.as_mut()).await.is_err() {
-            connection.as_mut().graceful_shutdown();
-            let _ = timeout(BODY_TIME, connection).await;
-        }
-    }
-
     async fn answer(&self, request: Request<Incoming>, stranger: IpAddr) -> Reply {
         const ROUTES: [&str; 6] = ["/v1/calls", "/v1/group", "/v1/log", "/v1/member", "/readyz", "/metrics"];
         let route = ROUTES.into_iter().find(|route| *route == request.uri().path()).unwrap_or("other");

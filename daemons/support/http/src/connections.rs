@@ -1,6 +1,6 @@
 //! Limits the number of open connections.
 //!
-//! A connection is idle while the gateway waits for its client: for a request, or for the rest of one. At the
+//! A connection is idle while the server waits for its client: for a request, or for the rest of one. At the
 //! limit, a new connection closes the one that has been idle for longest, so that a client can't lock others
 //! out with connections that it does not use.
 
@@ -105,7 +105,7 @@ impl Drop for Connection {
 
 /// The requests of one connection.
 #[derive(Clone)]
-pub(super) struct Requests {
+pub struct Requests {
     all: Arc<Connections>,
     end: Arc<Notify>,
     state: Arc<Mutex<State>>,
@@ -150,12 +150,12 @@ impl Requests {
     }
 
     /// Marks the connection as idle until [`go_on`](Self::go_on), because its request has not arrived completely.
-    pub(super) fn wait_for_client(&self) {
+    pub fn wait_for_client(&self) {
         self.rest(&mut self.all.known());
     }
 
     /// Marks the connection as busy again.
-    pub(super) fn go_on(&self) {
+    pub fn go_on(&self) {
         self.stir(&mut self.all.known());
     }
 }
