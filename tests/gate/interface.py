@@ -101,14 +101,20 @@ class FailingGateway(BaseHTTPRequestHandler):
     do_POST = do_GET
 
 
+def kinds(source: Path) -> Iterator[tuple[str, int]]:
+    """The kinds of error with their statuses. Releases up to ab2ec42 have the table in the gateway."""
+    tables = [source / "daemons/support/request/src/kind.rs", source / "daemons/gateway/src/problem.rs"]
+    for kind, status in re.findall(r'= "([\w-]+)", (\w+),', next(filter(Path.exists, tables)).read_text()):
+        number = status.replace("PAYLOAD_TOO_LARGE", "413")
+        yield kind, int(number) if number.isdigit() else HTTPStatus[status].value
+
+
 def exit_codes(program: Program, source: Path) -> Iterator[str]:
     for command in COMMANDS:
         yield f"exit code {program.run(*command.split()).returncode}: quorate {command}"
-    kinds = re.findall(r'= "([\w-]+)", ([A-Z_]+),', (source / "daemons/gateway/src/problem.rs").read_text())
     with ThreadingHTTPServer(("127.0.0.1", 0), FailingGateway) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        for kind, name in kinds:
-            status = 413 if name == "PAYLOAD_TOO_LARGE" else HTTPStatus[name].value
+        for kind, status in kinds(source):
             FailingGateway.kind, FailingGateway.status = kind, status
             # After these, `eval` retries until its time is up.
             for command in ["status"] if status in {429, 503} else ["status", "eval 1+1"]:

@@ -1,12 +1,13 @@
 //! Authentication by bearer tokens, authorisation by their scopes, and their rate limits.
 
-use super::problem::{FORBIDDEN, RATE, UNAUTHORIZED, UNAVAILABLE};
+use super::problem::WithDetail;
 use crate::api::Problem;
 use axum::{
     extract::{FromRequestParts, MatchedPath},
     http::{HeaderMap, Method, header, request::Parts},
 };
 use quorate_config::{Access as Rule, Config};
+use quorate_request::ProblemKind;
 use quorate_transport::token::{Scope, Token, TokenError, Tokens};
 use std::{
     collections::HashMap,
@@ -163,18 +164,22 @@ impl Access {
     ) -> Result<Caller, Problem> {
         let Some((tokens, mut known)) = self.tokens(now) else { return Ok(Caller::default()) };
         if known.version.is_none() {
-            return Err(UNAVAILABLE.with(
+            return Err(ProblemKind::Unavailable.with(
                 "the gateway can't read its file of tokens, so it accepts none; its log has the cause",
             ));
         }
         let token = bearer(headers).and_then(|text| tokens.find(text)).ok_or_else(|| {
-            UNAUTHORIZED.with(
+            ProblemKind::Unauthorized.with(
                 "send `Authorization: Bearer TOKEN` with a valid token; `quorate tokens make` creates one",
             )
         })?;
         if !token.allows(scopes) {
             let needed: Vec<_> = scopes.iter().map(Scope::to_string).collect();
-            return Err(FORBIDDEN.with(format!("token {} lacks scope {}", token.name, needed.join(" or "))));
+            return Err(ProblemKind::Forbidden.with(format!(
+                "token {} lacks scope {}",
+                token.name,
+                needed.join(" or ")
+            )));
         }
         known.take(token, self.rate, now)?;
         Ok(Caller(token.name.clone()))
@@ -193,7 +198,8 @@ impl Access {
         if strangers.allowances.entry((program.to_owned(), from)).or_insert(full).take(rate, now) {
             return Ok(());
         }
-        Err(RATE.with(format!("the address {from} has reached its limit of {rate} requests per second")))
+        Err(ProblemKind::TooManyRequests
+            .with(format!("the address {from} has reached its limit of {rate} requests per second")))
     }
 
     /// Whether the client that sent these headers may read the logs of functions.
@@ -245,7 +251,8 @@ impl CachedTokens {
         if self.allowances.entry(token.name.clone()).or_insert_with(full).take(rate, now) {
             return Ok(());
         }
-        Err(RATE.with(format!("token {} has reached its limit of {rate} requests per second", token.name)))
+        Err(ProblemKind::TooManyRequests
+            .with(format!("token {} has reached its limit of {rate} requests per second", token.name)))
     }
 }
 

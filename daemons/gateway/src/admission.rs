@@ -2,12 +2,12 @@
 //!
 //! The records tell how many places are free. The shares are those of the requests that this gateway has accepted.
 
-use super::problem::{OVER_SHARE, OVERLOADED};
+use super::problem::WithDetail;
 use crate::api::Problem;
 use quorate_engines::records::Records;
 use quorate_process::shares::Shares;
 use quorate_records::deployed::module_of;
-use quorate_request::Request;
+use quorate_request::{ProblemKind, Request};
 use std::{
     collections::{HashMap, hash_map::Entry},
     net::IpAddr,
@@ -114,7 +114,7 @@ impl Admission {
         let mut places = locked(&self.places);
         let (limit, free) = (self.limit, self.limit.saturating_sub(places.estimate));
         if free == 0 {
-            return Err(OVERLOADED
+            return Err(ProblemKind::Overloaded
                 .with(format!("{limit} requests are not finished yet, the limit (limits.accepted)")));
         }
         if let Some(token) = token.as_ref().filter(|token| !places.tokens.allows(token, 1, free)) {
@@ -174,7 +174,8 @@ impl Admission {
 }
 
 fn over_share(who: &str) -> Problem {
-    OVER_SHARE.with(format!("{who} has as many unfinished requests as its share of limits.accepted allows"))
+    ProblemKind::OverShare
+        .with(format!("{who} has as many unfinished requests as its share of limits.accepted allows"))
 }
 
 impl Drop for Place {

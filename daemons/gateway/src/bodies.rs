@@ -1,6 +1,6 @@
 //! Receives the bodies of requests, with limits on their size, their time and the memory of all of them.
 
-use super::problem::{BODY_TOO_LARGE, ENCODED_BODY, MALFORMED_BODY, OVERLOADED, SLOW_BODY};
+use super::problem::WithDetail;
 use crate::api::Problem;
 use axum::{
     body::{Body, Bytes},
@@ -9,6 +9,7 @@ use axum::{
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use quorate_http::server::Requests;
+use quorate_request::ProblemKind;
 use std::{
     pin::Pin,
     task::{Context, Poll},
@@ -60,7 +61,7 @@ impl Bodies {
             encodings.into_iter().find(|encoding| !encoding.as_bytes().eq_ignore_ascii_case(b"identity"))
         {
             let encoding = String::from_utf8_lossy(encoding.as_bytes());
-            return Err(ENCODED_BODY
+            return Err(ProblemKind::EncodedBody
                 .with(format!("send it uncompressed, without `Content-Encoding: {encoding:.40}`")));
         }
         self.read_as_sent(headers, body, limit).await
@@ -74,7 +75,7 @@ impl Bodies {
         (bytes_max, limit): (usize, &str),
     ) -> Result<Bytes, Problem> {
         let fits = |bytes| match bytes > bytes_max {
-            true => Err(BODY_TOO_LARGE.with(format!("the body is over {limit} ({bytes_max})"))),
+            true => Err(ProblemKind::BodyTooLarge.with(format!("the body is over {limit} ({bytes_max})"))),
             false => Ok(()),
         };
         let declared = declared_bytes(headers).unwrap_or(0);
@@ -82,7 +83,7 @@ impl Bodies {
         let limit = BODY_TIMEOUT.max(Duration::from_secs((declared / BYTES_PER_SECOND_MIN) as u64));
         timeout(limit, self.receive(body, fits))
             .await
-            .map_err(|_| SLOW_BODY.with(format!("the body did not arrive within {limit:?}")))?
+            .map_err(|_| ProblemKind::BodyTimeout.with(format!("the body did not arrive within {limit:?}")))?
     }
 
     /// Reads a body that has only a few short fields.
@@ -100,7 +101,11 @@ impl Bodies {
         let needed = kibibytes(arrived.saturating_sub(BEGINNING_BYTES));
         let taken = u32::try_from(room.num_permits()).unwrap_or(u32::MAX);
         let more = self.0.try_acquire_many(needed.saturating_sub(taken));
-        room.merge(more.map_err(|_| OVERLOADED.with("too many large bodies are being received at once"))?);
+        room.merge(
+            more.map_err(|_| {
+                ProblemKind::Overloaded.with("too many large bodies are being received at once")
+            })?,
+        );
         Ok(())
     }
 
@@ -111,8 +116,9 @@ impl Bodies {
     ) -> Result<Bytes, Problem> {
         let (mut room, mut arrived) = (self.room(), Vec::new());
         while let Some(frame) = body.frame().await {
-            let frame =
-                frame.map_err(|error| MALFORMED_BODY.with(format!("the body is incomplete: {error}")))?;
+            let frame = frame.map_err(|error| {
+                ProblemKind::MalformedBody.with(format!("the body is incomplete: {error}"))
+            })?;
             let Ok(data) = frame.into_data() else { continue };
             let bytes = arrived.len() + data.len();
             fits(bytes)?;

@@ -1,7 +1,8 @@
 //! Extractors that answer a malformed path or query with a problem document.
 
-use crate::{api::Problem, problem};
+use crate::{api::Problem, problem, problem::WithDetail};
 use axum::{extract::FromRequestParts, http::request::Parts};
+use quorate_request::ProblemKind;
 use serde::de::DeserializeOwned;
 
 /// Like axum's `Path`.
@@ -14,7 +15,7 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
         axum::extract::Path::from_request_parts(parts, state)
             .await
             .map(|axum::extract::Path(path)| Self(path))
-            .map_err(|refused| problem::MALFORMED_PATH.with(refused.body_text()))
+            .map_err(|refused| ProblemKind::MalformedPath.with(refused.body_text()))
     }
 }
 
@@ -28,6 +29,6 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
         axum::extract::Query::from_request_parts(parts, state)
             .await
             .map(|axum::extract::Query(query)| Self(query))
-            .map_err(|refused| problem::MALFORMED_QUERY.with(refused.body_text()))
+            .map_err(|refused| ProblemKind::MalformedQuery.with(refused.body_text()))
     }
 }

@@ -6,13 +6,10 @@
 //! requested host name (`Host`) with each request, and the gateway refuses unknown ones. A proxy on this machine passes on requests from
 //! anywhere, so the gateway refuses those, too.
 
-use super::{
-    access::Access,
-    forwarded,
-    problem::{FOREIGN, FORWARDED},
-};
+use super::{access::Access, forwarded, problem::WithDetail};
 use crate::api::Problem;
 use axum::http::{HeaderName, HeaderValue, Method, header, request::Parts, uri::Authority};
+use quorate_request::ProblemKind;
 use std::{
     net::IpAddr,
     time::{Duration, Instant},
@@ -59,7 +56,7 @@ pub(super) fn check(access: &Access, origins: &[String], head: &Parts) -> Result
         return Ok(());
     }
     if let Some(sign) = forwarded::sign(head).filter(|_| !access.is_open()) {
-        return Err(FORWARDED.with(format!(
+        return Err(ProblemKind::Forwarded.with(format!(
             "a proxy has passed this request on ({sign:.80}), and this gateway asks for no token; make one (quorate tokens \
              make), or set gateway.access = \"open\" if the proxy decides who may pass"
         )));
@@ -68,7 +65,7 @@ pub(super) fn check(access: &Access, origins: &[String], head: &Parts) -> Result
     if let Some(host) =
         host.filter(|host| access.is_local() && !is_loopback(host) && !is_listed(origins, host))
     {
-        return Err(FOREIGN.with(format!(
+        return Err(ProblemKind::ForeignPage.with(format!(
             "this gateway asks for no token, so it answers on this machine only, as localhost or 127.0.0.1, and \
              not as `{host:.200}`; name that in `gateway.origins`, or make a token (quorate tokens make)"
         )));
@@ -81,12 +78,12 @@ pub(super) fn check(access: &Access, origins: &[String], head: &Parts) -> Result
         return Ok(());
     }
     if origin == "null" {
-        return Err(FOREIGN.with(
+        return Err(ProblemKind::ForeignPage.with(
             "files and sandboxed pages may not use this gateway; open a program at its own host, such as \
              http://shop.localhost:7400/ in place of /f/shop",
         ));
     }
-    Err(FOREIGN.with(format!(
+    Err(ProblemKind::ForeignPage.with(format!(
         "pages of `{origin:.200}` may not use this gateway; add the origin to `gateway.origins` to allow it"
     )))
 }

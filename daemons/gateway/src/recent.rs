@@ -3,13 +3,16 @@
 //! Records can't be listed, and those of strangers are removed when they are answered, so each gateway keeps a few lines about
 //! them in memory. It keeps no input and no result.
 
-use crate::api::{Problem, Status};
+use crate::{
+    api::{Problem, Status},
+    problem::WithDetail,
+};
 use axum::http::StatusCode;
 use quorate_engines::{
     clock::epoch_ms,
     records::{Lookup, Records, RecordsError},
 };
-use quorate_request::{Outcome, Record};
+use quorate_request::{Outcome, ProblemKind, Record};
 use serde::Serialize;
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -224,7 +227,7 @@ impl Recent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::problem::MALFORMED_ANSWER;
+    use ProblemKind::MalformedAnswer;
     use quorate_request::Request;
 
     /// The status of a request to a program that has ended well and answered so, and whether it is kept as a failure.

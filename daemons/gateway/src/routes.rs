@@ -22,7 +22,10 @@ mod state;
 mod token;
 mod undone;
 
-use crate::{access::RouteScopes, api::Problem, gateway::Gateway, guard::around, openapi::Document, problem};
+use crate::{
+    access::RouteScopes, api::Problem, gateway::Gateway, guard::around, openapi::Document, problem,
+    problem::WithDetail,
+};
 use axum::{
     Router,
     extract::Request,
@@ -31,6 +34,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{any, get, post},
 };
+use quorate_request::ProblemKind;
 use quorate_transport::token::Scope;
 use std::sync::Arc;
 use utoipa::OpenApi;
@@ -112,5 +116,5 @@ async fn openapi_json() -> Response {
 
 async fn method_not_allowed(request: Request) -> Problem {
     let (method, path) = (request.method(), request.uri().path());
-    problem::METHOD_NOT_ALLOWED.with(format!("`{method:.20}` is not allowed on `{path:.200}`"))
+    ProblemKind::MethodNotAllowed.with(format!("`{method:.20}` is not allowed on `{path:.200}`"))
 }

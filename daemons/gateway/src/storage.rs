@@ -1,8 +1,9 @@
 //! Refuses requests as the embedded database fills up, those of callers without a token first.
 
-use crate::{api::Problem, problem::DATABASE_FULL};
+use crate::{api::Problem, problem::WithDetail};
 use quorate_config::Config;
 use quorate_engines::{records::Records, registry::EMBEDDED};
+use quorate_request::ProblemKind;
 use rustix::fs::statvfs;
 use std::{
     sync::{Mutex, PoisonError},
@@ -50,7 +51,7 @@ impl Storage {
         else {
             return Ok(());
         };
-        Err(DATABASE_FULL.with(match priority {
+        Err(ProblemKind::DatabaseFull.with(match priority {
             Priority::Token => format!(
                 "the database contains {used} of {limit} bytes; wait until requests expire (timeouts.keep), or raise \
                  limits.database_bytes if the disk has room"

@@ -1,6 +1,6 @@
 //! Parses and validates the body of a submission. Later steps rely on these checks.
 
-use super::problem::{self, DIGITS, MALFORMED_BODY, MALFORMED_PARAMETER, NO_SIGNERS};
+use super::problem::{self, WithDetail};
 use crate::api::{Parameter, Problem, Submission};
 use quorate_config::{Config, Replication, expression};
 use quorate_dag::{
@@ -8,7 +8,7 @@ use quorate_dag::{
 };
 use quorate_formats::function::Function;
 use quorate_records::deployed;
-use quorate_request::{Callee, Request};
+use quorate_request::{Callee, ProblemKind, Request};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Why a body is refused.
@@ -41,7 +41,7 @@ fn parse(body: &[u8]) -> Result<Submission, Problem> {
         let bare = std::str::from_utf8(body).ok().and_then(bare_expression);
         bare.map(|expression| Submission { expression: expression.to_owned(), ..Submission::default() })
             .ok_or_else(|| {
-                MALFORMED_BODY.with(format!(
+                ProblemKind::MalformedBody.with(format!(
                     "{error}; expected {{\"expression\": \"(3+5)*(4/2)\"}}, optionally with parameters, \
                      digits and receipt"
                 ))
@@ -68,7 +68,7 @@ fn check(
         && digits > limits.digits
     {
         let detail = format!("digits is {digits}, over limits.digits ({})", limits.digits);
-        return Err(DIGITS.with(detail).into());
+        return Err(ProblemKind::TooManyDigitsAsked.with(detail).into());
     }
     let bounds = expression::limits(limits);
     let callable = deployed::functions(functions);
@@ -84,8 +84,9 @@ fn check(
         let value = if parsed.takes_text(name) {
             Value::from_text(text.0.as_str())
         } else {
-            Value::parse(&text.0, &bounds)
-                .map_err(|error| MALFORMED_PARAMETER.with(format!("parameter `{name:.80}`: {error}")))?
+            Value::parse(&text.0, &bounds).map_err(|error| {
+                ProblemKind::MalformedParameter.with(format!("parameter `{name:.80}`: {error}"))
+            })?
         };
         values.insert(name.as_str(), value);
     }
@@ -122,7 +123,7 @@ pub(super) fn check_signers(config: &Config, function: Function, name: &str) -> 
         return Ok(());
     }
     let section = if function.is_built_in() { name } else { "default" };
-    Err(NO_SIGNERS.with(format!(
+    Err(ProblemKind::ReceiptUnavailable.with(format!(
         "function `{name}` has no replicas to sign a receipt; submit without `receipt`, or set \
          functions.{section}.replication to {{ f = 1 }}"
     )))

@@ -15,7 +15,7 @@ use axum::{
 };
 use quorate_config::{Config, expression};
 use quorate_dag::{Costs, Operand, Plan};
-use quorate_request::{Failure, Request};
+use quorate_request::{Failure, ProblemKind, Request};
 use quorate_transport::{
     network::Incoming,
     proto::{
@@ -87,13 +87,13 @@ async fn parse(State(config): State<Arc<Config>>, Json(request): Json<Request>) 
     match planned {
         Ok(Ok(work)) => Json(graph(work.graph())).into_response(),
         Ok(Err(failure)) => problem(&failure),
-        Err(error) => problem(&super::failure::failure("internal", error.to_string())),
+        Err(error) => problem(&super::failure::failure(ProblemKind::Internal, error.to_string())),
     }
 }
 
 /// Converts a failure to a problem document (RFC 9457).
 fn problem(failure: &Failure) -> Response {
-    let status = if failure.kind == "internal" {
+    let status = if failure.kind == ProblemKind::Internal {
         StatusCode::INTERNAL_SERVER_ERROR
     } else {
         StatusCode::UNPROCESSABLE_ENTITY

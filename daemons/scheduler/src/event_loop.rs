@@ -24,7 +24,7 @@ use quorate_config::Config;
 use quorate_dag::{Costs, NodeId};
 use quorate_formats::{function::Function, state::Attempt};
 use quorate_records::deployed::module_of;
-use quorate_request::{Failure, NodeRun, milliseconds};
+use quorate_request::{Failure, NodeRun, ProblemKind, milliseconds};
 use quorate_transport::{
     network::Network,
     proto::{self, AHEAD_WIDTH, NodeOutcome, failure::Kind, outcome::Result as FromPod},
@@ -314,7 +314,7 @@ impl EventLoop {
             );
             // They are freed soon.
             running.memory.set(0);
-            self.abort(id, failure("too-large", detail));
+            self.abort(id, failure(ProblemKind::TooLarge, detail));
         }
     }
 
@@ -678,7 +678,7 @@ impl EventLoop {
                     "no worker answered node {node} in {} attempts; its function is `{}`",
                     item.failures, item.function
                 );
-                self.abort(run, failure("function-unavailable", detail));
+                self.abort(run, failure(ProblemKind::FunctionUnavailable, detail));
             }
             // The message is redelivered when its lease expires, possibly to another scheduler.
             Job::Other(taken) => self.context.layers.release(item.function, &taken.handle),

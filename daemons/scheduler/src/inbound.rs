@@ -27,7 +27,7 @@ use quorate_engines::{
 };
 use quorate_formats::function::Function;
 use quorate_records::deployed::KnownFunctions;
-use quorate_request::{Failure, Record, Request};
+use quorate_request::{Failure, ProblemKind, Record, Request};
 use quorate_transport::network::Network;
 use serde::{Deserialize, Serialize};
 use settlement::Settlement;
@@ -312,7 +312,7 @@ impl Inbound {
             (Err(cause), _) if is_again && record.request.uses_state() => {
                 self.conclude_unplanned(
                     ticket,
-                    crate::failure::failure("outcome-unknown", cause.detail),
+                    crate::failure::failure(ProblemKind::OutcomeUnknown, cause.detail),
                     accepted,
                 )
                 .await;
@@ -335,7 +335,9 @@ impl Inbound {
             let request = request.clone();
             expression::aside(move || Work::resume(origin, &request, &limits, &costs, progress))
                 .await
-                .map_err(|error| failure("internal", format!("can't plan the expression: {error}")))??
+                .map_err(|error| {
+                    failure(ProblemKind::Internal, format!("can't plan the expression: {error}"))
+                })??
         } else {
             Work::resume(origin, request, &limits, &costs, progress)?
         };
@@ -349,7 +351,7 @@ impl Inbound {
         };
         let function = work.wants_receipt().then(|| work.functions().iter().find(is_plain))??;
         Some(failure(
-            "receipt-unavailable",
+            ProblemKind::ReceiptUnavailable,
             format!("function `{function}` has no replicas to sign a receipt"),
         ))
     }

@@ -8,13 +8,13 @@ use super::{
 use bytes::Bytes;
 use quorate_dag::NodeId;
 use quorate_records::receipt::{Ending, ExpressionReceipt, OperationProof};
-use quorate_request::Failure;
+use quorate_request::{Failure, ProblemKind};
 use std::collections::HashMap;
 
 /// Creates the receipt of a finished request.
 pub(super) fn receipt(work: &Work, ending: Ending<'_>) -> Result<Option<Bytes>, Failure> {
     let Some(evidence) = work.evidence() else { return Ok(None) };
-    let unavailable = |detail| failure("receipt-unavailable", detail);
+    let unavailable = |detail| failure(ProblemKind::ReceiptUnavailable, detail);
     let mut chains: HashMap<&str, &[u8]> = HashMap::new();
     for (node, proof) in evidence.iter().enumerate() {
         let Some(proof) = proof.as_ref().filter(|proof| !proof.receipt.is_empty()) else {

@@ -19,7 +19,7 @@ use quorate_dag::{
 use quorate_engines::records::RECEIPT_BYTES_MAX;
 use quorate_formats::function::Function;
 use quorate_records::deployed;
-use quorate_request::{Callee, Failure, NodeRun, Request};
+use quorate_request::{Callee, Failure, NodeRun, ProblemKind, Request};
 use std::{borrow::Cow, collections::BTreeSet, sync::Arc, time::Instant};
 
 /// Plans with more operations have no timeline, because it would not fit into a record.
@@ -76,7 +76,10 @@ impl Work {
         let mut parameters = Parameters::new();
         for (name, text) in &request.parameters {
             let value = Value::read(text, limits).map_err(|error| {
-                failure("malformed-parameter", format!("parameter `{name}` is not a value: {error}"))
+                failure(
+                    ProblemKind::MalformedParameter,
+                    format!("parameter `{name}` is not a value: {error}"),
+                )
             })?;
             parameters.insert(name.clone(), value);
         }
@@ -279,7 +282,7 @@ impl Work {
     fn failed(&mut self, node: NodeId, kind: String, detail: String, log: &[u8]) {
         let name = self.evaluation.plan().function_name(node);
         let reason = u32::try_from(self.reasons.len()).expect("a plan has fewer nodes");
-        if kind == "failed" && self.function(node).keeps_state() {
+        if kind == ProblemKind::Failed && self.function(node).keeps_state() {
             self.calls.refusal = Some((node, detail.clone()));
         }
         self.reasons.push(FunctionFailure { kind, detail: format!("{name}: {detail}"), log: end_of(log) });

@@ -2,6 +2,7 @@
 
 use crate::api::Problem;
 use hyper::StatusCode;
+use quorate_request::Consequence;
 use quorate_transport::tls::TlsError;
 use rustls::CertificateError as Certificate;
 use std::{error::Error, io};
@@ -96,7 +97,7 @@ impl ClientError {
     pub(super) fn is_passing(&self) -> bool {
         match self {
             Self::Broken { .. } | Self::Unreachable { .. } => true,
-            Self::Problem(problem) => problem.status == 503,
+            Self::Problem(problem) => Consequence::of(&problem.kind, problem.status) == Consequence::Passing,
             Self::Proxy { status, .. } => matches!(status.as_u16(), 502..=504),
             _ => false,
         }
@@ -105,7 +106,7 @@ impl ClientError {
     /// Whether the request exceeded a limit of requests per second.
     pub(super) fn is_over_rate(&self) -> bool {
         match self {
-            Self::Problem(problem) => problem.status == 429,
+            Self::Problem(problem) => Consequence::of(&problem.kind, problem.status) == Consequence::OverRate,
             Self::Proxy { status, .. } => *status == StatusCode::TOO_MANY_REQUESTS,
             _ => false,
         }

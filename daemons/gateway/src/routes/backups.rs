@@ -8,7 +8,7 @@ use crate::api::{Binary, Problem, Restoration, Restored, StateSize};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{NO_STATE, NOT_RESTORABLE, OUTCOME_UNKNOWN, STOPPED, UNAVAILABLE, of_replicas},
+    problem::{WithDetail, of_replicas},
 };
 use axum::{
     Json,
@@ -32,6 +32,7 @@ use quorate_records::{
     states::{CHECKPOINT, StateRecord, decoded, newest_set, sets_of},
     table::catch_unreadable,
 };
+use quorate_request::ProblemKind;
 use quorate_transport::proto::RestorePart;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
@@ -92,7 +93,8 @@ pub(super) async fn save(
             Err(status) => return Err(of_copies(status)),
         };
         saved.map_err(|status| {
-            NO_STATE.with(format!("no replica has a proven state of `{name}`: {}", status.message()))
+            ProblemKind::NoState
+                .with(format!("no replica has a proven state of `{name}`: {}", status.message()))
         })?
     } else {
         refuse_if_stopped(&deployed)?;
@@ -140,7 +142,7 @@ async fn receiver(
             .iter()
             .any(|set| set_number(&set.name) + 1 >= state.life.next_number),
         Some(_) if how.new_group => true,
-        Some(_) => return Err(STOPPED.with(state.stopped.unwrap_or_default())),
+        Some(_) => return Err(ProblemKind::Stopped.with(state.stopped.unwrap_or_default())),
     };
     if let Some(last) = state.life.next_number.checked_sub(1).filter(|_| needs_group) {
         deployed::abandon(store, function, &format!("{}-{last}", function.name())).await?;
@@ -184,7 +186,7 @@ async fn set_aside(gateway: &Gateway, name: &str, function: Function) -> Result<
         saved.as_ref().err().is_none_or(|status| status.code() == Code::ResourceExhausted)
     };
     until(attempt, is_final).await.map_err(|status| {
-        UNAVAILABLE.with(format!(
+        ProblemKind::Unavailable.with(format!(
             "nothing was restored, because the present state can't be set aside: {}",
             status.message()
         ))
@@ -228,7 +230,7 @@ pub(super) async fn restore(
     let status = match send(&gateway, &set, first, body).await? {
         Ok(status) => status,
         Err(reason) if how.new_group && set.is_waiting => {
-            return Err(NOT_RESTORABLE.with(format!(
+            return Err(ProblemKind::NotRestorable.with(format!(
                 "{reason}; the new group waits for a state and accepts deployments, and `quorate functions recover {name}` takes what the former one can prove"
             )));
         }
@@ -238,7 +240,7 @@ pub(super) async fn restore(
             if let Some(copy) = set_aside.filter(|_| lineage == Some(Reply::Lineage(state.lineage))) {
                 let _ = gateway.copies().await?.discard(copy_name(&name, copy)).await;
             }
-            return Err(NOT_RESTORABLE.with(reason));
+            return Err(ProblemKind::NotRestorable.with(reason));
         }
     };
     tracing::warn!(function = %name, entries = status.entries, "restored a state");
@@ -297,7 +299,7 @@ async fn send(
                 }
                 _ => {
                     let why = broken.message();
-                    return Err(OUTCOME_UNKNOWN.with(format!("the restore broke off ({why}), and the replicas have not confirmed it; look at the state before you repeat it")));
+                    return Err(ProblemKind::OutcomeUnknown.with(format!("the restore broke off ({why}), and the replicas have not confirmed it; look at the state before you repeat it")));
                 }
             }
         }

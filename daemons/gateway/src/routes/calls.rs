@@ -10,7 +10,7 @@ use crate::{
     access::Caller,
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{MALFORMED_BODY, MALFORMED_PARAMETER, UNKNOWN_FUNCTION, WRONG_OPERANDS},
+    problem::WithDetail,
     submission::check_signers,
 };
 use axum::{
@@ -22,7 +22,7 @@ use axum::{
 use quorate_config::expression;
 use quorate_dag::{Limits, Value, normal_name};
 use quorate_records::deployed;
-use quorate_request::{Callee, Request};
+use quorate_request::{Callee, ProblemKind, Request};
 use serde::Deserialize;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -80,7 +80,9 @@ pub(super) async fn call(
         let advised = meant(&gateway, &name)
             .await
             .map(|meant| format!("no function `{name:.80}` was deployed; {meant}"));
-        return Err(advised.map_or_else(|| unknown(&name), |detail| UNKNOWN_FUNCTION.with(detail)));
+        return Err(
+            advised.map_or_else(|| unknown(&name), |detail| ProblemKind::UnknownFunction.with(detail))
+        );
     };
     let (bytes_max, limit) = if callee.shape.is_text {
         (usize::try_from(callee.limits.input).unwrap_or(usize::MAX), "the function's limit of input")
@@ -146,18 +148,18 @@ fn operands(name: &str, callee: &Callee, body: &[u8], limits: &Limits) -> Result
     let count = usize::from(callee.shape.operands);
     let operands: Vec<Parameter> = serde_json::from_slice(body).map_err(|error| {
         let example: Vec<_> = (1..=count).map(|operand| operand.to_string()).collect();
-        MALFORMED_BODY.with(format!(
+        ProblemKind::MalformedBody.with(format!(
             "{error}; `{name}` takes numbers: expected a JSON array such as [{}]",
             example.join(", ")
         ))
     })?;
     if operands.len() != count {
         let detail = format!("`{name}` takes {count} operands, not {}", operands.len());
-        return Err(WRONG_OPERANDS.with(detail));
+        return Err(ProblemKind::WrongOperands.with(detail));
     }
     for (Parameter(text), position) in operands.iter().zip(1..) {
         Value::parse(text, limits)
-            .map_err(|error| MALFORMED_PARAMETER.with(format!("operand {position}: {error}")))?;
+            .map_err(|error| ProblemKind::MalformedParameter.with(format!("operand {position}: {error}")))?;
     }
     Ok(operands.into_iter().map(|Parameter(text)| text).collect())
 }

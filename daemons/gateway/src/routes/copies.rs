@@ -4,12 +4,13 @@ use crate::{
     api::{Problem, StateStatus},
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{KEEPS_STATE, NO_STATE, UNAVAILABLE},
+    problem::WithDetail,
 };
 use axum::{Json, extract::State, http::StatusCode};
 use quorate_dag::normal_name;
 use quorate_formats::hex;
 use quorate_records::{deployed, states::StateRecord};
+use quorate_request::ProblemKind;
 use quorate_transport::proto::{CopyName, copies_client::CopiesClient};
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
@@ -53,7 +54,7 @@ pub(super) async fn discard(
 ) -> Result<StatusCode, Problem> {
     if !force && gateway.inspected(&name).await?.copies.iter().any(|known| known.name == copy && known.needed)
     {
-        return Err(KEEPS_STATE.with(format!(
+        return Err(ProblemKind::KeepsState.with(format!(
             "`{name}` has no running state, and this copy may be its last; `force=true` (`--force`) deletes it anyway"
         )));
     }
@@ -67,9 +68,11 @@ pub(super) fn copy_name(function: &str, copy: String) -> CopyName {
 
 pub(super) fn of_copies(status: Status) -> Problem {
     match status.code() {
-        Code::NotFound | Code::Unimplemented => NO_STATE.with(status.message()),
-        Code::FailedPrecondition => KEEPS_STATE.with(status.message()),
-        _ => UNAVAILABLE.with(format!("the cluster service can't do that: {}", status.message())),
+        Code::NotFound | Code::Unimplemented => ProblemKind::NoState.with(status.message()),
+        Code::FailedPrecondition => ProblemKind::KeepsState.with(status.message()),
+        _ => {
+            ProblemKind::Unavailable.with(format!("the cluster service can't do that: {}", status.message()))
+        }
     }
 }
 

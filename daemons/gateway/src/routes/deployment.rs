@@ -12,7 +12,7 @@ use crate::api::{Amendment, DeployedFunction, Deployment, Problem, Settings};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{INTERNAL, KEEPS_STATE, MALFORMED_BODY, NOT_DEPLOYABLE, UNAVAILABLE},
+    problem::WithDetail,
 };
 use axum::{
     Json,
@@ -24,6 +24,7 @@ use check::{CheckedModule, check};
 use quorate_engines::store::StoreError;
 use quorate_formats::environment::VariableChanges;
 use quorate_records::deployed::{self, FunctionRecord, NewEnvironment, NewVersion, Version};
+use quorate_request::ProblemKind;
 use quorate_transport::pod::Switch;
 use quorate_wasm::Rule;
 use std::sync::Arc;
@@ -95,7 +96,9 @@ pub(super) async fn amend(
     let body =
         gateway.bodies.read(&headers, body, (AMENDMENT_BYTES_MAX, "what an amendment may have")).await?;
     let amendment: Amendment = serde_json::from_slice(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&body))
-        .map_err(|error| MALFORMED_BODY.with(format!("{error}; expected such as {{\"public\": true}}")))?;
+        .map_err(|error| {
+            ProblemKind::MalformedBody.with(format!("{error}; expected such as {{\"public\": true}}"))
+        })?;
     let given = Some(amendment.environment.clone()).filter(|given| !given.is_null());
     let (changes, store) = (given.map(changes_of).transpose()?.unwrap_or_default(), gateway.engine.store());
     loop {
@@ -108,14 +111,15 @@ pub(super) async fn amend(
             // Whatever the replicas decide about that version, the change belongs to the one that runs then.
             let _ = gateway.settled(before).await;
             if deployed::find(store, &name).await?.is_some_and(|after| after.next == Some(next)) {
-                return Err(UNAVAILABLE.with(format!("version {next} is being installed; try again later")));
+                return Err(ProblemKind::Unavailable
+                    .with(format!("version {next} is being installed; try again later")));
             }
             continue;
         }
-        let gone = || UNAVAILABLE.with("the function is being removed; try again in a second");
+        let gone = || ProblemKind::Unavailable.with("the function is being removed; try again in a second");
         let current = before.version(before.current).ok_or_else(gone)?;
         let module = deployed::content(store, &current.sha256, current.bytes).await?.ok_or_else(gone)?.into();
-        let later = || NOT_DEPLOYABLE.with("a later release has deployed the current version");
+        let later = || ProblemKind::NotDeployable.with("a later release has deployed the current version");
         let (rule, how) =
             (Rule::of(current.rule).ok_or_else(later)?, amended(&before.name, current, &amendment));
         let mut new =
@@ -155,7 +159,7 @@ async fn follow(
 ) -> Result<Option<Deployed>, Problem> {
     let name = &before.name;
     if new.functions.is_empty() && before.state().is_some() {
-        return Err(KEEPS_STATE.with(format!(
+        return Err(ProblemKind::KeepsState.with(format!(
             "`{name}` keeps state, and this module would not; remove the function with its state first, or use \
              another name"
         )));
@@ -205,7 +209,7 @@ async fn checked<'a>(
     // Compiling a large module takes long and would delay other requests.
     let checked = tokio::task::spawn_blocking(move || check(&bytes, rule, how, &config)).await;
     let CheckedModule { name, function, functions, limits } =
-        checked.unwrap_or_else(|error| Err(INTERNAL.with(error.to_string())))?;
+        checked.unwrap_or_else(|error| Err(ProblemKind::Internal.with(error.to_string())))?;
     let (rule, environment) = (rule.number(), NewEnvironment::default());
     Ok((
         name,

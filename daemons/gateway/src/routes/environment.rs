@@ -2,11 +2,7 @@
 //! them before anything is stored.
 
 use crate::api::Problem;
-use crate::{
-    bodies::declared_bytes,
-    gateway::Gateway,
-    problem::{MALFORMED_BODY, NOT_DEPLOYABLE, UNAVAILABLE},
-};
+use crate::{bodies::declared_bytes, gateway::Gateway, problem::WithDetail};
 use axum::{
     body::{Body, Bytes},
     http::{HeaderMap, StatusCode, header},
@@ -15,6 +11,7 @@ use futures::stream;
 use quorate_dag::normal_name;
 use quorate_formats::environment::{SealedEnvironment, VariableChanges};
 use quorate_records::deployed::{self, NewEnvironment, StoredEnvironment};
+use quorate_request::ProblemKind;
 use quorate_transport::proto::{SealRequest, SealResponse, VariableChange};
 use quorate_wasm::{MODULE_BYTES_MAX, ModuleError};
 use std::{convert::Infallible, fmt::Display, time::Duration};
@@ -52,7 +49,7 @@ pub(super) async fn read_deployment(
 }
 
 async fn parse(form: Bytes, boundary: String) -> Result<(Bytes, VariableChanges), Problem> {
-    let malformed = |error: multer::Error| MALFORMED_BODY.with(error.to_string());
+    let malformed = |error: multer::Error| ProblemKind::MalformedBody.with(error.to_string());
     let mut form = multer::Multipart::new(stream::iter([Ok::<_, Infallible>(form)]), boundary);
     let (mut module, mut changes) = (None, VariableChanges::default());
     while let Some(field) = form.next_field().await.map_err(malformed)? {
@@ -62,15 +59,19 @@ async fn parse(form: Bytes, boundary: String) -> Result<(Bytes, VariableChanges)
                 let text = field.bytes().await.map_err(malformed)?;
                 changes = changes_of(serde_json::from_slice(&text).map_err(malformed_changes)?)?;
             }
-            _ => return Err(MALFORMED_BODY.with("the form has the fields `module` and `environment` only")),
+            _ => {
+                return Err(ProblemKind::MalformedBody
+                    .with("the form has the fields `module` and `environment` only"));
+            }
         }
     }
-    let module = module.ok_or_else(|| MALFORMED_BODY.with("the form has no field `module`"))?;
+    let module = module.ok_or_else(|| ProblemKind::MalformedBody.with("the form has no field `module`"))?;
     Ok((module, changes))
 }
 
 fn malformed_changes(why: impl Display) -> Problem {
-    MALFORMED_BODY.with(format!("`environment`: {why}; expected {{\"NAME\": \"value\", \"FORMER\": null}}"))
+    ProblemKind::MalformedBody
+        .with(format!("`environment`: {why}; expected {{\"NAME\": \"value\", \"FORMER\": null}}"))
 }
 
 /// Reads `{"NAME": "value", "FORMER": null}`. Errors contain no value.
@@ -98,7 +99,8 @@ impl Gateway {
             None => None,
             Some(stored) => {
                 let bytes = deployed::content(self.engine.store(), &stored.sha256, stored.bytes).await?;
-                let gone = || UNAVAILABLE.with("the function is being removed; try again in a second");
+                let gone =
+                    || ProblemKind::Unavailable.with("the function is being removed; try again in a second");
                 let (digest, variables) = (stored.digest.clone(), stored.variables.clone());
                 Some(SealedEnvironment { digest, variables, bytes: bytes.ok_or_else(gone)?.into() })
             }
@@ -125,13 +127,12 @@ impl Gateway {
         let SealResponse { digest, sealed, variables } = match sealed {
             Ok(response) => response.into_inner(),
             Err(refused) if refused.code() == Code::InvalidArgument => {
-                return Err(NOT_DEPLOYABLE.with(refused.message()));
+                return Err(ProblemKind::NotDeployable.with(refused.message()));
             }
             Err(error) => {
                 tracing::warn!(%error, "the cluster service can't encrypt environment variables");
-                return Err(
-                    UNAVAILABLE.with("the cluster service, which encrypts variables, is not available")
-                );
+                return Err(ProblemKind::Unavailable
+                    .with("the cluster service, which encrypts variables, is not available"));
             }
         };
         Ok((!variables.is_empty()).then_some(SealedEnvironment { digest, variables, bytes: sealed }))

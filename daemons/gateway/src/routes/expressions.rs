@@ -9,7 +9,7 @@ use crate::{
     access::Caller,
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{GRAPH_TOO_LARGE, INTERNAL, MALFORMED_ID, NO_RECEIPT, of_expression},
+    problem::{WithDetail, of_expression},
     submission::{self, InvalidSubmission},
 };
 use axum::{
@@ -30,7 +30,7 @@ use quorate_records::{
     deployed, progress,
     receipt::{ExpressionReceipt, ReceiptError},
 };
-use quorate_request::{Record, Request};
+use quorate_request::{ProblemKind, Record, Request};
 use serde::Deserialize;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -120,7 +120,7 @@ async fn read_request(
             let (body, config, functions) = (body.clone(), Arc::clone(&gateway.config), functions.clone());
             expression::aside(move || submission::read(&body, &config, &functions))
                 .await
-                .unwrap_or_else(|error| Err(INTERNAL.with(error.to_string()).into()))
+                .unwrap_or_else(|error| Err(ProblemKind::Internal.with(error.to_string()).into()))
         };
         let (unknown, problem) = match read {
             Ok(request) => return Ok(request),
@@ -289,9 +289,11 @@ pub(super) async fn get_signatures(
     // Verifying takes about a tenth of a millisecond for each operation.
     expression::aside(move || ExpressionReceipt::from_json(&receipt)?.verify(None))
         .await
-        .map_err(|error| INTERNAL.with(error.to_string()))?
+        .map_err(|error| ProblemKind::Internal.with(error.to_string()))?
         .map(Json)
-        .map_err(|error: ReceiptError| INTERNAL.with(format!("the stored receipt is invalid: {error}")))
+        .map_err(|error: ReceiptError| {
+            ProblemKind::Internal.with(format!("the stored receipt is invalid: {error}"))
+        })
 }
 
 /// Returns the graph of a request's operations, as `quorate plan` computes it.
@@ -317,12 +319,12 @@ pub(super) async fn get_graph(
     };
     let plan = expression::aside(plan)
         .await
-        .map_err(|error| INTERNAL.with(error.to_string()))?
+        .map_err(|error| ProblemKind::Internal.with(error.to_string()))?
         // It was accepted with other limits.
         .map_err(|error| of_expression(&error.kind, None))?;
     if plan.len() > GRAPH_NODES_MAX {
         let (nodes, most) = (plan.len(), GRAPH_NODES_MAX);
-        return Err(GRAPH_TOO_LARGE.with(format!("{nodes} operations are more than {most}")));
+        return Err(ProblemKind::GraphTooLarge.with(format!("{nodes} operations are more than {most}")));
     }
     Ok(json_bytes(plan.to_json().into()))
 }
@@ -332,7 +334,7 @@ fn json_bytes(bytes: Bytes) -> Response {
 }
 
 fn parse_id(id: &str) -> Result<Uuid, Problem> {
-    Uuid::try_parse(id).map_err(|error| MALFORMED_ID.with(format!("`{id:.80}`: {error}")))
+    Uuid::try_parse(id).map_err(|error| ProblemKind::MalformedId.with(format!("`{id:.80}`: {error}")))
 }
 
 impl Gateway {
@@ -352,6 +354,6 @@ impl Gateway {
                 None => "the request failed, and not because a function with state refused it",
             },
         };
-        Err(NO_RECEIPT.with(why))
+        Err(ProblemKind::NoReceipt.with(why))
     }
 }

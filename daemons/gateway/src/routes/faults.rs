@@ -1,11 +1,7 @@
 //! The routes for faults.
 
 use crate::api::{FaultStatus, Problem};
-use crate::{
-    extract::Path,
-    gateway::Gateway,
-    problem::{MALFORMED_ID, NO_PROOF, UNKNOWN_FAULT},
-};
+use crate::{extract::Path, gateway::Gateway, problem::WithDetail};
 use axum::{
     Json,
     extract::State,
@@ -17,6 +13,7 @@ use quorate_records::{
     fault::{FAULTS, FailureMode, Fault, PROOFS, Repair},
     set::{Journal, SetRecord},
 };
+use quorate_request::ProblemKind;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -47,14 +44,15 @@ pub(super) async fn proof(
     State(gateway): State<Arc<Gateway>>,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
-    let id: Uuid = id.parse().map_err(|_| MALFORMED_ID.with(format!("`{id:.80}` is not a UUID")))?;
+    let id: Uuid =
+        id.parse().map_err(|_| ProblemKind::MalformedId.with(format!("`{id:.80}` is not a UUID")))?;
     let store = gateway.engine.store();
     if let Some(proof) = store.get(&format!("{PROOFS}{id}")).await? {
         return Ok(([(header::CONTENT_TYPE, "application/json")], proof.value).into_response());
     }
     Err(match store.get(&format!("{FAULTS}{id}")).await? {
-        Some(_) => NO_PROOF.with(format!("fault {id} has no proof")),
-        None => UNKNOWN_FAULT.with(format!("there is no fault {id}")),
+        Some(_) => ProblemKind::NoProof.with(format!("fault {id} has no proof")),
+        None => ProblemKind::UnknownFault.with(format!("there is no fault {id}")),
     })
 }
 

@@ -5,7 +5,7 @@ use crate::api::{Chosen, DeployedFunction, FunctionEnvironment, FunctionVersion,
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{KEEPS_STATE, MALFORMED_BODY, UNKNOWN_VERSION, VERSION_IN_USE},
+    problem::WithDetail,
 };
 use axum::{
     Json,
@@ -17,6 +17,7 @@ use quorate_records::{
     deployed::{self, FunctionRecord, Removal, Version},
     function_log,
 };
+use quorate_request::ProblemKind;
 use quorate_transport::pod::Switch;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -128,13 +129,15 @@ pub(super) async fn choose(
 ) -> Result<(StatusCode, Json<DeployedFunction>), Problem> {
     let body = gateway.bodies.read_small(&headers, body).await?;
     let Chosen { version, skip_migration } = serde_json::from_slice(&body)
-        .map_err(|error| MALFORMED_BODY.with(format!("{error}; expected {{\"version\": 1}}")))?;
+        .map_err(|error| ProblemKind::MalformedBody.with(format!("{error}; expected {{\"version\": 1}}")))?;
     let store = gateway.engine.store();
-    let unknown = || UNKNOWN_VERSION.with(format!("there is no version {version} of `{name:.80}`"));
+    let unknown =
+        || ProblemKind::UnknownVersion.with(format!("there is no version {version} of `{name:.80}`"));
     let deployed = deployed::find(store, &name).await?.ok_or_else(unknown)?;
     if deployed.state().is_some() && deployed.version(version).is_some_and(|version| version.state.is_none())
     {
-        return Err(KEEPS_STATE.with(format!("`{name}` keeps state, which version {version} can't continue")));
+        return Err(ProblemKind::KeepsState
+            .with(format!("`{name}` keeps state, which version {version} can't continue")));
     }
     let is_bare = gateway.lacks_state(&deployed).await?;
     let described = |number| deployed.version(number).map(Described::of);
@@ -176,7 +179,7 @@ pub(super) async fn remove(
     let store = gateway.engine.store();
     let deployed = deployed::find(store, &name).await?;
     if !delete_state && deployed.is_some_and(|deployed| deployed.state().is_some()) {
-        return Err(KEEPS_STATE.with(format!(
+        return Err(ProblemKind::KeepsState.with(format!(
             "`{name}` keeps state, which would be lost; `delete_state=true` (`--delete-state`) deletes it"
         )));
     }
@@ -210,9 +213,9 @@ pub(super) async fn remove_version(
     match deployed::remove(gateway.engine.store(), &name, Some(version)).await? {
         Removal::Gone => Ok(StatusCode::NO_CONTENT),
         Removal::Unknown => {
-            Err(UNKNOWN_VERSION.with(format!("there is no version {version} of `{name:.80}`")))
+            Err(ProblemKind::UnknownVersion.with(format!("there is no version {version} of `{name:.80}`")))
         }
-        Removal::Current => Err(VERSION_IN_USE.with(format!(
+        Removal::Current => Err(ProblemKind::VersionInUse.with(format!(
             "new requests call version {version} of `{name}`; make another one current, or remove the function"
         ))),
     }

@@ -6,13 +6,14 @@
 //! It has no framework and no build step: `daemons/gateway/page/` holds a few modules of plain JavaScript.
 //! Everything that it shows is also available without it.
 
-use crate::{gateway::Gateway, problem};
+use crate::{gateway::Gateway, problem, problem::WithDetail};
 use axum::{
     extract::{Path, Request, State},
     http::{HeaderMap, HeaderName, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use quorate_formats::hex;
+use quorate_request::ProblemKind;
 use ring::digest::{SHA256, digest};
 use std::sync::Arc;
 
@@ -74,7 +75,7 @@ pub(super) async fn index(State(gateway): State<Arc<Gateway>>, request: Request)
 pub(super) async fn file(Path(name): Path<String>, headers: HeaderMap) -> Response {
     match FILES.iter().find(|(known, ..)| *known == name) {
         Some((_, media_type, text)) => respond(&headers, media_type, (*text).into()),
-        None => problem::NOT_FOUND.with(format!("the page has no file `{name:.80}`")).into_response(),
+        None => ProblemKind::NotFound.with(format!("the page has no file `{name:.80}`")).into_response(),
     }
 }
 

@@ -4,12 +4,7 @@ use crate::{
     api::{DeadMessage, Health, Problem, ProcessStatus, QueueStatus, Redriven, Scale},
     monitor,
 };
-use crate::{
-    extract::Path,
-    gateway::Gateway,
-    problem::{KEEPS_STATE, MALFORMED_BODY, UNAVAILABLE, UNKNOWN_FUNCTION, UNKNOWN_QUEUE},
-    storage::disk_left,
-};
+use crate::{extract::Path, gateway::Gateway, problem::WithDetail, storage::disk_left};
 use axum::{Json, body::Body, extract::State, http::HeaderMap, response::Response};
 use futures::future::join_all;
 use quorate_dag::BuiltIn;
@@ -20,6 +15,7 @@ use quorate_records::{
     set::{AnnouncedDaemon, DaemonRecord, Member, MemberState, SETS, SetRecord, SetState, desired_sets},
     states::{COMPLETE, backup_times},
 };
+use quorate_request::ProblemKind;
 use quorate_transport::{
     proto::{ReplicaStatusResponse, ScaleRequest, cluster_client::ClusterClient},
     tls::Role,
@@ -231,16 +227,16 @@ pub(super) async fn scale(
     let body = gateway.bodies.read_small(&headers, body).await?;
     let function = gateway.callable(&function).await?;
     let wanted: Scale = serde_json::from_slice(&body)
-        .map_err(|error| MALFORMED_BODY.with(format!("{error}; expected {{\"desired\": 2}}")))?;
+        .map_err(|error| ProblemKind::MalformedBody.with(format!("{error}; expected {{\"desired\": 2}}")))?;
     if function.keeps_state() && wanted.desired != 1 {
-        return Err(KEEPS_STATE.with(
+        return Err(ProblemKind::KeepsState.with(
             "a function with state has exactly one worker set, whose replicas order all of its calls; to divide the \
              load, deploy the module under several names",
         ));
     }
     let desired = timeout(SCALE_TIMEOUT, gateway.scale(function, wanted.desired))
         .await
-        .map_err(|_| UNAVAILABLE.with("the cluster service did not answer in time"))??;
+        .map_err(|_| ProblemKind::Unavailable.with("the cluster service did not answer in time"))??;
     Ok(Json(Scale { desired }))
 }
 
@@ -249,7 +245,7 @@ impl Gateway {
         let name = QueueName::named(name);
         // Opening a queue creates it, which a misspelt name must not do.
         if !self.engine.queues.names().await?.contains(&name) {
-            return Err(UNKNOWN_QUEUE.with(format!("there is no queue `{:.80}`", name.as_str())));
+            return Err(ProblemKind::UnknownQueue.with(format!("there is no queue `{:.80}`", name.as_str())));
         }
         Ok(self.engine.queue(&name).await?)
     }
@@ -261,7 +257,7 @@ impl Gateway {
         }
         let deployed = deployed::find(self.engine.store(), name).await?;
         deployed.and_then(|deployed| deployed.function()).ok_or_else(|| {
-            UNKNOWN_FUNCTION.with(format!(
+            ProblemKind::UnknownFunction.with(format!(
                 "there are {}, and those that were deployed, but not `{name:.80}`",
                 BuiltIn::names()
             ))
@@ -286,10 +282,11 @@ impl Gateway {
     pub(super) async fn cluster_channel(&self, patience: Duration) -> Result<Channel, Problem> {
         let address =
             DaemonRecord::running(self.engine.store(), "cluster").await?.find_map(|cluster| cluster.address);
-        let address = address.ok_or_else(|| UNAVAILABLE.with("no cluster service is running"))?;
+        let address =
+            address.ok_or_else(|| ProblemKind::Unavailable.with("no cluster service is running"))?;
         self.network.channel(&address, Role::Control.name(), patience).map_err(|error| {
             tracing::warn!(%error, %address, "can't connect to the cluster service");
-            UNAVAILABLE.with("the cluster service is not available")
+            ProblemKind::Unavailable.with("the cluster service is not available")
         })
     }
 
@@ -302,7 +299,7 @@ impl Gateway {
         };
         let response = self.cluster_service(SCALE_TIMEOUT).await?.scale(request).await.map_err(|error| {
             tracing::warn!(%error, "the cluster service refused to scale");
-            UNAVAILABLE.with("the cluster service is not available")
+            ProblemKind::Unavailable.with("the cluster service is not available")
         })?;
         Ok(response.into_inner().desired)
     }
@@ -311,7 +308,7 @@ impl Gateway {
     fn disk_has_room(&self) -> Result<(), Problem> {
         match disk_left(&self.config) {
             Some(left) if left < self.config.limits.body_bytes as u64 => {
-                Err(UNAVAILABLE.with(format!("the disk has only {left} bytes left")))
+                Err(ProblemKind::Unavailable.with(format!("the disk has only {left} bytes left")))
             }
             _ => Ok(()),
         }
@@ -324,9 +321,9 @@ impl Gateway {
             self.engine.store().get(SETS).await?;
             Ok(())
         };
-        timeout(READY_TIMEOUT, ask)
-            .await
-            .unwrap_or_else(|_| Err(UNAVAILABLE.with(format!("no answer within {READY_TIMEOUT:?}"))))
+        timeout(READY_TIMEOUT, ask).await.unwrap_or_else(|_| {
+            Err(ProblemKind::Unavailable.with(format!("no answer within {READY_TIMEOUT:?}")))
+        })
     }
 }
 
@@ -349,7 +346,7 @@ pub(super) async fn healthz() -> Json<Health> {
 )]
 pub(super) async fn readyz(State(gateway): State<Arc<Gateway>>) -> Result<Json<Health>, Problem> {
     if *gateway.leaving.borrow() {
-        return Err(UNAVAILABLE.with("the gateway is shutting down"));
+        return Err(ProblemKind::Unavailable.with("the gateway is shutting down"));
     }
     gateway.disk_has_room()?;
     gateway.engine_answers().await?;

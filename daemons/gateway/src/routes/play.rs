@@ -2,13 +2,11 @@
 //! exist.
 
 use crate::api::{InjectedFault, Injection, Problem};
-use crate::{
-    gateway::Gateway,
-    problem::{MALFORMED_BODY, UNKNOWN_POD, WORKERS_DO_NOT_LIE},
-};
+use crate::{gateway::Gateway, problem::WithDetail};
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use futures::future::join_all;
 use quorate_records::set::SetRecord;
+use quorate_request::ProblemKind;
 use std::{
     collections::BTreeMap,
     sync::{Arc, MutexGuard, PoisonError},
@@ -25,7 +23,8 @@ pub(super) async fn inject(
 ) -> Result<Json<Injection>, Problem> {
     let body = gateway.bodies.read_small(&headers, body).await?;
     let Injection { how, target } = serde_json::from_slice(&body).map_err(|error| {
-        MALFORMED_BODY.with(format!("{error}; expected {{\"how\": \"kill\", \"target\": \"add-0-primary\"}}"))
+        ProblemKind::MalformedBody
+            .with(format!("{error}; expected {{\"how\": \"kill\", \"target\": \"add-0-primary\"}}"))
     })?;
     let sets: Vec<_> =
         SetRecord::table(gateway.engine.store()).list().await?.readable.into_values().collect();
@@ -37,13 +36,15 @@ pub(super) async fn inject(
         (None, None) => None,
     };
     let (set, pod) = found.ok_or_else(|| {
-        UNKNOWN_POD.with(format!(
+        ProblemKind::UnknownPod.with(format!(
             "there is no pod `{target:.80}`; `quorate status` lists all, and add-0-primary stands for the \
              primary of add-0"
         ))
     })?;
     if how == InjectedFault::Lie && set.index_of(&pod).is_none() {
-        return Err(WORKERS_DO_NOT_LIE.with(format!("{pod} is a worker; let a replica of {} lie", set.name)));
+        return Err(
+            ProblemKind::NotAReplica.with(format!("{pod} is a worker; let a replica of {} lie", set.name))
+        );
     }
     let injection = Injection { how, target: pod };
     tracing::warn!(pod = injection.target, ?how, "a fault is injected");

@@ -23,7 +23,7 @@ use crate::{
     forwarded,
     gateway::Gateway,
     origins,
-    problem::{INTERNAL, NOT_A_PROGRAM},
+    problem::WithDetail,
     storage::Priority,
 };
 use axum::{
@@ -36,7 +36,7 @@ use quorate_dag::Value;
 use quorate_engines::records::Lookup;
 use quorate_formats::{function::is_free_name, hex};
 use quorate_records::deployed::{Version, module_of};
-use quorate_request::{Callee, Record, Visit};
+use quorate_request::{Callee, ProblemKind, Record, Visit};
 use quorate_transport::token::Scope;
 use ring::{
     digest::{SHA256, digest},
@@ -100,7 +100,7 @@ pub(crate) async fn run(
     let callee = deployed.as_ref().and_then(|deployed| deployed.callee(name));
     let (callee, version) = callee.zip(version).ok_or_else(|| unknown(name))?;
     if callee.shape.export != "_start" {
-        return Err(NOT_A_PROGRAM.with(format!("call `{name}` with POST /v1/functions/{name}")));
+        return Err(ProblemKind::NotAProgram.with(format!("call `{name}` with POST /v1/functions/{name}")));
     }
     match address.path.strip_prefix(ANSWERS) {
         Some(ticket) => exchange.respond(exchange.stored(ticket).await?),
@@ -249,7 +249,7 @@ impl<'a> Exchange<'a> {
                 tracing::debug!(request = %id, %error, "can't remove an answered request; it will expire");
             }
         });
-        submitted.await.map_err(|_| INTERNAL.with("the request was lost on its way"))?
+        submitted.await.map_err(|_| ProblemKind::Internal.with("the request was lost on its way"))?
     }
 
     /// Whether nobody can ask for the request again once it has been answered.
@@ -323,7 +323,9 @@ impl<'a> Exchange<'a> {
 fn secret() -> Result<String, Problem> {
     let random = generate::<[u8; 16]>(&SystemRandom::new());
     Ok(hex::encode(
-        &random.map_err(|_| INTERNAL.with("the operating system provides no random bytes"))?.expose(),
+        &random
+            .map_err(|_| ProblemKind::Internal.with("the operating system provides no random bytes"))?
+            .expose(),
     ))
 }
 

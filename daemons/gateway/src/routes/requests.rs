@@ -3,12 +3,7 @@
 use super::repeats::difference;
 use crate::api::{Answer, FunctionVersion, Problem};
 use crate::{
-    access::bearer,
-    admission::Place,
-    forwarded,
-    gateway::Gateway,
-    problem::{EXPIRED, KEY_REUSED, MALFORMED_KEY, MALFORMED_QUERY, STOPPED, UNKNOWN_FUNCTION, UNKNOWN_ID},
-    storage::Priority,
+    access::bearer, admission::Place, forwarded, gateway::Gateway, problem::WithDetail, storage::Priority,
     waiters::Waiter,
 };
 use axum::{
@@ -22,7 +17,7 @@ use quorate_dag::{Limits, Value};
 use quorate_engines::records::{Created, Lookup, NewRecord};
 use quorate_formats::function::is_free_name;
 use quorate_records::deployed::{self, FunctionRecord};
-use quorate_request::{Callee, Record, Request};
+use quorate_request::{Callee, ProblemKind, Record, Request};
 use ring::digest::{Context, SHA256};
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
@@ -49,7 +44,7 @@ pub(super) fn waiting(seconds: Option<f64>, longest: Duration) -> Result<Option<
     let wait = |seconds| {
         Duration::try_from_secs_f64(seconds)
             .map(|wait| wait.min(longest))
-            .map_err(|error| MALFORMED_QUERY.with(format!("wait={seconds}: {error}")))
+            .map_err(|error| ProblemKind::MalformedQuery.with(format!("wait={seconds}: {error}")))
     };
     seconds.map(wait).transpose()
 }
@@ -119,7 +114,7 @@ pub(super) async fn submit(
     let admitted = async {
         // Requests would pile up without an outcome.
         if let Some(why) = gateway.callees.stopped(request.functions.keys()) {
-            return Err(STOPPED.with(why));
+            return Err(ProblemKind::Stopped.with(why));
         }
         gateway.storage.check(&gateway.config, records, priority).await?;
         gateway.admission.admit(records, &request).await
@@ -158,12 +153,14 @@ pub(super) async fn submit(
         }
         Created::Existing(record) => {
             if let Some(difference) = difference(&record.request, &request, &key.unwrap_or_default()) {
-                return Err(KEY_REUSED.with(format!("this key was used before {difference}")));
+                return Err(
+                    ProblemKind::IdempotencyKeyReused.with(format!("this key was used before {difference}"))
+                );
             }
             gateway.send_again_if_stuck(&record).await?;
             gateway.as_of_now(record).await?
         }
-        Created::Expired => return Err(EXPIRED.with(format!("request {id} has expired"))),
+        Created::Expired => return Err(ProblemKind::Expired.with(format!("request {id} has expired"))),
     };
     tracing::debug!(request = %id, repeated = !is_new, "accepted");
     let Some((waiter, until)) = waiter else { return Ok(record) };
@@ -179,12 +176,12 @@ pub(super) fn identity(headers: &HeaderMap) -> Result<Identity, Problem> {
     let mut keys = headers.get_all("idempotency-key").iter();
     let Some(key) = keys.next() else { return Ok(Identity { id: Uuid::now_v7(), key: None }) };
     if keys.next().is_some() {
-        return Err(MALFORMED_KEY.with("a request can have only one key"));
+        return Err(ProblemKind::MalformedIdempotencyKey.with("a request can have only one key"));
     }
     let key = key.to_str().map(|key| unquoted(key).unwrap_or_else(|| key.to_owned())).ok();
-    let key = key
-        .filter(|key| (1..=255).contains(&key.len()))
-        .ok_or_else(|| MALFORMED_KEY.with("the key has to be 1 to 255 visible ASCII characters"))?;
+    let key = key.filter(|key| (1..=255).contains(&key.len())).ok_or_else(|| {
+        ProblemKind::MalformedIdempotencyKey.with("the key has to be 1 to 255 visible ASCII characters")
+    })?;
     let sent = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes).unwrap_or_default();
     let token = bearer(headers).map(|token| format!("Bearer {token}"));
     let token = token.as_deref().map_or(sent, str::as_bytes);
@@ -245,8 +242,8 @@ pub(super) async fn finished(
 pub(super) fn existing(id: Uuid, found: Lookup) -> Result<Record, Problem> {
     match found {
         Lookup::Found(record) => Ok(record),
-        Lookup::Expired => Err(EXPIRED.with(format!("request {id} has expired"))),
-        Lookup::Unknown => Err(UNKNOWN_ID.with(format!("no request has the id {id}"))),
+        Lookup::Expired => Err(ProblemKind::Expired.with(format!("request {id} has expired"))),
+        Lookup::Unknown => Err(ProblemKind::UnknownId.with(format!("no request has the id {id}"))),
     }
 }
 
@@ -300,7 +297,7 @@ pub(super) fn unknown(name: &str) -> Problem {
         Some(name.replace('-', "_").to_lowercase()).filter(|meant| meant != name && is_free_name(meant));
     let hint =
         meant.map(|meant| format!("; names have small letters and `_`, as in `{meant}`")).unwrap_or_default();
-    UNKNOWN_FUNCTION.with(format!("no function `{name:.80}` was deployed{hint}"))
+    ProblemKind::UnknownFunction.with(format!("no function `{name:.80}` was deployed{hint}"))
 }
 
 /// Advice for somebody who has called a function that does not exist: a similar one, or those of the same module.

@@ -5,9 +5,7 @@ use crate::api::{Alarm, AlarmPart, FailedAlarm, Problem, StateEntry, StatePart, 
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{
-        MALFORMED_QUERY, NO_STATE, NOT_DEPLOYABLE, OUTCOME_UNKNOWN, STOPPED, UNAVAILABLE, of_replicas,
-    },
+    problem::{WithDetail, of_replicas},
 };
 use axum::{Json, extract::State};
 use bytes::Bytes;
@@ -27,6 +25,7 @@ use quorate_records::{
     set::SetRecord,
     states::{StateRecord, newest_set, sets_of, within},
 };
+use quorate_request::ProblemKind;
 use quorate_transport::proto::ScaleRequest;
 use quorate_wasm::CallError;
 use serde::Deserialize;
@@ -69,13 +68,12 @@ pub(super) async fn state(
     let (deployed, function) = gateway.state_of(&name).await?;
     let from = match from.as_deref() {
         None => prefix.clone().into_bytes(),
-        Some(from) => {
-            hex::decode(from).ok_or_else(|| MALFORMED_QUERY.with("`from` is no `next` of an answer"))?
-        }
+        Some(from) => hex::decode(from)
+            .ok_or_else(|| ProblemKind::MalformedQuery.with("`from` is no `next` of an answer"))?,
     };
     match gateway.ask(&deployed, function, &Order::List(from.into())).await? {
         (Reply::Entries(listed), _) => Ok(Json(part(listed, prefix.as_bytes()))),
-        _ => Err(UNAVAILABLE.with("the replicas have no state yet")),
+        _ => Err(ProblemKind::Unavailable.with("the replicas have no state yet")),
     }
 }
 
@@ -108,18 +106,18 @@ pub(super) async fn alarms(
     let (deployed, function) = gateway.state_of(&name).await?;
     let is_first = from.is_none();
     let from = from.map_or(Some(Alarm::default()), |from| Alarm::from_slice(&hex::decode(&from)?));
-    let from = from.ok_or_else(|| MALFORMED_QUERY.with("`from` is no `next` of an answer"))?;
+    let from = from.ok_or_else(|| ProblemKind::MalformedQuery.with("`from` is no `next` of an answer"))?;
     let (Reply::Alarms(Alarms { count, can_ring, listed: mut alarms, .. }), _) =
         gateway.ask(&deployed, function, &Order::Alarms((from, ALARMS_LISTED_MAX))).await?
     else {
-        return Err(UNAVAILABLE.with("the replicas have no state yet"));
+        return Err(ProblemKind::Unavailable.with("the replicas have no state yet"));
     };
     let is_full = alarms.len() == ALARMS_LISTED_MAX as usize;
     let next = alarms.pop_if(|_| is_full).map(|next| hex::encode(&next.to_bytes()));
     let (Reply::FailedAlarms((failures, failed)), _) =
         gateway.ask(&deployed, function, &Order::FailedAlarms).await?
     else {
-        return Err(UNAVAILABLE.with("the replicas have no state yet"));
+        return Err(ProblemKind::Unavailable.with("the replicas have no state yet"));
     };
     let failed = failed.into_iter().filter(|_| is_first).filter_map(failure).collect();
     Ok(Json(AlarmPart { alarms, next, count, can_ring, failures, failed }))
@@ -145,7 +143,10 @@ impl Gateway {
     pub(super) async fn state_of(&self, name: &str) -> Result<(FunctionRecord, Function), Problem> {
         let deployed = deployed::find(self.engine.store(), name).await?.ok_or_else(|| unknown(name))?;
         let function = deployed.function().filter(|function| function.keeps_state());
-        Ok((deployed, function.ok_or_else(|| NO_STATE.with(format!("`{name:.80}` keeps no state")))?))
+        Ok((
+            deployed,
+            function.ok_or_else(|| ProblemKind::NoState.with(format!("`{name:.80}` keeps no state")))?,
+        ))
     }
 
     /// Asks the cluster service for the set of a state. Until its first use, it has none.
@@ -239,9 +240,8 @@ impl Gateway {
         };
         match self.ask(deployed, function, &Order::Try(install)).await? {
             (Reply::Done(status), _) => Ok(Some(StateSize { count: status.entries, bytes: status.bytes })),
-            (_, reason) => {
-                Err(NOT_DEPLOYABLE.with(format!("this module could not continue the state: {reason}")))
-            }
+            (_, reason) => Err(ProblemKind::NotDeployable
+                .with(format!("this module could not continue the state: {reason}"))),
         }
     }
 
@@ -298,9 +298,9 @@ impl Gateway {
         self.callees.forget();
         match (NotSwitched::of(next, deployed.current, deployed.refused.as_ref()), deployed.next) {
             (Some(why @ NotSwitched::Refused { .. }), _) | (Some(why), None) => {
-                Err(NOT_DEPLOYABLE.with(why.to_string()))
+                Err(ProblemKind::NotDeployable.with(why.to_string()))
             }
-            (_, Some(other)) if other != next => Err(OUTCOME_UNKNOWN.with(format!(
+            (_, Some(other)) if other != next => Err(ProblemKind::OutcomeUnknown.with(format!(
                 "version {other} was chosen meanwhile, and the replicas have not decided; if they refuse it, version {next} may \
                  be current"
             ))),
@@ -311,5 +311,5 @@ impl Gateway {
 
 /// Refuses what needs the replicas of a function that waits for an operator.
 pub(super) fn refuse_if_stopped(deployed: &FunctionRecord) -> Result<(), Problem> {
-    deployed.stopped.as_ref().map_or(Ok(()), |why| Err(STOPPED.with(why)))
+    deployed.stopped.as_ref().map_or(Ok(()), |why| Err(ProblemKind::Stopped.with(why)))
 }

@@ -7,13 +7,13 @@ use crate::{
     api::{Problem, UndoneCall, UndonePart},
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{NOT_LISTABLE, UNDONE},
+    problem::WithDetail,
 };
 use axum::{Json, extract::State};
 use quorate_engines::records::Changes;
 use quorate_formats::state::Point;
 use quorate_records::{deployed::module_of, states::StateRecord};
-use quorate_request::{CHANGES_MAX, Change, Failure, Record};
+use quorate_request::{CHANGES_MAX, Change, Failure, ProblemKind, Record};
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -57,7 +57,7 @@ pub(super) async fn undone(
     let Some((requests, next)) =
         gateway.engine.records().changes(from.unwrap_or_default(), PART_RECORDS).await?
     else {
-        return Err(NOT_LISTABLE
+        return Err(ProblemKind::NotListable
             .with("only the embedded database lists requests; each undone one says so at its own URL"));
     };
     let mut listed = Vec::new();
@@ -93,10 +93,15 @@ impl Gateway {
                  new Idempotency-Key"
             );
             let is_certain = outcome.changes.len() < CHANGES_MAX
-                && !outcome.result.as_ref().is_err_and(|failure| failure.kind == "outcome-unknown");
+                && !outcome.result.as_ref().is_err_and(|failure| failure.kind == ProblemKind::OutcomeUnknown);
             let effects = is_certain.then(|| kept.iter().map(|call| call.effect.clone()).collect());
-            outcome.result =
-                Err(Failure { kind: UNDONE.name.into(), detail, span: None, log: None, effects });
+            outcome.result = Err(Failure {
+                kind: ProblemKind::Undone.name().into(),
+                detail,
+                span: None,
+                log: None,
+                effects,
+            });
         }
         Ok(record)
     }

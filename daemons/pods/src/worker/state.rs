@@ -24,6 +24,7 @@ use quorate_formats::{
     },
 };
 use quorate_pbft::{Options, Sequence, runtime::ClientFailed};
+use quorate_request::ProblemKind;
 use quorate_transport::{
     pod::{FromPod, PodSpec, SpecError},
     proto::{self, failure::Kind},
@@ -304,23 +305,28 @@ fn outcome(
                 ..outcome_of(tag, decoded(&answer)?, proof, log)
             });
         }
-        Reply::Unanswered(Fate::Cancelled) => (proto::Fate::Stopped, "deadline", "the call was given up"),
+        Reply::Unanswered(Fate::Cancelled) => {
+            (proto::Fate::Stopped, ProblemKind::Deadline, "the call was given up")
+        }
         Reply::Unanswered(fate) => (
             known(fate),
-            "answer-forgotten",
+            ProblemKind::AnswerForgotten,
             "the call was executed, but its answer had to make room for later ones",
         ),
         Reply::Forgotten => (
             proto::Fate::Forgotten,
-            "outcome-unknown",
+            ProblemKind::OutcomeUnknown,
             "the replicas have forgotten whether the call was executed, and will not execute it again",
         ),
-        Reply::KeyReused => {
-            (proto::Fate::Stopped, "idempotency-key-reused", "this key was used before with another body")
-        }
+        Reply::KeyReused => (
+            proto::Fate::Stopped,
+            ProblemKind::IdempotencyKeyReused,
+            "this key was used before with another body",
+        ),
         _ => return Err((Kind::Unavailable, "the replicas have no module or no state yet".to_owned())),
     };
-    let failure = proto::Failure { kind: Kind::Failed.into(), reason: reason.into(), detail: detail.into() };
+    let failure =
+        proto::Failure { kind: Kind::Failed.into(), reason: reason.name().into(), detail: detail.into() };
     let result = Some(proto::outcome::Result::Failure(failure));
     Ok(proto::Outcome { tag, result, fate: fate.into(), ..proto::Outcome::default() })
 }

@@ -12,6 +12,7 @@ use clap::Args;
 use quorate_formats::{function::is_free_name, hex};
 use quorate_gateway::api::{FunctionLimits, Parameter, Submission};
 use quorate_records::deployed::module_of;
+use quorate_request::ProblemKind;
 use std::{path::PathBuf, time::Duration};
 
 const AFTER_HELP: &str = "\
@@ -84,7 +85,7 @@ impl Call {
     /// An error without its place in an expression that nobody has written.
     fn explained(&self, failure: Failure) -> Failure {
         let Failure::Expression { mut kind, mut detail, problem, .. } = failure else { return failure };
-        if kind == "wrong-operands" && self.input.len() > 1 {
+        if kind == ProblemKind::WrongOperands && self.input.len() > 1 {
             detail += "; an input with spaces needs quotes around it";
         }
         if kind == "reserved-call" {

@@ -19,6 +19,7 @@ use quorate_records::{
     fault::FaultProofError,
     receipt::{AuditError, ReceiptError},
 };
+use quorate_request::{Consequence, ProblemKind};
 use quorate_scaler::sim::{TraceError, WorkloadError};
 use quorate_transport::{identity::IdentityError, tls::TlsError, token::TokenError};
 use std::{io, path::PathBuf};
@@ -270,13 +271,13 @@ impl Failure {
                 | ClientError::Ca(_)
                 | ClientError::File(_),
             ) => Exit::Usage,
-            Self::Client(ClientError::Problem(problem)) => match problem.status {
-                // As after a time-out, the request may have taken effect.
-                _ if problem.kind == "outcome-unknown" => Exit::TimedOut,
-                504 => Exit::TimedOut,
-                400..500 => Exit::Usage,
-                _ => Exit::Unavailable,
-            },
+            Self::Client(ClientError::Problem(problem)) => {
+                match Consequence::of(&problem.kind, problem.status) {
+                    Consequence::Refused | Consequence::OverRate => Exit::Usage,
+                    Consequence::Passing | Consequence::Broken => Exit::Unavailable,
+                    Consequence::Unfinished => Exit::TimedOut,
+                }
+            }
             Self::Client(_) | Self::NoPlatform { .. } | Self::Runtime(_) => Exit::Unavailable,
             Self::Platform(SupervisorError::Misconfigured { .. }) => Exit::Usage,
             Self::Daemon(error) if control::is_misconfigured(error) => Exit::Usage,
@@ -331,9 +332,9 @@ impl Failure {
             Self::Group(GroupError::Expired { .. }) => "expired",
             Self::Group(GroupError::Untimely { .. } | GroupError::TimedOut { call: Some(_), .. })
             | Self::Undecided { .. }
-            | Self::InterruptedVote => "outcome-unknown",
+            | Self::InterruptedVote => ProblemKind::OutcomeUnknown.name(),
             Self::LargeFile { error, .. } => error.as_str(),
-            Self::NotSwitched(_) => "not-deployable",
+            Self::NotSwitched(_) => ProblemKind::NotDeployable.name(),
             Self::NotBuilt { .. } => "not-webassembly",
             Self::Project(ProjectError::Failed { .. }) => "command-failed",
             Self::Client(ClientError::Unknown { .. }) => "not-yet-known",
@@ -391,5 +392,5 @@ impl Failure {
 
 /// Whether the problem is an error of the submitted expression.
 fn is_of_expression(problem: &Problem) -> bool {
-    matches!(problem.status, 413 | 422) || problem.kind == "trap"
+    matches!(problem.status, 413 | 422) || problem.kind == ProblemKind::Trap
 }

@@ -15,6 +15,7 @@ use quorate_gateway::{
     client::{Client, ClientError},
 };
 use quorate_pods::state::inspect;
+use quorate_request::ProblemKind;
 use serde_json::json;
 use std::{
     io,
@@ -154,7 +155,7 @@ impl Recover {
         }
         let given = given.and_then(|(path, heritage)| Some((path, heritage?)));
         let surviving = match newest(client, &self.name, has_stopped).await {
-            Err(Failure::Client(ClientError::Problem(problem))) if problem.kind == "no-state" => {
+            Err(Failure::Client(ClientError::Problem(problem))) if problem.kind == ProblemKind::NoState => {
                 Err(problem.detail)
             }
             downloaded => Ok(downloaded?),
@@ -220,7 +221,7 @@ async fn newest(
     if !has_stopped {
         match download(client, name, Source::Group, &folder).await {
             Err(Failure::Client(ClientError::Problem(problem)))
-                if matches!(&*problem.kind, "unavailable" | "stopped") =>
+                if problem.kind == ProblemKind::Unavailable || problem.kind == ProblemKind::Stopped =>
             {
                 eprintln!("warning: {}; the calls since their last checkpoint may be lost", problem.detail);
             }

@@ -14,7 +14,7 @@ use quorate_engines::{
     records::{Finished, RecordsError},
 };
 use quorate_records::receipt::Ending;
-use quorate_request::{Failure, Outcome, milliseconds};
+use quorate_request::{Failure, Outcome, ProblemKind, milliseconds};
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -65,7 +65,7 @@ impl Inbound {
                 }
             });
         };
-        let refusal = work.refusal().filter(|_| failure.kind == "failed");
+        let refusal = work.refusal().filter(|_| failure.kind == ProblemKind::Failed);
         let receipt =
             refusal.and_then(|(node, message)| proof::receipt(&work, Ending::Refused(node, message)).ok()?);
         let mut outcome = Outcome {
@@ -140,7 +140,7 @@ impl Inbound {
                 Err(StepError::Records(RecordsError::TooLarge { bytes, limit })) => {
                     let detail =
                         format!("the result with its details has {bytes} bytes, over the limit of {limit}");
-                    return Err(failure("too-large", detail));
+                    return Err(failure(ProblemKind::TooLarge, detail));
                 }
                 Err(error) => {
                     tracing::warn!(request = %ticket.id, %error, "can't save the result of a request; retrying");

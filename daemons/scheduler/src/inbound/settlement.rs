@@ -16,7 +16,7 @@ use quorate_records::{
     deployed,
     states::{States, newest_set, within},
 };
-use quorate_request::{Effect, Failure};
+use quorate_request::{Effect, Failure, ProblemKind};
 use quorate_transport::{
     network::Network,
     proto::{self, Fate},
@@ -75,7 +75,7 @@ impl Inbound {
             {
                 fate = outcome.fate();
                 work.note_change(node, &outcome);
-                let is_cancelled = matches!(&outcome.result, Some(proto::outcome::Result::Failure(said)) if said.reason == "deadline");
+                let is_cancelled = matches!(&outcome.result, Some(proto::outcome::Result::Failure(said)) if said.reason == ProblemKind::Deadline);
                 if work.nodes() == 1 && !is_cancelled {
                     match self.adopt(work, node, &set, outcome).await {
                         Ok(value) => return Ok(Ok(value)),
@@ -98,7 +98,7 @@ impl Inbound {
             let detail = format!(
                 "{functions}: the replicas have forgotten whether this call was executed, or were deleted"
             );
-            let unknown = failure("outcome-unknown", detail + &told(&effects));
+            let unknown = failure(ProblemKind::OutcomeUnknown, detail + &told(&effects));
             // An empty list would say that nothing has happened.
             return Ok(Err(Failure {
                 effects: Some(effects).filter(|effects| !effects.is_empty()),
@@ -145,8 +145,9 @@ impl Inbound {
         *work = self.plan(work.origin(), work.request(), None).await?;
         work.start_next();
         work.take(node, set, outcome)?;
-        work.outcome()
-            .unwrap_or_else(|| Err(failure("internal", format!("worker set {set} returned nothing"))))
+        work.outcome().unwrap_or_else(|| {
+            Err(failure(ProblemKind::Internal, format!("worker set {set} returned nothing")))
+        })
     }
 
     /// Leaves a request without an outcome until the replicas of a state answer.

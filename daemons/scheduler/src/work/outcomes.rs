@@ -3,7 +3,7 @@
 use super::Work;
 use crate::{failure::failure, progress::NodeProof};
 use quorate_dag::{NodeError, NodeId};
-use quorate_request::Failure;
+use quorate_request::{Failure, ProblemKind};
 use quorate_transport::proto::{self, Fate, failure::Kind, outcome::Result as Said};
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl Work {
                 self.is_repeatable &= repeatable;
                 if !self.complete(node, &value) {
                     return Err(failure(
-                        "internal",
+                        ProblemKind::Internal,
                         format!("worker set {set} returned a malformed value for node {node}"),
                     ));
                 }
@@ -39,7 +39,7 @@ impl Work {
                     Kind::Failed => self.failed(node, said.reason, said.detail, &log),
                     Kind::Invalid | Kind::Busy | Kind::Unavailable | Kind::Unspecified => {
                         return Err(failure(
-                            "internal",
+                            ProblemKind::Internal,
                             format!("worker set {set} refused node {node}: {}", said.detail),
                         ));
                     }
@@ -55,7 +55,7 @@ impl Work {
                 "a receipt of {} operations would be too long; submit parts of the expression",
                 self.nodes()
             );
-            return Err(failure("receipt-unavailable", detail));
+            return Err(failure(ProblemKind::ReceiptUnavailable, detail));
         }
         self.proven(node, NodeProof { set: Arc::clone(set), receipt, chain, signed });
         Ok(())

@@ -6,8 +6,10 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod function;
+mod kind;
 
 pub use function::{Callee, FunctionLimits, InputKind, Settings, Shape, code};
+pub use kind::{Consequence, ProblemKind};
 
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
@@ -129,7 +131,7 @@ pub struct NodeRun {
 /// Why a request has no result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// `division-by-zero`, `overflow`, `deadline`, …
+    /// The name of a [`ProblemKind`], or of an error of an expression or a function: `division-by-zero`, `overflow`, `deadline`, …
     pub kind: String,
     /// An explanation in one line.
     pub detail: String,

@@ -2,13 +2,13 @@
 
 use crate::{
     api::{Deployment, FunctionLimits, Problem},
-    problem::{self, NOT_DEPLOYABLE},
+    problem::{self, WithDetail},
 };
 use bytes::Bytes;
 use quorate_config::Config;
 use quorate_formats::function::{ALL_FUNCTIONS, NAME_MAX, is_free_name, state::MIGRATE};
 use quorate_records::deployed::ExportedFunction;
-use quorate_request::Shape;
+use quorate_request::{ProblemKind, Shape};
 use quorate_wasm::{Module, Rule, Signature};
 
 /// The most room for kept answers. The memory and the disk of a replica have to hold them beside the entries.
@@ -27,7 +27,7 @@ pub(super) struct CheckedModule {
 fn limits(how: &Deployment, default: FunctionLimits) -> Result<FunctionLimits, Problem> {
     let limit = |name: &str, given: Option<u32>, default: u32, most: u32| match given {
         Some(given) if !(1..=most).contains(&given) => {
-            Err(NOT_DEPLOYABLE.with(format!("{name} is {given}, but must be from 1 to {most}")))
+            Err(ProblemKind::NotDeployable.with(format!("{name} is {given}, but must be from 1 to {most}")))
         }
         given => Ok(given.unwrap_or(default)),
     };
@@ -76,18 +76,20 @@ pub(super) fn check(
     let module = Module::with_rule(bytes, rule).map_err(|error| problem::of_module(&error))?;
     let exports = module.exports();
     if let Some(name) = exports.keys().find(|name| name.len() > usize::from(u8::MAX)) {
-        return Err(NOT_DEPLOYABLE.with(format!("the function's name `{name:.20}…` is over 255 bytes")));
+        return Err(
+            ProblemKind::NotDeployable.with(format!("the function's name `{name:.20}…` is over 255 bytes"))
+        );
     }
     let (name, function, functions) = if module.keeps_state() {
         let functions = exports.iter().filter(|(name, _)| *name != MIGRATE);
         let functions: Vec<_> = functions.map(|(name, signature)| exported(name, signature)).collect();
         let name = how.name.clone().ok_or_else(|| {
-            NOT_DEPLOYABLE.with("the module keeps state, so it needs a name of its own: `name` (`--name`)")
+            ProblemKind::NotDeployable
+                .with("the module keeps state, so it needs a name of its own: `name` (`--name`)")
         })?;
         if how.export.is_some() || functions.is_empty() {
-            return Err(
-                NOT_DEPLOYABLE.with("a module that keeps state is deployed with all of its functions")
-            );
+            return Err(ProblemKind::NotDeployable
+                .with("a module that keeps state is deployed with all of its functions"));
         }
         (name, ExportedFunction::default(), functions)
     } else {
@@ -96,7 +98,7 @@ pub(super) fn check(
     };
     let is_program = exports.contains_key("_start");
     if how.settings.public && !is_program {
-        return Err(NOT_DEPLOYABLE.with("this is no program, and only programs can be public"));
+        return Err(ProblemKind::NotDeployable.with("this is no program, and only programs can be public"));
     }
     if how
         .settings
@@ -105,22 +107,24 @@ pub(super) fn check(
     {
         let detail =
             format!("answers_mib is for modules that keep state, and must be from 1 to {ANSWERS_MIB_MAX}");
-        return Err(NOT_DEPLOYABLE.with(detail));
+        return Err(ProblemKind::NotDeployable.with(detail));
     }
     if let Some(content_type) = &how.settings.content_type {
         let returns_text =
             |function: &ExportedFunction| function.shape.is_text && !function.shape.returns_number;
         if !functions.iter().chain([&function]).any(returns_text) {
-            return Err(NOT_DEPLOYABLE.with("the function returns a number, which has no content type"));
+            return Err(
+                ProblemKind::NotDeployable.with("the function returns a number, which has no content type")
+            );
         }
         if !is_media_type(content_type) {
-            return Err(NOT_DEPLOYABLE.with(format!(
+            return Err(ProblemKind::NotDeployable.with(format!(
                 "`{content_type:.80}` is no content type; expected one such as `application/json`"
             )));
         }
     }
     if !is_free_name(&name) {
-        return Err(NOT_DEPLOYABLE.with(format!(
+        return Err(ProblemKind::NotDeployable.with(format!(
             "`{name:.80}` can't name a function: use up to {NAME_MAX} small letters, digits and `_` (letters \
              outside a-z count more), and neither `{ALL_FUNCTIONS}` nor the name of a built-in function; `name` \
              (`--name`) gives it another one"
@@ -128,7 +132,7 @@ pub(super) fn check(
     }
     let limits = limits(&how, config.call_limits(&name))?;
     if module.memory_bytes() > limits.memory.into() {
-        return Err(NOT_DEPLOYABLE.with(format!(
+        return Err(ProblemKind::NotDeployable.with(format!(
             "each call begins with {} bytes of memory, but may have only {}; `memory` (`--memory`) allows up to {}",
             module.memory_bytes(),
             limits.memory,
@@ -149,17 +153,20 @@ fn chosen<'a>(module: &'a Module, export: Option<&str>) -> Result<(&'a String, &
         Some(export) => module.export(export),
         None if exports.len() == 1 => exports.first_key_value(),
         None => {
-            return Err(
-                NOT_DEPLOYABLE.with(format!("{}: say which one, with `export` (`--export`)", named()))
-            );
+            return Err(ProblemKind::NotDeployable
+                .with(format!("{}: say which one, with `export` (`--export`)", named())));
         }
     };
     let (export, signature) = found.ok_or_else(|| {
-        NOT_DEPLOYABLE.with(format!("there is no function `{:.80}`: {}", export.unwrap_or_default(), named()))
+        ProblemKind::NotDeployable.with(format!(
+            "there is no function `{:.80}`: {}",
+            export.unwrap_or_default(),
+            named()
+        ))
     })?;
     if matches!(signature, Signature::Numbers { operands, .. } if operands.is_empty()) {
         let detail = format!("`{export}{signature}` takes no operands, so its result would never change");
-        return Err(NOT_DEPLOYABLE.with(detail));
+        return Err(ProblemKind::NotDeployable.with(detail));
     }
     Ok((export, signature))
 }

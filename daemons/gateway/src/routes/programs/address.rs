@@ -4,7 +4,7 @@
 //! there, not even after the program was removed: its pages may still be open.
 
 use crate::{
-    api::Problem, forwarded, gateway::Gateway, origins, problem::MALFORMED_PATH, routes::requests::unknown,
+    api::Problem, forwarded, gateway::Gateway, origins, problem::WithDetail, routes::requests::unknown,
 };
 use axum::http::{HeaderMap, request::Parts};
 use percent_encoding::percent_decode_str;
@@ -12,6 +12,7 @@ use quorate_config::GatewayConfig;
 use quorate_dag::normal_name;
 use quorate_formats::function::name_of_label;
 use quorate_records::deployed;
+use quorate_request::ProblemKind;
 
 /// The place of a request in a program.
 #[derive(Clone, Debug)]
@@ -95,10 +96,11 @@ pub(super) fn split_port(host: &str) -> (&str, Option<&str>) {
 
 /// A part of a path as a variable has it.
 pub(super) fn decoded(path: &str) -> Result<String, Problem> {
-    let text =
-        percent_decode_str(path).decode_utf8().map_err(|_| MALFORMED_PATH.with("the path is not UTF-8"))?;
+    let text = percent_decode_str(path)
+        .decode_utf8()
+        .map_err(|_| ProblemKind::MalformedPath.with("the path is not UTF-8"))?;
     if text.contains(char::is_control) {
-        return Err(MALFORMED_PATH.with("the path has control characters"));
+        return Err(ProblemKind::MalformedPath.with("the path has control characters"));
     }
     Ok(text.into_owned())
 }

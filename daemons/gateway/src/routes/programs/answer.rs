@@ -1,11 +1,12 @@
 //! The response that a program has written: headers, an empty line, and the body (RFC 3875, section 6).
 
-use crate::{api::Problem, bodies::declared_bytes, problem::MALFORMED_ANSWER};
+use crate::{api::Problem, bodies::declared_bytes, problem::WithDetail};
 use axum::{
     body::{Body, Bytes},
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header},
     response::Response,
 };
+use quorate_request::ProblemKind;
 use std::convert::Infallible;
 
 /// Headers about the connection. They are not the program's to see or to set.
@@ -27,7 +28,7 @@ const HEADERS_MAX: usize = 1000;
 
 fn malformed(what: &str) -> Problem {
     let example = "`Content-Type: text/plain`";
-    MALFORMED_ANSWER
+    ProblemKind::MalformedAnswer
         .with(format!("{what}; a program writes headers such as {example}, an empty line and the body"))
 }
 

@@ -8,11 +8,12 @@ use crate::{
     api::Problem,
     forwarded::{self, Peer},
     origins,
-    problem::MALFORMED_PATH,
+    problem::WithDetail,
 };
 use axum::http::{HeaderName, HeaderValue, header, request::Parts};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_config::GatewayConfig;
+use quorate_request::ProblemKind;
 use quorate_transport::token::PREFIX;
 use std::{fmt::Write, net::Ipv4Addr};
 
@@ -30,8 +31,9 @@ pub fn program_variables(
 ) -> Result<String, Problem> {
     let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
     let name = utf8_percent_encode(name, NON_ALPHANUMERIC).to_string().replace("%5F", "_");
-    head.uri =
-        format!("/f/{name}{target}").parse().map_err(|error| MALFORMED_PATH.with(format!("{error}")))?;
+    head.uri = format!("/f/{name}{target}")
+        .parse()
+        .map_err(|error| ProblemKind::MalformedPath.with(format!("{error}")))?;
     head.headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
     head.extensions.insert(Peer { address: (Ipv4Addr::LOCALHOST, 0).into(), has_tls: false });
     let address = Address::of_path(head.uri.path(), &head.headers)?;
