@@ -9,6 +9,7 @@ mod functions;
 mod group;
 mod house;
 mod http;
+mod imports;
 mod lives;
 mod logs;
 mod pages;

@@ -5,6 +5,7 @@ mod calls;
 mod changes;
 mod copies;
 pub(crate) mod deployment;
+mod document;
 mod environment;
 mod expressions;
 mod faults;
@@ -23,8 +24,7 @@ mod token;
 mod undone;
 
 use crate::{
-    access::RouteScopes, api::Problem, gateway::Gateway, guard::around, openapi::Document, problem,
-    problem::WithDetail,
+    access::RouteScopes, api::Problem, gateway::Gateway, guard::around, problem, problem::WithDetail,
 };
 use axum::{
     Router,
@@ -34,6 +34,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{any, get, post},
 };
+use document::Document;
 use quorate_request::ProblemKind;
 use quorate_transport::token::Scope;
 use std::sync::Arc;

@@ -3,7 +3,8 @@
 //! `calls` executes each call once, `alarms` rings each alarm once, `releases` changes the version, and `restore` replaces the
 //! state by a saved one. `modules` loads the code, and `books` and `schedule` say where everything is in the pages. The module is a
 //! part of the state, so a replica that restarts executes each operation with the module that was current then, and with the
-//! version of this service that was: `first` has version 0. `bare` lends all this to services with rules of their own.
+//! version of this service that was: `first` has version 0, and `upgrade` ends it.
+//! `bare` lends all this to services with rules of their own.
 //!
 //! `snapshot` reads and writes saved states, `adoption` has what travels with them, and `replay` gets one out of journals.
 
@@ -21,6 +22,7 @@ mod schedule;
 pub(crate) mod snapshot;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
 pub use bare::{Bare, Failure, Invocation};
 pub use replay::{JournalFolder, replay};

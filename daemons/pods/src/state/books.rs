@@ -6,18 +6,16 @@
 //! ones may fill only half of the room, and leave earlier than the fate of their calls. Time passes only by small steps, so
 //! a jump of the clocks removes nothing.
 
-use super::{first, schedule::Schedule};
+use super::schedule::Schedule;
 use crate::call::Effects;
 use bytes::Bytes;
 use quorate_formats::{
     encoded,
     encoding::Encoded,
-    function::Answer,
-    state::{Alarm, CallId, Code, Fate, Kept, Release, STATE_BYTES_MAX, StateEntries, Status},
+    state::{Alarm, CallId, Code, Kept, Release, STATE_BYTES_MAX, StateEntries, Status},
 };
 use quorate_pbft::{Context, Limits, SortedMap, State};
-use quorate_request::Settings;
-use quorate_wasm::{Entries, Rule};
+use quorate_wasm::Entries;
 use sha2::{Digest as _, Sha256};
 use std::{borrow::Cow, ops::Bound};
 
@@ -116,8 +114,7 @@ encoded! {
     pub(super) struct Side {
         is_second: bool,
         /// The number of entries, and the length of their keys and values and of the alarms.
-        entries: u64,
-        bytes: u64,
+        pub(super) entries: u64, pub(super) bytes: u64,
         /// The number of the next answer.
         next: u64,
         /// What all kept answers take, and the long ones.
@@ -146,29 +143,6 @@ impl Books {
 
     pub(super) fn write(&self, state: &mut State) {
         state.write(BOOKS, &self.to_bytes());
-    }
-
-    /// Takes over a state of version 0.
-    pub(super) fn of_first(state: &mut State) -> Self {
-        let (totals, mut books) = (first::Totals::of(state), Self::of(&State::default()));
-        let Some(installed) = first::installed(state) else { return books };
-        let (version, keep_s) = (installed.version, installed.keep_s.into());
-        let code = Code { module: installed.module, environment: None, limits: installed.limits };
-        let answer_bytes_max = Settings::default().answer_bytes_max();
-        (books.release, books.position) =
-            (Some(Release { version, code, rule: Rule::First.number(), keep_s, answer_bytes_max }), None);
-        (books.live.entries, books.live.bytes) = (totals.entries, totals.bytes);
-        (books.time_ms, books.changed_ms) = (totals.time / 1_000_000, totals.time / 1_000_000);
-        while let Some((id, answer)) = first::take_answer(state) {
-            // It kept the answers of calls with changes, which failed only if the state was full.
-            let is_full = matches!(Answer::from_bytes(&answer), Ok(Answer::Failed(_)));
-            let (fate, accepted_ms) = (if is_full { Fate::Refused } else { Fate::Changed }, books.time_ms);
-            let kept =
-                Kept { accepted_ms, fate, position: 0, content: None, code: [0; 8], answer: Some(answer) };
-            books.live.keep(id, kept, (0, answer_bytes_max), state);
-        }
-        PAST.insert(state, &name_of(&code), &code.to_bytes());
-        books
     }
 
     /// Notes the time of an order.

@@ -6,7 +6,8 @@ use super::{
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::{Platform, progress},
-    project::{self, Project, ProjectError},
+    project::Project,
+    project_error::{FILE, ProjectError},
     variables::{Variables, warn_unless_read},
 };
 use clap::Args;
@@ -127,8 +128,8 @@ impl Deploy {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let project = match &self.file {
             None => Project::find()?,
-            Some(folder) if folder.join(project::FILE).exists() => Project::at(folder)?,
-            Some(file) if file.ends_with(project::FILE) => Project::at(&file.with_file_name("."))?,
+            Some(folder) if folder.join(FILE).exists() => Project::at(folder)?,
+            Some(file) if file.ends_with(FILE) => Project::at(&file.with_file_name("."))?,
             Some(file) => return self.deploy_file(file, global).await,
         };
         // A wrong address or a missing secret is reported before a build that takes minutes.

@@ -13,7 +13,8 @@ use super::{
     options::GlobalOptions,
     output::print,
     platform::Up,
-    project::{Project, ProjectError},
+    project::Project,
+    project_error::ProjectError,
     up::{UpCommand, serve},
     variables::read_file,
 };

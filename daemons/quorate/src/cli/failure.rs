@@ -2,8 +2,7 @@
 
 use super::{
     env_file::EnvFileError,
-    new::NewError,
-    project::{self, ProjectError},
+    project_error::{FILE, NewError, ProjectError},
 };
 use crate::{control, data_lock::DataLockError, log::FilterError, supervisor::SupervisorError};
 use quorate_config::{
@@ -63,7 +62,7 @@ pub(crate) enum Failure {
     NotAToken { place: String },
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("no platform is running on the data folder {}; start one with `quorate {}`, or select one with --url", data.display(), if data.with_file_name(project::FILE).exists() { "dev" } else { "up" })]
+    #[error("no platform is running on the data folder {}; start one with `quorate {}`, or select one with --url", data.display(), if data.with_file_name(FILE).exists() { "dev" } else { "up" })]
     NoPlatform { data: PathBuf },
     #[error("can't read standard input: {0}")]
     Input(#[source] io::Error),

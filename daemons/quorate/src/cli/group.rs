@@ -11,12 +11,11 @@ pub(super) use call::verify;
 use super::{
     failure::Failure,
     input::{read_module, size, time},
-    member::FOLDER,
+    member::{FOLDER, described},
     options::GlobalOptions,
     output::{print, print_json},
 };
 use clap::{Args, Subcommand};
-use quorate_formats::hex;
 use quorate_group::{Card, Client, Error, GroupFile, Key, Limits, member::Folder};
 use std::{
     path::{Path, PathBuf},
@@ -190,10 +189,4 @@ impl Create {
 /// The limits in the words of the options that set them.
 fn limits_line(Limits { fuel, memory }: Limits) -> String {
     format!("limits   --fuel {fuel} --memory {memory}")
-}
-
-/// What people compare before they trust a group file.
-pub(super) fn described(file: &GroupFile) -> String {
-    let names: Vec<_> = file.cards().iter().map(|card| &*card.name).collect();
-    format!("fingerprint  {}\nfounders     {}", hex::encode(file.fingerprint()), names.join(", "))
 }

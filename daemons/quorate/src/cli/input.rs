@@ -1,6 +1,6 @@
 //! Arguments and files that several commands read.
 
-use super::{failure::Failure, project};
+use super::{failure::Failure, project_error::FILE};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use quorate_config::{parse_time, quantity};
 use quorate_formats::text::{bare, utf8};
@@ -68,8 +68,8 @@ fn refuse_source(path: &Path) -> Result<(), Failure> {
         )
     };
     let (found, command) = match path.extension().and_then(|extension| extension.to_str()) {
-        _ if path.join(project::FILE).exists() => {
-            let advice = format!("name the file that `module` in its {} names", project::FILE);
+        _ if path.join(FILE).exists() => {
+            let advice = format!("name the file that `module` in its {} names", FILE);
             return Err(Failure::NotBuilt { path: path.to_owned(), found: "a project", advice });
         }
         _ if path.is_dir() && path.join("Cargo.toml").exists() => {

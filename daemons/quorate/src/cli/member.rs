@@ -2,7 +2,6 @@
 
 use super::{
     failure::Failure,
-    group::described,
     options::GlobalOptions,
     output::{print, print_json},
 };
@@ -10,7 +9,7 @@ use crate::process::tell_service_manager;
 use clap::{Args, Subcommand};
 use quorate_formats::{hex, text::bare};
 use quorate_group::{
-    Error, PublicKey,
+    Error, GroupFile, PublicKey,
     member::{self, Folder, Setup, Stage, Whereabouts},
 };
 use quorate_process::shutdown::asked_to_end;
@@ -186,4 +185,10 @@ async fn listen(asked: Option<SocketAddr>, address: &str) -> Result<TcpListener,
     TcpListener::bind(at).await.map_err(|error| {
         Error::Invalid(format!("can't listen on {at}: {error}; does the member run already?"))
     })
+}
+
+/// What people compare before they trust a group file.
+pub(super) fn described(file: &GroupFile) -> String {
+    let names: Vec<_> = file.cards().iter().map(|card| &*card.name).collect();
+    format!("fingerprint  {}\nfounders     {}", hex::encode(file.fingerprint()), names.join(", "))
 }

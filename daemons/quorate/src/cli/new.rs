@@ -6,10 +6,11 @@ use super::{
     failure::Failure,
     options::GlobalOptions,
     output::{print, print_json},
+    project_error::NewError,
 };
 use clap::{Args, ValueEnum};
 use include_dir::{Dir, include_dir};
-use quorate_formats::function::{NAME_MAX, is_free_name};
+use quorate_formats::function::is_free_name;
 use std::{
     collections::BTreeMap,
     fs,
@@ -58,18 +59,6 @@ enum Language {
     #[value(alias = "js")]
     Javascript,
     C,
-}
-
-/// Why there is no new project.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum NewError {
-    #[error(
-        "`{0}` can't name a project: use up to {NAME_MAX} letters from a to z, digits, `-` and `_`, begin with a letter, and \
-         avoid the names of built-in functions and those that compilers reserve"
-    )]
-    Name(String),
-    #[error("{} is not empty; choose another name", .0.display())]
-    NotEmpty(PathBuf),
 }
 
 /// Cargo or Go refuse packages with these names, or take them for their own.
@@ -155,7 +144,7 @@ fn real_path(stored: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::project::{FILE, Project};
+    use crate::cli::{project::Project, project_error::FILE};
 
     #[test]
     fn each_template_is_a_project_in_each_language() {

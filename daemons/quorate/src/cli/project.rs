@@ -1,10 +1,10 @@
 //! A project: a folder whose `function.toml` says how its function is built, tested and deployed.
 
-mod tools;
-
 use super::{
     failure::Failure,
     input::{read_at_most, read_module, size},
+    project_error::{FILE, ProjectError},
+    tools,
 };
 use quorate_config::{excerpt::Excerpt, nearest};
 use quorate_formats::{
@@ -19,14 +19,12 @@ use std::{
     fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
-    process::{ExitStatus, Stdio},
+    process::Stdio,
     time::Duration,
 };
 use tokio::process::Command;
 
-/// The name of the file.
-pub(super) const FILE: &str = "function.toml";
-/// The largest one.
+/// The largest [`FILE`].
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The keys that stand before its sections.
@@ -34,27 +32,6 @@ const KEYS: [&str; 9] =
     ["name", "build", "test", "module", "export", "public", "content_type", "answers_mib", "secrets"];
 /// How often a build looks whether another one has ended.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-
-/// Why a project can't be used.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ProjectError {
-    #[error("there is no {FILE} in {} or above it; `quorate new NAME` makes a project", folder.display())]
-    Missing { folder: PathBuf },
-    #[error("{}: {detail}", path.display())]
-    Malformed { path: PathBuf, detail: String },
-    #[error("{} has no `test`; add a line such as test = \"cargo test\"", path.display())]
-    NoTest { path: PathBuf },
-    #[error("`{command}` has failed ({status})")]
-    Failed { command: String, status: ExitStatus },
-    #[error("`{command}` has failed, and {0} is missing; this installs it:\n\n    {1}", .missing.what, .missing.install)]
-    Tool { command: String, missing: tools::Missing },
-    #[error("the build has not written {}; `module` in {FILE} has to name its result", path.display())]
-    NoModule { path: PathBuf },
-    #[error("the data folder {} was deleted or moved; start `quorate dev` again", data.display())]
-    DataGone { data: PathBuf },
-    #[error("{FILE} lists the secret `{name}`, which has no value; {advice}")]
-    NoSecret { name: String, advice: String },
-}
 
 /// What the file says.
 #[derive(Debug, PartialEq, Deserialize)]

@@ -2,6 +2,7 @@
 
 use crate::{
     entries::{AlarmChanges, Changes, Overlay, Surroundings},
+    entry::{ALARM, Entry, Outcome, reason},
     error::CallError,
     host::{Host, LOG_BYTES_MAX, Stop},
     limits::CallLimits,
@@ -12,24 +13,6 @@ use crate::{
 };
 use quorate_dag::Value;
 use wasmi::Val;
-
-/// The function that initialises a module. It runs before each call, or once before the snapshot.
-pub(crate) const INITIALIZE: &str = "_initialize";
-
-/// The function that an alarm calls.
-pub const ALARM: &str = "_alarm";
-
-/// What an engine is asked to run.
-pub(crate) struct Entry<'a> {
-    /// Whether `_initialize` runs first.
-    pub(crate) initializes: bool,
-    pub(crate) export: &'a str,
-    pub(crate) operands: &'a [Val],
-    pub(crate) returns_number: bool,
-}
-
-/// What an engine has found: the number that the function returned, if any.
-pub(crate) type Outcome = Result<Option<Val>, Stop>;
 
 /// The number of characters of an operand in an error.
 const SHOWN: usize = 40;
@@ -237,17 +220,5 @@ fn shortened(value: &Value) -> String {
     match text.char_indices().nth(SHOWN) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
-    }
-}
-
-/// The error of a call that has ended early.
-#[cold]
-pub(crate) fn reason(stop: Stop, host: &Host) -> CallError {
-    match stop {
-        _ if host.fuel < 0 => CallError::OutOfFuel { limit: host.limits.fuel },
-        Stop::OutOfFuel => CallError::OutOfFuel { limit: host.limits.fuel },
-        Stop::OutOfMemory => CallError::OutOfMemory { limit: host.limits.memory as u64 },
-        Stop::Exit(status) => CallError::Failed(format!("it ended with exit status {status}")),
-        Stop::Error(error) => error,
     }
 }

@@ -9,7 +9,7 @@
 mod code;
 
 use crate::{
-    call::{Entry, Outcome},
+    entry::{Entry, Outcome},
     host::Host,
     meter::{Facts, Metered},
 };

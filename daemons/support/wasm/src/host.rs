@@ -3,7 +3,6 @@
 use crate::{
     entries::Overlay,
     error::{CallError, Trap},
-    imports::Parameters,
     limits::CallLimits,
     rule::{Rule, Work},
     world::{Random, World},
@@ -160,6 +159,13 @@ impl Host {
         Ok(())
     }
 }
+
+/// The parameters of an import. They are unsigned, and those that it does not have are 0.
+pub(crate) type Parameters = [u64; 9];
+
+/// A name, a type and what it does. In the type, `i` stands for i32 and `I` for i64, and a result follows a colon.
+pub(crate) type Definition =
+    (&'static str, &'static str, fn(&mut Guest<'_>, Parameters) -> Result<i32, Stop>);
 
 /// What an import works on.
 pub(crate) struct Guest<'a> {

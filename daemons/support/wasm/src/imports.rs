@@ -1,18 +1,11 @@
 //! The functions that a module can import, in a form that every engine can call.
 
 use crate::{
-    host::{self, Guest, Stop},
+    host::{self, Definition, Guest, Parameters, Stop},
     rule::Work,
     state, wasi,
 };
 use wasmi::{FuncType, ValType};
-
-/// The parameters of an import. They are unsigned, and those that it does not have are 0.
-pub(crate) type Parameters = [u64; 9];
-
-/// A name, a type and what it does. In the type, `i` stands for i32 and `I` for i64, and a result follows a colon.
-pub(crate) type Definition =
-    (&'static str, &'static str, fn(&mut Guest<'_>, Parameters) -> Result<i32, Stop>);
 
 const OF_BYTES: &[Definition] =
     &[("input", "ii:i", host::input), ("output", "ii", host::output), ("fail", "ii", host::fail)];

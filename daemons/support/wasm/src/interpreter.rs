@@ -1,7 +1,7 @@
 //! Runs calls in wasmi: in a new instance for each call, or in the same one again if no call can change it.
 
 use crate::{
-    call::{Entry, INITIALIZE, Outcome},
+    entry::{Entry, INITIALIZE, Outcome},
     error::{ModuleError, Trap},
     host::{ELEMENT_BYTES, Guest, GuestMemory, Host, MEMORY, Stop},
     imports::Import,

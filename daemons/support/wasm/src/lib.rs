@@ -75,6 +75,7 @@ mod compiler;
 mod complexity;
 mod data;
 mod entries;
+mod entry;
 mod error;
 mod features;
 mod host;
@@ -91,11 +92,12 @@ mod state;
 mod wasi;
 mod world;
 
-pub use call::{ALARM, Call, Input, Output};
+pub use call::{Call, Input, Output};
 pub use entries::{
     ALARM_BYTES_MAX, AlarmChanges, CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundings,
     VALUE_BYTES_MAX,
 };
+pub use entry::ALARM;
 pub use error::{CallError, ModuleError, Trap};
 pub use limits::{CallLimits, MODULE_BYTES_MAX};
 pub use module::{Module, check_file};

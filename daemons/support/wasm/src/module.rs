@@ -3,8 +3,8 @@
 #[cfg(feature = "compiler")]
 use crate::compiler::Compiler;
 use crate::{
-    call::{ALARM, INITIALIZE},
     complexity,
+    entry::{ALARM, INITIALIZE},
     error::ModuleError,
     features, host,
     imports::{Import, SET_ALARM},

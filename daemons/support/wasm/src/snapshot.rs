@@ -1,8 +1,8 @@
 //! Initialises a module once, and writes a module that begins where that has ended.
 
 use crate::{
-    call::{Entry, reason},
     data::Segments,
+    entry::{Entry, reason},
     error::ModuleError,
     host::Host,
     interpreter::Interpreter,

@@ -3,8 +3,7 @@
 use crate::{
     entries::{ALARM_BYTES_MAX, CHANGES_BYTES_MAX, Direction, KEY_BYTES_MAX, VALUE_BYTES_MAX},
     error::CallError,
-    host::{Guest, GuestMemory, Host, Stop},
-    imports::Parameters,
+    host::{Guest, GuestMemory, Host, Parameters, Stop},
     rule::{Rule, Work},
 };
 

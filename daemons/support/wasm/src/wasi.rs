@@ -6,8 +6,7 @@ mod clocks;
 
 use crate::{
     error::Trap,
-    host::{Guest, GuestMemory, Stop, Stream},
-    imports::{Definition, Parameters},
+    host::{Definition, Guest, GuestMemory, Parameters, Stop, Stream},
     rule::Work,
 };
 

@@ -4,7 +4,10 @@
 //! limited in number.
 
 use super::ENV;
-use crate::cli::project::{FILE, Project, ProjectError};
+use crate::cli::{
+    project::Project,
+    project_error::{FILE, ProjectError},
+};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},

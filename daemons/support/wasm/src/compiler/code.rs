@@ -8,7 +8,7 @@
 //! outcome.
 
 use crate::{
-    call::{Entry, INITIALIZE, Outcome},
+    entry::{Entry, INITIALIZE, Outcome},
     error::Trap,
     host::{ELEMENT_BYTES, Guest, GuestMemory, Host, MEMORY, Stop},
     imports::Import,

@@ -2,8 +2,7 @@
 
 use super::{BADF, INVAL, NOSYS, STREAMS, SUCCESS, put_size};
 use crate::{
-    host::{Guest, Host, Stop},
-    imports::Parameters,
+    host::{Guest, Host, Parameters, Stop},
     rule::{Rule, Work},
 };
 

@@ -1,0 +1,41 @@
+//! Why a project can't be created or used.
+
+use super::tools;
+use quorate_formats::function::NAME_MAX;
+use std::{path::PathBuf, process::ExitStatus};
+
+/// The name of a project's file.
+pub(super) const FILE: &str = "function.toml";
+
+/// Why a project can't be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProjectError {
+    #[error("there is no {FILE} in {} or above it; `quorate new NAME` makes a project", folder.display())]
+    Missing { folder: PathBuf },
+    #[error("{}: {detail}", path.display())]
+    Malformed { path: PathBuf, detail: String },
+    #[error("{} has no `test`; add a line such as test = \"cargo test\"", path.display())]
+    NoTest { path: PathBuf },
+    #[error("`{command}` has failed ({status})")]
+    Failed { command: String, status: ExitStatus },
+    #[error("`{command}` has failed, and {0} is missing; this installs it:\n\n    {1}", .missing.what, .missing.install)]
+    Tool { command: String, missing: tools::Missing },
+    #[error("the build has not written {}; `module` in {FILE} has to name its result", path.display())]
+    NoModule { path: PathBuf },
+    #[error("the data folder {} was deleted or moved; start `quorate dev` again", data.display())]
+    DataGone { data: PathBuf },
+    #[error("{FILE} lists the secret `{name}`, which has no value; {advice}")]
+    NoSecret { name: String, advice: String },
+}
+
+/// Why there is no new project.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NewError {
+    #[error(
+        "`{0}` can't name a project: use up to {NAME_MAX} letters from a to z, digits, `-` and `_`, begin with a letter, and \
+         avoid the names of built-in functions and those that compilers reserve"
+    )]
+    Name(String),
+    #[error("{} is not empty; choose another name", .0.display())]
+    NotEmpty(PathBuf),
+}
