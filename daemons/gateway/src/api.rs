@@ -562,6 +562,26 @@ pub struct Deployment {
     pub output: Option<u32>,
 }
 
+impl Deployment {
+    /// The same deployment with the settings and limits that an amendment has.
+    #[must_use]
+    pub fn amended(self, changes: &Amendment) -> Self {
+        let Settings { content_type, public, answers_mib } = self.settings;
+        Self {
+            settings: Settings {
+                content_type: changes.content_type.clone().or(content_type).filter(|given| !given.is_empty()),
+                public: changes.public.unwrap_or(public),
+                answers_mib: changes.answers_mib.or(answers_mib),
+            },
+            fuel: changes.fuel.or(self.fuel),
+            memory: changes.memory.or(self.memory),
+            input: changes.input.or(self.input),
+            output: changes.output.or(self.output),
+            ..self
+        }
+    }
+}
+
 /// One version of a deployed function.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct FunctionVersion {

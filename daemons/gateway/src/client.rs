@@ -17,6 +17,7 @@ use hyper::{
     body::Incoming,
     header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, LOCATION, RETRY_AFTER},
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_http::client::{self as http, Connection, NotOpened};
 use quorate_transport::tls::public;
 use rustls::pki_types::ServerName;
@@ -511,14 +512,8 @@ fn query(options: &impl serde::Serialize) -> String {
 
 /// Percent-encodes a path segment, except for unreserved characters (RFC 3986, section 2.3).
 fn escaped(segment: &str) -> String {
-    let mut to = String::with_capacity(segment.len());
-    for byte in segment.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => to.push(char::from(byte)),
-            _ => to.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    to
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(segment, RESERVED).to_string()
 }
 
 #[cfg(test)]

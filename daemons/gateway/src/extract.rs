@@ -1,6 +1,6 @@
 //! Extractors that answer a malformed path or query with a problem document.
 
-use crate::{api::Problem, problem, problem::WithDetail};
+use crate::{api::Problem, problem::WithDetail};
 use axum::{extract::FromRequestParts, http::request::Parts};
 use quorate_request::ProblemKind;
 use serde::de::DeserializeOwned;

@@ -3,16 +3,13 @@
 //! Records can't be listed, and those of strangers are removed when they are answered, so each gateway keeps a few lines about
 //! them in memory. It keeps no input and no result.
 
-use crate::{
-    api::{Problem, Status},
-    problem::WithDetail,
-};
+use crate::api::{Problem, Status};
 use axum::http::StatusCode;
 use quorate_engines::{
     clock::epoch_ms,
     records::{Lookup, Records, RecordsError},
 };
-use quorate_request::{Outcome, ProblemKind, Record};
+use quorate_request::{Outcome, Record};
 use serde::Serialize;
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -227,8 +224,8 @@ impl Recent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ProblemKind::MalformedAnswer;
-    use quorate_request::Request;
+    use crate::problem::WithDetail;
+    use quorate_request::{ProblemKind, Request};
 
     /// The status of a request to a program that has ended well and answered so, and whether it is kept as a failure.
     fn after(answer: Result<StatusCode, &Problem>) -> (Status, bool) {
@@ -262,6 +259,6 @@ mod tests {
     fn a_program_fails_by_a_server_error_or_a_malformed_answer() {
         assert_eq!(after(Ok(StatusCode::NOT_FOUND)), (Status::Done, false));
         assert_eq!(after(Ok(StatusCode::INTERNAL_SERVER_ERROR)), (Status::Failed, true));
-        assert_eq!(after(Err(&MALFORMED_ANSWER.with("no headers"))), (Status::Failed, true));
+        assert_eq!(after(Err(&ProblemKind::MalformedAnswer.with("no headers"))), (Status::Failed, true));
     }
 }

@@ -121,7 +121,7 @@ pub(super) async fn amend(
         let module = deployed::content(store, &current.sha256, current.bytes).await?.ok_or_else(gone)?.into();
         let later = || ProblemKind::NotDeployable.with("a later release has deployed the current version");
         let (rule, how) =
-            (Rule::of(current.rule).ok_or_else(later)?, amended(&before.name, current, &amendment));
+            (Rule::of(current.rule).ok_or_else(later)?, again(&before.name, current).amended(&amendment));
         let mut new =
             NewVersion { amends: Some(current.version), ..checked(&gateway, &module, rule, how).await?.1 };
         if let Some(deployed) = follow(&gateway, before, &mut new, &changes, false).await? {
@@ -130,21 +130,16 @@ pub(super) async fn amend(
     }
 }
 
-/// The deployment that makes a version again, with some changes.
-fn amended(name: &str, version: &Version, changes: &Amendment) -> Deployment {
-    let Settings { content_type, public, answers_mib } = version.settings.clone();
+/// The deployment that makes a version again.
+fn again(name: &str, version: &Version) -> Deployment {
     Deployment {
         name: Some(name.to_owned()),
         export: version.state.is_none().then(|| version.function.shape.export.clone()),
-        settings: Settings {
-            content_type: changes.content_type.clone().or(content_type).filter(|given| !given.is_empty()),
-            public: changes.public.unwrap_or(public),
-            answers_mib: changes.answers_mib.or(answers_mib),
-        },
-        fuel: changes.fuel.or(Some(version.limits.fuel)),
-        memory: changes.memory.or(Some(version.limits.memory)),
-        input: changes.input.or(Some(version.limits.input)),
-        output: changes.output.or(Some(version.limits.output)),
+        settings: version.settings.clone(),
+        fuel: Some(version.limits.fuel),
+        memory: Some(version.limits.memory),
+        input: Some(version.limits.input),
+        output: Some(version.limits.output),
         ..Deployment::default()
     }
 }

@@ -170,23 +170,9 @@ impl Deploy {
 
     /// A deployment with the options in place of what it says.
     fn overriding(&self, base: Deployment) -> Deployment {
-        let Amendment { content_type, public, answers_mib, fuel, memory, input, output, .. } =
-            self.changes.amendment();
-        Deployment {
-            name: self.name.clone().or(base.name),
-            export: self.export.clone().or(base.export),
-            settings: Settings {
-                content_type: content_type.or(base.settings.content_type),
-                public: public.unwrap_or(base.settings.public),
-                answers_mib: answers_mib.or(base.settings.answers_mib),
-            },
-            dry_run: self.dry_run,
-            skip_migration: self.skip_migration,
-            fuel: fuel.or(base.fuel),
-            memory: memory.or(base.memory),
-            input: input.or(base.input),
-            output: output.or(base.output),
-        }
+        let (name, export) = (self.name.clone().or(base.name), self.export.clone().or(base.export));
+        Deployment { name, export, dry_run: self.dry_run, skip_migration: self.skip_migration, ..base }
+            .amended(&self.changes.amendment())
     }
 }
 

@@ -1,15 +1,11 @@
 //! Bytes as lower-case hexadecimal text.
 
+use data_encoding::HEXLOWER_PERMISSIVE;
+
 /// Encodes each byte as two digits.
 #[must_use]
 pub fn encode(bytes: &[u8]) -> String {
-    // Modules pass through here, and formatting each byte would take much longer.
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut text = Vec::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.extend_from_slice(&[DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
-    }
-    String::from_utf8(text).expect("digits are ASCII")
+    HEXLOWER_PERMISSIVE.encode(bytes)
 }
 
 /// The bytes as a text if they are UTF-8, and otherwise in hexadecimal, for a pair of fields such as `value` and `value_hex`.
@@ -24,10 +20,7 @@ pub fn unless_text(bytes: &[u8]) -> (Option<String>, Option<String>) {
 /// Decodes the text; returns `None` if it is malformed.
 #[must_use]
 pub fn decode(text: &str) -> Option<Vec<u8>> {
-    let digit = |c: u8| char::from(c).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    let byte = |&[high, low]: &[u8; 2]| Some(digit(high)? << 4 | digit(low)?);
-    rest.is_empty().then(|| pairs.iter().map(byte).collect()).flatten()
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use hyper::{
     Method,
     header::{HeaderName, HeaderValue},
 };
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quorate_formats::environment::VariableChanges;
 use quorate_gateway::program_variables;
 use std::{
@@ -40,11 +41,8 @@ fn header(text: &str) -> Result<(HeaderName, HeaderValue), &'static str> {
 
 /// Encodes what a browser would encode in an address that somebody types.
 fn encoded(target: &str) -> String {
-    let is_plain = |byte: &u8| byte.is_ascii_graphic() && !b"\"#<>`".contains(byte);
-    target
-        .bytes()
-        .map(|byte| if is_plain(&byte) { char::from(byte).into() } else { format!("%{byte:02X}") })
-        .collect()
+    const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'`');
+    utf8_percent_encode(target, ENCODED).to_string()
 }
 
 impl Request {
