@@ -70,6 +70,18 @@ async fn a_user_claims_a_name_and_anybody_can_check_it() {
 }
 
 #[tokio::test]
+async fn a_call_of_the_light_client_has_a_receipt_that_the_program_accepts() {
+    let parties = Parties::up(MODULE, &[]).await;
+    parties.call("open", "ada 5").await;
+    let client = quorate_group_client::Client::open(&parties.path(Parties::GROUP)).expect("a group");
+    let key = quorate_group_client::Key::read(&parties.path("ada.key")).expect("a key");
+    let receipt = client.call(&key, "balance", b"ada").await.expect("answered");
+    assert_eq!(receipt.output().expect("it has succeeded")[..], *b"5");
+    parties.data.file("r.json", &receipt.to_json());
+    parties.data.answer(&["verify", "r.json", "--group", Parties::GROUP]).await;
+}
+
+#[tokio::test]
 async fn a_member_that_has_lost_its_disk_is_replaced_by_vote() {
     let mut parties = Parties::up(MODULE, &[]).await;
     parties.answer("call", &["open", "ada 5", "--key", "ada.key", "--receipt", "early.json"]).await;

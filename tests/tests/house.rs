@@ -27,7 +27,7 @@ pub(crate) fn files() -> Vec<(String, String)> {
         for entry in fs::read_dir(&folder).expect("can be read") {
             let path = entry.expect("stays while we read").path();
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            if FOREIGN.contains(&name) {
+            if FOREIGN.contains(&name) || path.is_symlink() && path.is_dir() {
                 continue;
             }
             if path.is_dir() {
@@ -216,6 +216,21 @@ fn support_crates_depend_on_no_daemon() {
         }
     }
     none(wrong);
+}
+
+#[test]
+fn the_light_client_of_groups_needs_no_engine_and_no_server() {
+    let tree = Command::new(env!("CARGO"))
+        .args(["tree", "--locked", "--package=quorate-group-client", "--edges=normal", "--prefix=none"])
+        .current_dir(root())
+        .output()
+        .expect("cargo built this test");
+    let tree = String::from_utf8_lossy(&tree.stdout);
+    let has = |name: &&str| tree.lines().any(|line| line.split(' ').next() == Some(name));
+    assert_eq!(
+        Vec::from_iter(["rustls", "wasmi", "tonic", "clap", "rcgen"].into_iter().filter(has)),
+        ["rustls"]
+    );
 }
 
 #[test]

@@ -1,30 +1,17 @@
 //! The group file, from which the first configuration and the first state follow. To run it is to consent to it.
 
 use crate::{
-    Card, Error, INPUT_BYTES_MAX, Seats,
+    Card, Error, INPUT_BYTES_MAX, Rule, Seats,
     call::CALL_BYTES_MAX,
     text::{as_hex, base64, pretty, read_json, sha256},
-    vote::check_module,
 };
-use bytes::Bytes;
-use quorate_formats::{
-    encoded, hex,
-    state::{Line, read_lines},
-};
+use quorate_formats::{encoded, hex};
 use quorate_pbft::{Configuration, GroupId, Permutation, crypto};
 use quorate_request::FunctionLimits;
-use quorate_wasm::{ALARM_BYTES_MAX, KEY_BYTES_MAX, Rule, VALUE_BYTES_MAX};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
-use std::{
-    fs::File,
-    io::{self, BufReader},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
-const FORMAT: u32 = 1;
-/// An imported state enters the log in parts of about this size.
-const PART_BYTES: usize = 256 << 10;
+pub(crate) const FORMAT: u32 = 1;
 
 encoded! {
     /// The limits of each call.
@@ -71,7 +58,7 @@ impl Limits {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Attachment {
-    file: String,
+    pub(crate) file: String,
     #[serde(with = "as_hex")]
     pub(crate) sha256: [u8; 32],
 }
@@ -79,14 +66,14 @@ pub(crate) struct Attachment {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Content {
-    format: u32,
+    pub(crate) format: u32,
     pub(crate) module: Attachment,
-    /// Its digest is that of the lines as [`import`] writes them.
+    /// Its digest is that of the lines as `founding::import` writes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) state: Option<Attachment>,
-    engine: String,
+    pub(crate) engine: String,
     pub(crate) limits: Limits,
-    members: Vec<Card>,
+    pub(crate) members: Vec<Card>,
 }
 
 /// The founders' cards, the digests of the first module and state, and the limits. It is public, and never changes.
@@ -99,7 +86,7 @@ pub struct GroupFile {
 }
 
 impl Attachment {
-    fn new(path: &Path, sha256: [u8; 32]) -> Self {
+    pub(crate) fn new(path: &Path, sha256: [u8; 32]) -> Self {
         Self { file: path.file_name().unwrap_or_default().to_string_lossy().into_owned(), sha256 }
     }
 
@@ -109,30 +96,6 @@ impl Attachment {
 }
 
 impl GroupFile {
-    /// Describes a new group. `state` is a file that `quorate state --json` has printed. The order of the cards does not matter.
-    ///
-    /// # Errors
-    /// When a group can't run the module, the state is malformed, or the cards don't make a group.
-    pub fn create(
-        (path, module): (&Path, &[u8]),
-        state: Option<&Path>,
-        limits: Limits,
-        mut members: Vec<Card>,
-    ) -> Result<Self, Error> {
-        check_module(module)?;
-        members.sort_by(|one, other| one.name.cmp(&other.name));
-        let state =
-            state.map(|path| import(path, drop).map(|sha256| Attachment::new(path, sha256))).transpose()?;
-        if let Some(empty) = state.as_ref().filter(|state| state.sha256 == sha256(&[])) {
-            let file = &empty.file;
-            return Err(Error::Invalid(format!(
-                "{file} is empty; if the group is to begin without a state, name none"
-            )));
-        }
-        let (module, engine) = (Attachment::new(path, sha256(module)), Rule::NEWEST.name().to_owned());
-        Self::of(Content { format: FORMAT, module, state, engine, limits, members }).map_err(Error::Invalid)
-    }
-
     /// Reads and checks a group file.
     ///
     /// # Errors
@@ -142,7 +105,7 @@ impl GroupFile {
             .map_err(|why| Error::Invalid(format!("{}: {why}", path.display())))
     }
 
-    fn of(content: Content) -> Result<Self, String> {
+    pub(crate) fn of(content: Content) -> Result<Self, String> {
         let rule = Rule::named(&content.engine).filter(|_| content.format == FORMAT);
         let rule = rule.ok_or("a later version of Quorate has made this group; install that one")?;
         content.limits.check()?;
@@ -208,36 +171,4 @@ impl GroupFile {
             ..Configuration::genesis(group, replicas, relays)
         }
     }
-}
-
-/// Passes on the lines of an exported state in parts and in one spelling, and returns their digest.
-pub(crate) fn import(path: &Path, mut each: impl FnMut(Bytes)) -> Result<[u8; 32], Error> {
-    let (mut digest, mut part) = (Sha256::new(), String::new());
-    let mut flush = |part: &mut String| {
-        digest.update(&*part);
-        each(std::mem::take(part).into());
-    };
-    let read = read_lines(BufReader::new(File::open(path).map_err(Error::at(path))?), |line| {
-        let fits = match &line {
-            Line::Entry(key, value) => {
-                (1..=KEY_BYTES_MAX).contains(&key.len()) && value.len() <= VALUE_BYTES_MAX
-            }
-            Line::Alarm(alarm) => (1..=ALARM_BYTES_MAX).contains(&alarm.name.len()),
-        };
-        if !fits {
-            return Err(io::Error::other(format!(
-                "a key has 1 to {KEY_BYTES_MAX} bytes, a value up to {VALUE_BYTES_MAX}, and an alarm 1 to {ALARM_BYTES_MAX}"
-            )));
-        }
-        part += &line.into_json();
-        if part.len() >= PART_BYTES {
-            flush(&mut part);
-        }
-        Ok(())
-    });
-    read.map_err(Error::at(path))?;
-    if !part.is_empty() {
-        flush(&mut part);
-    }
-    Ok(digest.finalize().into())
 }

@@ -21,7 +21,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! The commands `quorate group` and `quorate member` are thin layers over this crate.
+//! The commands `quorate group` and `quorate member` are thin layers over this crate. A program that only calls a
+//! group compiles faster with `quorate-group-client`.
 
 // From the ground up: a module uses only those of earlier groups.
 
@@ -38,6 +39,7 @@ mod verdict;
 mod vote;
 
 mod directory;
+mod founding;
 mod log;
 
 mod archive;
@@ -50,6 +52,8 @@ mod client;
 
 pub mod member;
 
+use quorate_wasm::Rule;
+
 pub use archive::Archive;
 pub use audit::{Audit, Audited};
 pub use call::{Call, INPUT_BYTES_MAX, InvalidCall, Request};
@@ -60,7 +64,7 @@ pub use error::Error;
 pub use file::{GroupFile, Limits};
 pub use key::{Key, PublicKey};
 pub use log::{Entry, Event, LogLine};
-pub use quorate_pods::state::Failure;
+pub use quorate_formats::state::Failure;
 pub use receipt::{Answer, Receipt, ReceiptFile};
 pub use rules::Rules;
 pub use verdict::{Head, NotExecuted, Outcome, Verdict};

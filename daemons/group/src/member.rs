@@ -9,6 +9,7 @@ mod front;
 mod health;
 mod limits;
 mod observed;
+mod peers;
 mod relay;
 mod reply;
 
@@ -156,7 +157,7 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let journal = folder.journal(&home, chain.get(joined).expect("it is in the chain"), index)?;
     let own = tls::own(&keys.replica);
     let peers_tls =
-        tls::Peers { own: Arc::clone(&own), directory: client.watch(), sessions: TlsSessions::default() };
+        peers::Peers { own: Arc::clone(&own), directory: client.watch(), sessions: TlsSessions::default() };
     let protection = Protection(Some(Arc::new(peers_tls)));
     let (addresses, book) = watch::channel(address_book(&directory));
     let mut random = SeedRng::from_os();

@@ -27,7 +27,7 @@ pub(crate) use outcomes::{QUOTA_BYTES, cost};
 use crate::{
     Call, Entry, Error, Event, Failure, GroupFile, NotExecuted, Outcome, Verdict,
     call::{APPROVE, STATUS, WINDOW_S},
-    file::import,
+    founding::import,
     text::sha256,
 };
 use bytes::Bytes;

@@ -97,5 +97,5 @@ pub(crate) fn pretty(value: &impl Serialize) -> String {
 }
 
 pub(crate) fn write_file(path: &Path, bytes: &[u8], replaces: bool) -> Result<(), Error> {
-    quorate_transport::write_durably(path, bytes, replaces).map_err(Error::at(path))
+    quorate_process::files::write_durably(path, bytes, replaces).map_err(Error::at(path))
 }

@@ -4,13 +4,7 @@
 //!
 //! Without certificates, nothing expires, and a joining member needs only the vote for its card.
 
-use crate::Directory;
-use quorate_pbft::{
-    ReplicaId,
-    crypto::Identity,
-    runtime::{Secure, Session},
-};
-use quorate_transport::network::TlsSessions;
+use quorate_pbft::crypto::Identity;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
     SignatureScheme,
@@ -28,16 +22,15 @@ use rustls::{
     version::TLS13,
 };
 use std::sync::{Arc, LazyLock};
-use tokio::sync::watch;
 
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(ring::default_provider()));
 
 /// The keys that the other side may have.
 #[derive(Debug)]
-struct Pinned(Vec<SubjectPublicKeyInfoDer<'static>>);
+pub(crate) struct Pinned(Vec<SubjectPublicKeyInfoDer<'static>>);
 
 impl Pinned {
-    fn new(keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Arc<Self> {
+    pub(crate) fn new(keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Arc<Self> {
         Arc::new(Self(keys.into_iter().map(|key| public_key_to_spki(&alg_id::RSA_ENCRYPTION, key)).collect()))
     }
 
@@ -139,7 +132,7 @@ pub(crate) fn client(
     (Arc::new(config), std::net::IpAddr::from([0; 4]).into())
 }
 
-fn server(own: &Arc<CertifiedKey>, clients: Option<Arc<Pinned>>) -> Arc<ServerConfig> {
+pub(crate) fn server(own: &Arc<CertifiedKey>, clients: Option<Arc<Pinned>>) -> Arc<ServerConfig> {
     let config = ServerConfig::builder_with_provider(Arc::clone(&PROVIDER)).with_protocol_versions(&[&TLS13]);
     let config = config.expect("ring has TLS 1.3");
     let config = match clients {
@@ -155,30 +148,4 @@ fn server(own: &Arc<CertifiedKey>, clients: Option<Arc<Pinned>>) -> Arc<ServerCo
 /// The settings of a member's front, which anybody may connect to.
 pub(crate) fn front(own: &Arc<CertifiedKey>) -> Arc<ServerConfig> {
     server(own, None)
-}
-
-/// The protection of the connections between members.
-#[derive(Debug)]
-pub(crate) struct Peers {
-    pub(crate) own: Arc<CertifiedKey>,
-    pub(crate) directory: watch::Receiver<Arc<Directory>>,
-    pub(crate) sessions: TlsSessions,
-}
-
-impl Secure for Peers {
-    fn dial(&self, peer: ReplicaId) -> Box<dyn Session> {
-        let key = self.directory.borrow().chain().latest().replicas.get(peer.index()).map(|key| key.to_der());
-        let (config, name) = client(key, Some(&self.own));
-        self.sessions.dial(config, name, format!("replica {peer}"))
-    }
-
-    fn accept(&self) -> Box<dyn Session> {
-        let directory = Arc::clone(&self.directory.borrow());
-        // Those who have just left may still hold the state, or have to hear that they have left.
-        let latest = directory.chain().latest().number;
-        let recent = (latest.saturating_sub(1)..=latest).filter_map(|number| directory.chain().get(number));
-        let members =
-            Pinned::new(recent.flat_map(|configuration| &configuration.replicas).map(|key| key.to_der()));
-        self.sessions.accept(server(&self.own, Some(members)))
-    }
 }

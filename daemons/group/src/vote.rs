@@ -1,10 +1,9 @@
 //! Who the members are, what they can vote for, and what follows from it.
 
-use crate::{Card, Error, Failure, Limits, PublicKey, text::as_hex, text::sha256};
+use crate::{Card, Failure, Limits, PublicKey, text::as_hex, text::sha256};
 use bytes::Bytes;
 use quorate_formats::{encoded, encoding::Encoded, hex};
 use quorate_pbft::{Configuration, crypto, membership::Roster};
-use quorate_wasm::Module;
 use serde::{Deserialize, Serialize};
 use std::{collections::HashSet, fmt};
 
@@ -132,28 +131,7 @@ encoded! {
     }
 }
 
-/// Refuses a module that a group can't run.
-pub(crate) fn check_module(module: &[u8]) -> Result<(), Error> {
-    if module.len() > MODULE_BYTES_MAX {
-        return Err(Error::Invalid(format!(
-            "the module is over a group's limit of {} MiB",
-            MODULE_BYTES_MAX >> 20
-        )));
-    }
-    Module::new(module).map(drop).map_err(|error| Error::Invalid(error.to_string()))
-}
-
 impl Change {
-    /// The change to a module.
-    ///
-    /// # Errors
-    /// When a group can't run it.
-    pub fn module(module: &[u8], limits: Limits, force: bool) -> Result<Self, Error> {
-        check_module(module)?;
-        limits.check().map_err(Error::Invalid)?;
-        Ok(Self::Module(Code { sha256: sha256(module), limits, force }))
-    }
-
     /// The change of these members. Their order does not matter.
     #[must_use]
     pub fn members(mut remove: Vec<String>, mut add: Vec<Card>) -> Self {

@@ -24,7 +24,8 @@ pub(crate) mod snapshot;
 mod tests;
 mod upgrade;
 
-pub use bare::{Bare, Failure, Invocation};
+pub use bare::{Bare, Invocation};
+pub use quorate_formats::state::Failure;
 pub use replay::{JournalFolder, replay};
 pub use snapshot::{Saved, inspect};
 

@@ -5,11 +5,10 @@ use crate::call::Effects;
 use bytes::Bytes;
 use quorate_dag::{Limits, Value};
 use quorate_formats::{
-    encoded,
     function::Answer,
     state::{
-        Alarm, Attempt, Call, CallId, Code, Content, Install, Line, MIGRATE, RULES_OF_ALARMS, Refusal,
-        Release, Reply, Status,
+        Alarm, Attempt, Call, CallId, Code, Content, Failure, Install, Line, MIGRATE, RULES_OF_ALARMS,
+        Refusal, Release, Reply, Status,
     },
 };
 use quorate_pbft::{ClientId, Context, Sequence, State};
@@ -40,34 +39,15 @@ pub struct Invocation<'a> {
     pub is_read: bool,
 }
 
-encoded! {
-    /// Why a call changed nothing. Replicas agree on it, so it has no words that a later build may improve.
-    #[derive(serde::Serialize, serde::Deserialize)]
-    #[serde(deny_unknown_fields)]
-    pub struct Failure {
-        /// A stable name, such as `out-of-fuel`. It is `failed` if the function itself has refused.
-        pub kind: String,
-        /// What the function said, or the details; may be empty.
-        pub message: String,
+fn failure(error: CallError) -> Failure {
+    match error {
+        CallError::Failed(message) => Failure::new("failed", message),
+        error => Failure::new(error.as_str(), ""),
     }
 }
 
-impl Failure {
-    /// A failure of this kind.
-    pub fn new(kind: &str, message: impl Into<String>) -> Self {
-        Self { kind: kind.to_owned(), message: message.into() }
-    }
-
-    fn of(error: CallError) -> Self {
-        match error {
-            CallError::Failed(message) => Self::new("failed", message),
-            error => Self::new(error.as_str(), ""),
-        }
-    }
-
-    fn decoded(error: &[u8]) -> Self {
-        Self::of(CallError::from_bytes(error).expect("this build has encoded it"))
-    }
+fn decoded(error: &[u8]) -> Failure {
+    failure(CallError::from_bytes(error).expect("this build has encoded it"))
 }
 
 /// The books as they are at this time.
@@ -117,7 +97,7 @@ impl Bare {
         };
         Err(match refusal {
             Refusal::Migration(error) => {
-                let Failure { kind, message } = Failure::decoded(&error);
+                let Failure { kind, message } = decoded(&error);
                 Failure::new("migration-failed", if message.is_empty() { kind } else { message })
             }
             Refusal::GoesBack(_) => Failure::new("goes-back", ""),
@@ -137,7 +117,7 @@ impl Bare {
         let (id, is_read) = (CallId { request: call.id, node: 0 }, call.is_read);
         let content = match self.content(call, &books, state) {
             Ok(content) => content,
-            Err(error) => return (Err(Failure::of(error)), Bytes::new()),
+            Err(error) => return (Err(failure(error)), Bytes::new()),
         };
         let call = Call { id, accepted_ms: 0, attempt: Attempt::First, content: None };
         let executed = self.0.run(&context, &call, &content, &books, state);
@@ -156,11 +136,9 @@ impl Bare {
                 let value = Value::from_bytes(&value, &Limits::default()).expect("this build has encoded it");
                 Ok(value.as_text().map_or_else(|| value.to_string().into(), Bytes::copy_from_slice))
             }
-            Answer::Failed(error) => Err(Failure::decoded(&error)),
+            Answer::Failed(error) => Err(decoded(&error)),
             Answer::NeedsOrder => Err(Failure::new("not-a-read", "")),
-            Answer::Error(_) | Answer::Overflow | Answer::Invalid => {
-                Err(Failure::of(CallError::WrongOperands))
-            }
+            Answer::Error(_) | Answer::Overflow | Answer::Invalid => Err(failure(CallError::WrongOperands)),
         };
         (outcome, log)
     }
@@ -196,7 +174,7 @@ impl Bare {
             return None;
         };
         books.write(state);
-        Some((rung.alarm.name, rung.error.as_deref().map(Failure::decoded)))
+        Some((rung.alarm.name, rung.error.as_deref().map(decoded)))
     }
 
     /// When the earliest alarm is due, in milliseconds since the Unix epoch, if the module can ring it.

@@ -4,12 +4,14 @@
 //! so version 0 and the later ones refuse each other's operations. `state/encodings.txt` pins the bytes, which journals and
 //! receipts contain.
 
+mod failure;
 mod lineage;
 mod lines;
 #[cfg(test)]
 mod tests;
 
 pub use crate::function::state::{CALLER_BYTES_MAX, CallId, MIGRATE, StateEntries};
+pub use failure::Failure;
 pub use lineage::{Lineage, Point};
 pub use lines::{Line, StateEntry, read_lines};
 

@@ -49,20 +49,21 @@ impl Shape {
 
 /// The settings of a version. Each field is a flag of `quorate deploy`, a parameter of the route that deploys, and a field
 /// of the version in the store and in the HTTP API.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "flags", derive(clap::Args))]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema, utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(default)]
 pub struct Settings {
     /// The media type of the output of a function of bytes, such as text/plain.
-    #[arg(long, value_name = "TYPE")]
+    #[cfg_attr(feature = "flags", arg(long, value_name = "TYPE"))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub content_type: Option<String>,
     /// Lets anyone send requests to a program below /f/NAME, without a token.
-    #[arg(long)]
+    #[cfg_attr(feature = "flags", arg(long))]
     #[serde(alias = "is_public", deserialize_with = "or_text", skip_serializing_if = "std::ops::Not::not")]
     pub public: bool,
     /// The MiB in which the replicas of a module with state keep answers, so that calls can be repeated; 128 by default.
-    #[arg(long, value_name = "MIB")]
+    #[cfg_attr(feature = "flags", arg(long, value_name = "MIB"))]
     #[serde(deserialize_with = "some_or_text", skip_serializing_if = "Option::is_none")]
     pub answers_mib: Option<u16>,
 }

@@ -2,7 +2,7 @@
 //!
 //! The JSON of these types is a part of the stored data, so a new field needs a default.
 //!
-//! The feature `openapi` describes the types for the OpenAPI document.
+//! The feature `openapi` describes the types for the OpenAPI document. The feature `flags` makes the settings flags of a command.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod function;

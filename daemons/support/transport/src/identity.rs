@@ -11,12 +11,12 @@
 //!
 //! Of the sets of a removed function, only the public keys stay, so that receipts can still be verified.
 
-use crate::temporary_file::write_new;
 use quorate_pbft::{
     Configuration, ReplicaId,
     crypto::{Identity, InvalidIdentity, InvalidPublicKey, PublicKey, SeedRng},
     membership::{Reconfigure, ReconfigureRefused, Roster},
 };
+use quorate_process::files::write_new;
 use std::{
     fmt, fs, io,
     num::NonZeroUsize,

@@ -11,10 +11,9 @@ pub mod network;
 mod ownership;
 pub mod pod;
 pub mod proto;
-mod temporary_file;
 pub mod tls;
 pub mod token;
 pub mod witness;
 
 pub use ownership::check_owner;
-pub use temporary_file::write_durably;
+pub use quorate_process::files::write_durably;

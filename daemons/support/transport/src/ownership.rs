@@ -1,6 +1,6 @@
 //! Keeps commands that run as root from locking a service with a user of its own out of its files.
 
-use crate::temporary_file::folder_of;
+use quorate_process::files::folder_of;
 use rustix::process::geteuid;
 use std::{
     fs::File,

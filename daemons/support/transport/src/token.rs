@@ -4,11 +4,9 @@
 //! SHA-256 digest, so reading the file does not give access. A slower hash is not necessary, because nobody
 //! can guess 256 bits. `quorate tokens` writes the file, and gateways reload it when it changes.
 
-use crate::{
-    ownership::keep_readers,
-    temporary_file::{folder_of, persist, temporary_file},
-};
+use crate::ownership::keep_readers;
 use quorate_formats::{hex, text::utf8};
+use quorate_process::files::{folder_of, persist, temporary_file};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use std::{

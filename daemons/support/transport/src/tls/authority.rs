@@ -1,8 +1,8 @@
 //! The certificate authority (CA) of a platform: its own one, or a configured one.
 
 use super::{CertificateFiles, Credentials, NAMES, Name, Role, TlsError, credentials, read};
-use crate::temporary_file::{temporary_file, write_new};
 use quorate_formats::hex;
+use quorate_process::files::{temporary_file, write_new};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,

@@ -7,12 +7,17 @@ use std::{
 };
 use tempfile::NamedTempFile;
 
-pub(crate) fn folder_of(path: &Path) -> &Path {
+/// The folder that a file is in.
+#[must_use]
+pub fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Creates a temporary file next to `path`, whose folder has to exist. The caller renames it to `path`.
-pub(crate) fn temporary_file(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
+///
+/// # Errors
+/// When it can't be written.
+pub fn temporary_file(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
     let mut file = NamedTempFile::new_in(folder_of(path))?;
     file.write_all(bytes)?;
     Ok(file)
@@ -27,14 +32,20 @@ pub fn write_durably(path: &Path, bytes: &[u8], replaces: bool) -> io::Result<()
 }
 
 /// Gives a temporary file its name, so that it survives a loss of power.
-pub(crate) fn persist(draft: NamedTempFile, path: &Path, replaces: bool) -> io::Result<()> {
+///
+/// # Errors
+/// As for [`write_durably`].
+pub fn persist(draft: NamedTempFile, path: &Path, replaces: bool) -> io::Result<()> {
     draft.as_file().sync_all()?;
     if replaces { draft.persist(path) } else { draft.persist_noclobber(path) }?;
     File::open(folder_of(path))?.sync_all()
 }
 
 /// Writes a file durably unless it exists, and returns whether it did.
-pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> io::Result<bool> {
+///
+/// # Errors
+/// When it can't be written.
+pub fn write_new(path: &Path, bytes: &[u8]) -> io::Result<bool> {
     match write_durably(path, bytes, false) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),

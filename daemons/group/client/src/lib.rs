@@ -1,0 +1,61 @@
+//! Calls a Quorate group and verifies its answers, without the WebAssembly engine and the servers that a member needs.
+//!
+//! ```no_run
+//! use quorate_group_client::{Client, Key};
+//!
+//! # async fn claim() -> Result<(), quorate_group_client::Error> {
+//! let client = Client::open("registry.group".as_ref())?;
+//! let receipt = client.call(&Key::read("ada.key".as_ref())?, "claim", b"example.org").await?;
+//! println!("{:?}", receipt.output());
+//! # Ok(()) }
+//! ```
+//!
+//! `quorate-group` has all of these items under the same names, and also founds groups, runs members and audits logs. Depend on
+//! one of the two crates, since their types are distinct.
+
+// `shared` is a link to the sources of quorate-group. If that crate depended on this one, everything that members and clients
+// have in common would have to be public.
+#[allow(dead_code, unreachable_pub, reason = "only members use some of the items")]
+mod shared {
+    pub(crate) mod archive;
+    pub(crate) mod call;
+    pub(crate) mod card;
+    pub(crate) mod client;
+    pub(crate) mod directory;
+    pub(crate) mod error;
+    pub(crate) mod file;
+    pub(crate) mod key;
+    pub(crate) mod log;
+    pub(crate) mod receipt;
+    pub(crate) mod text;
+    pub(crate) mod tls;
+    pub(crate) mod verdict;
+    pub(crate) mod vote;
+}
+
+use shared::{
+    archive, call, card, client, directory, error, file, key, log, receipt, text, tls, verdict, vote,
+};
+
+pub use call::{Call, INPUT_BYTES_MAX, InvalidCall, Request};
+pub use card::Card;
+pub use client::{Client, Entries};
+pub use directory::{Directory, Lie, Report, Suspect};
+pub use error::Error;
+pub use file::{GroupFile, Limits};
+pub use key::{Key, PublicKey};
+pub use log::{Entry, Event, LogLine};
+pub use quorate_formats::state::Failure;
+pub use receipt::{Answer, Receipt, ReceiptFile};
+pub use verdict::{Head, NotExecuted, Outcome, Verdict};
+pub use vote::{Change, Code, MEMBERS_MAX, MODULE_BYTES_MAX, Members, Proposal, Seat, Seats, Status, Tally};
+
+/// The engine of a group. A client executes nothing, so it accepts every one.
+#[derive(Clone, Debug)]
+struct Rule;
+
+impl Rule {
+    fn named(name: &str) -> Option<Self> {
+        (!name.is_empty()).then_some(Self)
+    }
+}

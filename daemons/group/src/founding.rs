@@ -1,0 +1,100 @@
+//! Checks the modules and the first state that parties propose, which needs the WebAssembly engine.
+
+use crate::{
+    Card, Change, Code, Error, GroupFile, Limits, MODULE_BYTES_MAX,
+    file::{Attachment, Content, FORMAT},
+    text::sha256,
+};
+use bytes::Bytes;
+use quorate_formats::state::{Line, read_lines};
+use quorate_wasm::{ALARM_BYTES_MAX, KEY_BYTES_MAX, Module, Rule, VALUE_BYTES_MAX};
+use sha2::{Digest as _, Sha256};
+use std::{
+    fs::File,
+    io::{self, BufReader},
+    path::Path,
+};
+
+/// An imported state enters the log in parts of about this size.
+const PART_BYTES: usize = 256 << 10;
+
+impl GroupFile {
+    /// Describes a new group. `state` is a file that `quorate state --json` has printed. The order of the cards does not matter.
+    ///
+    /// # Errors
+    /// When a group can't run the module, the state is malformed, or the cards don't make a group.
+    pub fn create(
+        (path, module): (&Path, &[u8]),
+        state: Option<&Path>,
+        limits: Limits,
+        mut members: Vec<Card>,
+    ) -> Result<Self, Error> {
+        check_module(module)?;
+        members.sort_by(|one, other| one.name.cmp(&other.name));
+        let state =
+            state.map(|path| import(path, drop).map(|sha256| Attachment::new(path, sha256))).transpose()?;
+        if let Some(empty) = state.as_ref().filter(|state| state.sha256 == sha256(&[])) {
+            let file = &empty.file;
+            return Err(Error::Invalid(format!(
+                "{file} is empty; if the group is to begin without a state, name none"
+            )));
+        }
+        let (module, engine) = (Attachment::new(path, sha256(module)), Rule::NEWEST.name().to_owned());
+        Self::of(Content { format: FORMAT, module, state, engine, limits, members }).map_err(Error::Invalid)
+    }
+}
+
+impl Change {
+    /// The change to a module.
+    ///
+    /// # Errors
+    /// When a group can't run it.
+    pub fn module(module: &[u8], limits: Limits, force: bool) -> Result<Self, Error> {
+        check_module(module)?;
+        limits.check().map_err(Error::Invalid)?;
+        Ok(Self::Module(Code { sha256: sha256(module), limits, force }))
+    }
+}
+
+/// Refuses a module that a group can't run.
+fn check_module(module: &[u8]) -> Result<(), Error> {
+    if module.len() > MODULE_BYTES_MAX {
+        return Err(Error::Invalid(format!(
+            "the module is over a group's limit of {} MiB",
+            MODULE_BYTES_MAX >> 20
+        )));
+    }
+    Module::new(module).map(drop).map_err(|error| Error::Invalid(error.to_string()))
+}
+
+/// Passes on the lines of an exported state in parts and in one spelling, and returns their digest.
+pub(crate) fn import(path: &Path, mut each: impl FnMut(Bytes)) -> Result<[u8; 32], Error> {
+    let (mut digest, mut part) = (Sha256::new(), String::new());
+    let mut flush = |part: &mut String| {
+        digest.update(&*part);
+        each(std::mem::take(part).into());
+    };
+    let read = read_lines(BufReader::new(File::open(path).map_err(Error::at(path))?), |line| {
+        let fits = match &line {
+            Line::Entry(key, value) => {
+                (1..=KEY_BYTES_MAX).contains(&key.len()) && value.len() <= VALUE_BYTES_MAX
+            }
+            Line::Alarm(alarm) => (1..=ALARM_BYTES_MAX).contains(&alarm.name.len()),
+        };
+        if !fits {
+            return Err(io::Error::other(format!(
+                "a key has 1 to {KEY_BYTES_MAX} bytes, a value up to {VALUE_BYTES_MAX}, and an alarm 1 to {ALARM_BYTES_MAX}"
+            )));
+        }
+        part += &line.into_json();
+        if part.len() >= PART_BYTES {
+            flush(&mut part);
+        }
+        Ok(())
+    });
+    read.map_err(Error::at(path))?;
+    if !part.is_empty() {
+        flush(&mut part);
+    }
+    Ok(digest.finalize().into())
+}
