@@ -41,10 +41,10 @@ async fn inside(platform: &Platform) -> BTreeSet<SocketAddr> {
 async fn no_port_inside_a_platform_accepts_plain_text() {
     let platform = Platform::up(BYZANTINE).await;
     assert_eq!(platform.result("((3+5)*(4-2))/1").await, "16");
-    let ports = inside(&platform).await;
     // Four functions, each with a worker and four replicas with two ports; the scheduler and the cluster
-    // service.
-    assert!(ports.len() >= 4 * (1 + 4 * 2) + 2, "{ports:?}");
+    // service. Three replicas suffice for a result, so the fourth may still be starting.
+    let all = async || Some(inside(&platform).await).filter(|ports| ports.len() >= 4 * (1 + 4 * 2) + 2);
+    let ports = eventually("all processes listen", all).await;
     for port in ports {
         for first in FIRST {
             let said = answer(port, first).await;
@@ -60,8 +60,9 @@ async fn no_port_inside_a_platform_accepts_plain_text() {
 async fn without_tls_the_same_ports_answer_in_plain_text() {
     let platform = Platform::up(&format!("{BYZANTINE}[tls]\ninside = \"off\"\n")).await;
     assert_eq!(platform.result("1+2").await, "3");
+    let all = async || Some(inside(&platform).await).filter(|ports| ports.len() >= 1 + 4 * 2 + 2);
     let mut plain = 0;
-    for port in inside(&platform).await {
+    for port in eventually("all processes listen", all).await {
         for first in FIRST {
             plain += usize::from(!answer(port, first).await.is_empty());
         }
