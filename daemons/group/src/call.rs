@@ -6,7 +6,7 @@
 //! lines. Signatures over HTTP messages would put HTTP parsing into the replicated code.
 
 use crate::{
-    Key, PublicKey,
+    INPUT_BYTES_MAX, Key, PublicKey,
     text::{base64, digest, from_base64, sha256},
 };
 use bytes::Bytes;
@@ -15,8 +15,6 @@ use quorate_pbft::crypto::SeedRng;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-/// The longest input and the longest output of a call. Each member keeps both for ever.
-pub const INPUT_BYTES_MAX: u32 = 256 << 10;
 /// The longest payload of a vote, which may have a module.
 const VOTE_BYTES_MAX: usize = crate::MODULE_BYTES_MAX + 1024;
 /// The longest header, in base64.

@@ -2,7 +2,8 @@
 
 use crate::{
     Error, PublicKey,
-    text::{as_base64, pretty, read_json, sha256},
+    disk::read_json,
+    text::{as_base64, pretty, sha256},
 };
 use bytes::Bytes;
 use quorate_formats::{encoded, encoding::Encoded, hex};

@@ -11,7 +11,8 @@ use crate::{
     Report, Request, Seat, Status, Tally,
     call::{APPROVE, STATUS, WINDOW_S},
     directory::Listing,
-    text::{FILE_BYTES_MAX, now_ms, pretty, read_json, write_file},
+    disk::{FILE_BYTES_MAX, read_json, write_file},
+    text::{now_ms, pretty},
 };
 use bytes::Bytes;
 use futures::future::join_all;

@@ -1,58 +1,17 @@
 //! The group file, from which the first configuration and the first state follow. To run it is to consent to it.
 
 use crate::{
-    Card, Error, INPUT_BYTES_MAX, Rule, Seats,
+    Card, Error, Limits, Rule, Seats,
     call::CALL_BYTES_MAX,
-    text::{as_hex, base64, pretty, read_json, sha256},
+    disk::read_json,
+    text::{as_hex, base64, pretty, sha256},
 };
-use quorate_formats::{encoded, hex};
+use quorate_formats::hex;
 use quorate_pbft::{Configuration, GroupId, Permutation, crypto};
-use quorate_request::FunctionLimits;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
 pub(crate) const FORMAT: u32 = 1;
-
-encoded! {
-    /// The limits of each call.
-    #[derive(Copy, Serialize, Deserialize)]
-    #[serde(deny_unknown_fields)]
-    pub struct Limits {
-        /// Units of fuel: most instructions take one.
-        pub fuel: u32,
-        /// Bytes of memory.
-        pub memory: u32,
-    }
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        let FunctionLimits { fuel, memory, .. } = FunctionLimits::default();
-        Self { fuel, memory }
-    }
-}
-
-impl Limits {
-    /// Replicas have to agree on these, so they don't follow the platform's.
-    const MOST: Self = Self { fuel: 4_000_000_000, memory: 1 << 30 };
-
-    pub(crate) fn check(&self) -> Result<(), String> {
-        let Self { fuel, memory } = Self::MOST;
-        if (1..=fuel).contains(&self.fuel) && (1..=memory).contains(&self.memory) {
-            return Ok(());
-        }
-        Err(format!("a call can have 1 to {fuel} units of fuel, and 1 to {memory} bytes of memory"))
-    }
-
-    pub(crate) fn of_function(self) -> FunctionLimits {
-        FunctionLimits {
-            fuel: self.fuel,
-            memory: self.memory,
-            input: INPUT_BYTES_MAX,
-            output: INPUT_BYTES_MAX,
-        }
-    }
-}
 
 /// A file that lies beside the group file. Only its digest counts.
 #[derive(Clone, Debug, Serialize, Deserialize)]

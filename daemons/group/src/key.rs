@@ -1,10 +1,6 @@
 //! The keys of users and voters: Ed25519 or P-256.
 
-use crate::{
-    Error,
-    text::{base64, from_base64, read_text, sha256, write_file},
-};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crate::text::{base64, from_base64, sha256};
 use quorate_formats::encoded;
 use quorate_pbft::crypto::SeedRng;
 use ring::{
@@ -14,9 +10,8 @@ use ring::{
         UnparsedPublicKey,
     },
 };
-use rustls::pki_types::{PrivatePkcs8KeyDer, pem::PemObject as _};
 use serde::{Deserialize, Serialize};
-use std::{fmt, path::Path};
+use std::fmt;
 use zeroize::Zeroizing;
 
 /// What precedes the 32 bytes of an Ed25519 key in PKCS#8 (RFC 8410, section 10.3). OpenSSL and WebCrypto read this version.
@@ -85,22 +80,6 @@ impl TryFrom<Jwk> for PublicKey {
 }
 
 impl PublicKey {
-    /// Reads a file with a JWK.
-    ///
-    /// # Errors
-    /// When it can't be read, or has something else.
-    pub fn read(path: &Path) -> Result<Self, Error> {
-        let text = read_text(path)?;
-        serde_json::from_slice(&text).map_err(|error| {
-            let is_private = PrivatePkcs8KeyDer::from_pem_slice(&text).is_ok();
-            let why = if is_private { "it is a private key".to_owned() } else { error.to_string() };
-            Error::Invalid(format!(
-                "{} is not the .pub file that `quorate group key` writes: {why}",
-                path.display()
-            ))
-        })
-    }
-
     /// The JWK in the form that RFC 7638 hashes.
     #[must_use]
     pub fn to_json(&self) -> String {
@@ -157,7 +136,7 @@ impl PublicKey {
 pub struct Key {
     pair: Pair,
     public: PublicKey,
-    pkcs8: Zeroizing<Vec<u8>>,
+    pub(crate) pkcs8: Zeroizing<Vec<u8>>,
 }
 
 enum Pair {
@@ -191,24 +170,6 @@ impl Key {
         Some(Self { pair, public, pkcs8: Zeroizing::new(der.to_vec()) })
     }
 
-    /// Reads a file with a key in PKCS#8 PEM, as `openssl genpkey` writes it, too.
-    ///
-    /// # Errors
-    /// When it can't be read, or has something else.
-    pub fn read(path: &Path) -> Result<Self, Error> {
-        Self::from_pkcs8(&read_pem(path)?).ok_or_else(|| {
-            Error::Invalid(format!("the key in {} is neither for Ed25519 nor for P-256", path.display()))
-        })
-    }
-
-    /// Writes a new file that only its owner can read.
-    ///
-    /// # Errors
-    /// When the file exists, or can't be written.
-    pub fn write(&self, path: &Path) -> Result<(), Error> {
-        write_pem(path, &self.pkcs8)
-    }
-
     /// The public half.
     #[must_use]
     pub fn public(&self) -> PublicKey {
@@ -230,26 +191,4 @@ impl fmt::Debug for Key {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(to, "Key({})", self.public.thumbprint())
     }
-}
-
-pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let text = Zeroizing::new(read_text(path)?);
-    let der = PrivatePkcs8KeyDer::from_pem_slice(&text).map_err(|_| {
-        Error::Invalid(format!(
-            "{} has no line BEGIN PRIVATE KEY; name the .key file that `quorate group key` writes, or convert another key with \
-             `openssl pkey`",
-            path.display()
-        ))
-    })?;
-    Ok(Zeroizing::new(der.secret_pkcs8_der().to_vec()))
-}
-
-pub(crate) fn write_pem(path: &Path, pkcs8: &[u8]) -> Result<(), Error> {
-    let mut text = Zeroizing::new(String::from("-----BEGIN PRIVATE KEY-----\n"));
-    for line in pkcs8.chunks(48) {
-        STANDARD.encode_string(line, &mut text);
-        text.push('\n');
-    }
-    text.push_str("-----END PRIVATE KEY-----\n");
-    write_file(path, text.as_bytes(), false)
 }

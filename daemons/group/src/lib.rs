@@ -26,17 +26,23 @@
 
 // From the ground up: a module uses only those of earlier groups.
 
-mod error;
+mod limits;
 mod text;
 
 mod key;
 
 mod call;
+
+mod error;
+
+mod disk;
+
 mod card;
 
-mod file;
 mod verdict;
 mod vote;
+
+mod file;
 
 mod directory;
 mod founding;
@@ -56,16 +62,17 @@ use quorate_wasm::Rule;
 
 pub use archive::Archive;
 pub use audit::{Audit, Audited};
-pub use call::{Call, INPUT_BYTES_MAX, InvalidCall, Request};
+pub use call::{Call, InvalidCall, Request};
 pub use card::Card;
 pub use client::{Client, Entries};
 pub use directory::{Directory, Lie, Report, Suspect};
 pub use error::Error;
-pub use file::{GroupFile, Limits};
+pub use file::GroupFile;
 pub use key::{Key, PublicKey};
+pub use limits::{INPUT_BYTES_MAX, Limits, MODULE_BYTES_MAX};
 pub use log::{Entry, Event, LogLine};
 pub use quorate_formats::state::Failure;
 pub use receipt::{Answer, Receipt, ReceiptFile};
 pub use rules::Rules;
 pub use verdict::{Head, NotExecuted, Outcome, Verdict};
-pub use vote::{Change, Code, MEMBERS_MAX, MODULE_BYTES_MAX, Members, Proposal, Seat, Seats, Status, Tally};
+pub use vote::{Change, Code, MEMBERS_MAX, Members, Proposal, Seat, Seats, Status, Tally};

@@ -3,8 +3,9 @@
 use crate::{
     Call, Directory, Error, Failure, GroupFile, Outcome, Verdict,
     directory::{Listing, Step},
+    disk::read_json,
     log::Readable,
-    text::{as_base64, as_hex, pretty, read_json},
+    text::{as_base64, as_hex, pretty},
 };
 use bytes::Bytes;
 use quorate_formats::encoding::Encoded;

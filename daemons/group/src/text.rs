@@ -1,20 +1,11 @@
-//! Bytes, digests and times as text, and small files with JSON.
+//! Bytes, digests and times as text.
 
-use crate::Error;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
-use quorate_formats::{hex, text::utf8};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
+use quorate_formats::hex;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
-use std::{
-    fs::File,
-    io::Read,
-    path::Path,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
-
-/// The largest key, card, group file or directory that is read.
-pub(crate) const FILE_BYTES_MAX: usize = 32 << 20;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
     Sha256::digest(bytes).into()
@@ -74,28 +65,6 @@ pub(crate) fn digest(text: &str) -> Option<[u8; 32]> {
     hex::decode(text).filter(|bytes| hex::encode(bytes) == text)?.try_into().ok()
 }
 
-/// A file's text in UTF-8, however an editor has saved it.
-pub(crate) fn read_text(path: &Path) -> Result<Vec<u8>, Error> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes))
-        .map_err(Error::at(path))?;
-    Ok(utf8(&bytes).into_owned())
-}
-
-/// Reads a file with JSON. `what` says what it has to be, and where that comes from.
-pub(crate) fn read_json<T: DeserializeOwned>(path: &Path, what: &str) -> Result<T, Error> {
-    let text = read_text(path)?;
-    serde_json::from_slice(&text).map_err(|error| {
-        let why = if text.trim_ascii().is_empty() { "it is empty".to_owned() } else { error.to_string() };
-        Error::Invalid(format!("{} is not {what}: {why}", path.display()))
-    })
-}
-
 pub(crate) fn pretty(value: &impl Serialize) -> String {
     serde_json::to_string_pretty(value).expect("plain data serialises") + "\n"
-}
-
-pub(crate) fn write_file(path: &Path, bytes: &[u8], replaces: bool) -> Result<(), Error> {
-    quorate_process::files::write_durably(path, bytes, replaces).map_err(Error::at(path))
 }

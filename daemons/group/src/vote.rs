@@ -7,8 +7,6 @@ use quorate_pbft::{Configuration, crypto, membership::Roster};
 use serde::{Deserialize, Serialize};
 use std::{collections::HashSet, fmt};
 
-/// The largest module of a group. Each vote for it carries it.
-pub const MODULE_BYTES_MAX: usize = 8 << 20;
 /// The most members of a group, for f = 10.
 pub const MEMBERS_MAX: usize = 31;
 

@@ -22,9 +22,11 @@ mod shared {
     pub(crate) mod card;
     pub(crate) mod client;
     pub(crate) mod directory;
+    pub(crate) mod disk;
     pub(crate) mod error;
     pub(crate) mod file;
     pub(crate) mod key;
+    pub(crate) mod limits;
     pub(crate) mod log;
     pub(crate) mod receipt;
     pub(crate) mod text;
@@ -34,21 +36,23 @@ mod shared {
 }
 
 use shared::{
-    archive, call, card, client, directory, error, file, key, log, receipt, text, tls, verdict, vote,
+    archive, call, card, client, directory, disk, error, file, key, limits, log, receipt, text, tls, verdict,
+    vote,
 };
 
-pub use call::{Call, INPUT_BYTES_MAX, InvalidCall, Request};
+pub use call::{Call, InvalidCall, Request};
 pub use card::Card;
 pub use client::{Client, Entries};
 pub use directory::{Directory, Lie, Report, Suspect};
 pub use error::Error;
-pub use file::{GroupFile, Limits};
+pub use file::GroupFile;
 pub use key::{Key, PublicKey};
+pub use limits::{INPUT_BYTES_MAX, Limits, MODULE_BYTES_MAX};
 pub use log::{Entry, Event, LogLine};
 pub use quorate_formats::state::Failure;
 pub use receipt::{Answer, Receipt, ReceiptFile};
 pub use verdict::{Head, NotExecuted, Outcome, Verdict};
-pub use vote::{Change, Code, MEMBERS_MAX, MODULE_BYTES_MAX, Members, Proposal, Seat, Seats, Status, Tally};
+pub use vote::{Change, Code, MEMBERS_MAX, Members, Proposal, Seat, Seats, Status, Tally};
 
 /// The engine of a group. A client executes nothing, so it accepts every one.
 #[derive(Clone, Debug)]

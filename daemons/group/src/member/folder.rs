@@ -3,8 +3,8 @@
 use crate::{
     Archive, Card, Error, GroupFile, Key, PublicKey,
     card::split,
-    key::{read_pem, write_pem},
-    text::{now_ms, write_file},
+    disk::{read_pem, write_file, write_pem},
+    text::now_ms,
 };
 use bytes::Bytes;
 use quorate_formats::hex;
