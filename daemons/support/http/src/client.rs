@@ -1,5 +1,5 @@
 //! One connection to a server. It follows no redirect, uses no proxy and repeats no request, so its caller always knows whether
-//! a request may have arrived.
+//! a request may have arrived. With those features turned off, reqwest would add little but 28 crates to the first build.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited, combinators::UnsyncBoxBody};

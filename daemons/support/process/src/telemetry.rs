@@ -1,6 +1,7 @@
 //! The process's metrics in the format of Prometheus, for `/metrics`.
 //!
-//! Each series takes only a few numbers of memory, whether it is scraped or not.
+//! Each series takes only a few numbers of memory, whether it is scraped or not. `metrics-exporter-prometheus` is no
+//! replacement, because it cannot remove the series of a pod that has ended without also expiring all that are merely idle.
 
 use metrics::{Counter, Gauge, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use std::{

@@ -1,4 +1,6 @@
 //! A terminal in raw mode: draws coloured lines and reads single keys.
+//!
+//! The crate `console` has no alternate screen, and leaves raw mode after each key.
 
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use std::io::{self, Read, Write, stdin, stdout};
