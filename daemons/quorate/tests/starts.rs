@@ -59,9 +59,9 @@ fn a_backup_can_be_made_in_every_empty_folder() {
         names
     };
     for (here, to, expected) in [
-        (empty.as_path(), ".", &["identities", "platform"][..]),
-        (folder.path(), "disk", &["identities", "lost+found", "platform"]),
-        (folder.path(), "new/backup/", &["identities", "platform"]),
+        (empty.as_path(), ".", &["backup.json", "identities", "platform"][..]),
+        (folder.path(), "disk", &["backup.json", "identities", "lost+found", "platform"]),
+        (folder.path(), "new/backup/", &["backup.json", "identities", "platform"]),
     ] {
         let Ended { code, err, .. } =
             ended(command(here, &["backup", to, "--data", data.to_str().expect("text")]));

@@ -101,6 +101,7 @@ pub(super) fn copy(from: &Path, to: &Path) -> Result<(), BackupError> {
     if from.is_dir() {
         let is_wanted =
             |entry: &&PathBuf| entry.file_stem().and_then(|stem| identity::joined(stem.to_str()?)).is_none();
+        fs::create_dir_all(to).map_err(writing(to))?;
         let all = entries(from).map_err(reading(from))?;
         return all.iter().filter(is_wanted).try_for_each(|entry| copy(entry, &to.join(name_of(entry))));
     }

@@ -59,6 +59,10 @@ fn every_key_can_be_set_in_the_file() {
         [functions.mul]
         replication = { f = 2 }
         policy = "kpa"
+        [backup]
+        folder = "/backups"
+        every = "6h"
+        keep = 3
         [gateway]
         access = "tokens"
         tokens = "/tokens"
