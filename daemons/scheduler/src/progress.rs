@@ -199,7 +199,7 @@ impl ProgressWriter {
 /// Reads the stored progress of a run.
 pub(super) async fn find(store: &dyn Store, id: Uuid) -> Option<StoredProgress> {
     match store.get(&key(id)).await {
-        Ok(entry) => StoredProgress::decode(entry?.value).ok(),
+        Ok(entry) => StoredProgress::decode(entry?.value).inspect_err(|error| tracing::warn!(request = %id, %error, "the progress of a request can't be read; starting it again")).ok(),
         Err(error) => {
             tracing::warn!(request = %id, %error, "can't load the progress of a request; starting it again");
             None

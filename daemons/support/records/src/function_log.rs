@@ -68,7 +68,11 @@ impl LogPart {
     fn of(mut written: Vec<Entry>, next: Revision) -> Self {
         written.sort_unstable_by_key(|entry| entry.revision);
         let lines = written.iter().flat_map(|entry| entry.value.split(|byte| *byte == b'\n'));
-        let entries = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
+        let warn = |error: &serde_json::Error| tracing::warn!(%error, "an entry in the log of a function can't be read");
+        let entries = lines
+            .filter(|line| !line.is_empty())
+            .filter_map(|line| serde_json::from_slice(line).inspect_err(warn).ok())
+            .collect();
         Self { entries, next: next.0 }
     }
 }

@@ -48,6 +48,8 @@ impl From<StoredNodeRun> for NodeRun {
 pub async fn timeline(store: &dyn Store, id: Uuid) -> Result<Vec<NodeRun>, StoreError> {
     let stored = store.get(&format!("{RUNS}{id}")).await?;
     // A scheduler of another version may have written something else.
-    let stored = stored.and_then(|entry| StoredTimeline::decode(entry.value).ok()).unwrap_or_default();
+    let stored = StoredTimeline::decode(stored.map(|entry| entry.value).unwrap_or_default())
+        .inspect_err(|error| tracing::warn!(request = %id, %error, "the timeline of a request can't be read"))
+        .unwrap_or_default();
     Ok(stored.timeline.into_iter().map(Into::into).collect())
 }
