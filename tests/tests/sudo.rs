@@ -45,6 +45,21 @@ async fn root_creates_nothing_where_another_user_has_run_a_platform() {
 }
 
 #[tokio::test]
+async fn root_creates_nothing_for_a_service_account_before_its_first_start() {
+    let data = Data::empty();
+    give(data.path(), 1); // `daemon` or `bin`
+    for arguments in [&["keys", "make"][..], &["eval", "1+2"], &["up"]] {
+        let refused = data.run(arguments).await;
+        assert!(refused.code == Some(2) && refused.stderr.contains("belongs to user 1,"), "{refused:?}");
+    }
+    assert_eq!(fs::read_dir(data.path()).expect("it can be read").count(), 0);
+
+    // A container has no account for the owner of its volume.
+    give(data.path(), SERVICE);
+    assert_eq!(data.answer(&["eval", "1+2"]).await, "3");
+}
+
+#[tokio::test]
 async fn root_does_not_replace_the_card_of_another_users_member() {
     let data = Data::empty();
     let init =

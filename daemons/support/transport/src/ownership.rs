@@ -12,10 +12,12 @@ use std::{
 /// Checks that this process may create private files beside one that a service has created.
 ///
 /// # Errors
-/// When this process is root, and `created` belongs to another user.
+/// When this process is root, and `created` belongs to another user. Until it exists, its folder counts if that belongs to
+/// a service account. Any other owner may only have lent the folder to a container.
 pub fn check_owner(created: &Path) -> io::Result<()> {
-    match created.metadata().map(|about| about.uid()) {
-        Ok(user @ 1..) if geteuid().is_root() => Err(io::Error::new(
+    let owner = |path: &Path| path.metadata().ok().map(|about| about.uid());
+    match owner(created).or_else(|| owner(folder_of(created)).filter(|user| is_service(*user))) {
+        Some(user @ 1..) if geteuid().is_root() => Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             format!(
                 "it belongs to user {user}, who could not read what root writes; run this command as that user \
@@ -24,6 +26,14 @@ pub fn check_owner(created: &Path) -> io::Result<()> {
         )),
         _ => Ok(()),
     }
+}
+
+/// Whether this machine has an account with this id, and nobody can log in to it (see `passwd(5)`).
+fn is_service(user: u32) -> bool {
+    std::fs::read_to_string("/etc/passwd").unwrap_or_default().lines().any(|account| {
+        account.split(':').nth(2) == Some(&user.to_string())
+            && ["/nologin", "/false"].iter().any(|shell| account.ends_with(shell))
+    })
 }
 
 /// Lets the readers of `path` read the draft that replaces it. The draft gets the permissions of the former file. If root writes
