@@ -26,7 +26,7 @@ pub struct Facts {
     pub reads_journals: bool,
     /// A number that changes when the service starts, and when it stops.
     pub run: u64,
-    /// The time in milliseconds. It only keeps two copies of a platform from choosing the same stamp.
+    /// The time in milliseconds. It renews stamps, and keeps two copies of a platform from choosing the same one.
     pub now_ms: u64,
 }
 

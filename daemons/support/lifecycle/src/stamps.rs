@@ -10,6 +10,9 @@ use crate::{
     record::{Occasion, Record, Stop},
 };
 
+/// A crash leaves no time for a last stamp, so only a copy that is older than this is sure to be recognised then.
+const STAMP_EVERY_MS: u64 = 60_000;
+
 pub(crate) fn advance(facts: &Facts) -> Option<Action> {
     let (group, record) = (facts.keeper()?, &facts.record);
     if !facts.reads_journals || !matches!(record.stop, None | Some(Stop::NoState)) {
@@ -23,7 +26,7 @@ pub(crate) fn advance(facts: &Facts) -> Option<Action> {
         incarnation: group.incarnation,
         epoch: record.epoch,
     });
-    if stamped != record.stamped {
+    if stamped != record.stamped || facts.now_ms.saturating_sub(record.stamp_max) >= STAMP_EVERY_MS {
         let stamp_max = facts.now_ms.max(record.stamp_max + 1);
         return Some(Action::Store(Record { stamped, stamp_max, ..record.clone() }));
     }

@@ -81,6 +81,19 @@ fn a_hundred_thousand_seeds_keep_the_invariants() {
 }
 
 #[test]
+fn a_copy_of_running_journals_is_old_after_a_minute() {
+    let mut worlds = (0..100).filter_map(|seed| run(seed, |_| (), false).ok());
+    let mut world = worlds.find(|world| world.facts().reads_journals).expect("one has folders");
+    let copy = world.disks.clone();
+    world.now_ms += 60_000;
+    come_to_rest(&mut world).expect("it only stamps");
+    world.power_off();
+    world.disks = copy;
+    come_to_rest(&mut world).expect("no replica starts");
+    assert_eq!(world.store.record.stop, Some(Stop::OldJournals));
+}
+
+#[test]
 fn a_mistake_is_noticed_for_each_invariant() {
     use Invariant::*;
     fn replicas(facts: &mut Facts) -> impl Iterator<Item = &mut quorate_lifecycle::Replica> {

@@ -9,7 +9,7 @@ use quorate_lifecycle::{Backup, Deployed, Journal, Process, Stop, Wish};
 
 impl World {
     pub(super) fn disturb(&mut self) {
-        let events: [(&str, u32, fn(&mut Self)); 13] = [
+        let events: [(&str, u32, fn(&mut Self)); 14] = [
             ("deploy", 6, Self::deploy),
             ("remove", 1, Self::remove),
             ("resize", 1, Self::resize),
@@ -29,6 +29,7 @@ impl World {
                 world.power_off();
                 world.copies.push((world.store.clone(), world.disks.clone()));
             }),
+            ("wait a minute", 2, |world| world.now_ms += 60_000),
             ("mix up files", 3, Self::mix_up),
         ];
         let drawn = self.random.u32(..events.iter().map(|(_, weight, _)| weight).sum::<u32>());
@@ -129,7 +130,7 @@ impl World {
         }
     }
 
-    fn power_off(&mut self) {
+    pub(super) fn power_off(&mut self) {
         self.crash();
         for group in &mut self.store.groups {
             (group.worker, group.report) = (DUE, None);
