@@ -117,12 +117,15 @@ pub(crate) fn size(path: &Path) -> u64 {
     }
 }
 
+/// The function and the first version of the state in a snapshot, by the file's name.
+pub(crate) fn state_in(snapshot: &Path) -> Option<(String, u32)> {
+    name_of(snapshot).split('.').next().and_then(version_in)
+}
+
 /// The snapshots of a function.
 pub(crate) fn snapshots(state: &Path, function: &str) -> io::Result<Vec<PathBuf>> {
     let mut all = entries(&state.join("states"))?;
-    all.retain(|file| {
-        name_of(file).split('.').next().and_then(version_in).is_some_and(|(name, _)| name == function)
-    });
+    all.retain(|file| state_in(file).is_some_and(|(name, _)| name == function));
     Ok(all)
 }
 

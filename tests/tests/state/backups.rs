@@ -54,6 +54,18 @@ async fn a_backup_outlasts_the_start_on_it_and_is_in_the_next_one() {
 }
 
 #[tokio::test]
+async fn no_state_begins_empty_beside_its_snapshot() {
+    let backup = backup_of_bank().await;
+    shell(&backup, "rm backup.json platform/quorate.db").await;
+    let platform = Platform::up_on(backup, NONE).await;
+    counter::deploy(&platform, "bank", None, &[]).await;
+    assert_eq!(platform.post("/v1/functions/bank.add?wait=60", "[0]").await.json()["kind"], "stopped");
+    platform.data.answer(&["functions", "recover", "bank"]).await;
+    assert_eq!(value(&platform, "bank").await, "1");
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn a_damaged_backup_says_what_is_wrong() {
     let backup = backup_of_bank().await;
     for (script, words) in [

@@ -22,6 +22,8 @@ pub struct Facts {
     pub is_creating: bool,
     /// The function's snapshot in the backup on which the platform was started.
     pub backup: Backup,
+    /// Whether there is a snapshot of the deployed state, or of a later one that the store has forgotten.
+    pub has_snapshot: bool,
     /// Whether the service can read and stamp journals. Otherwise, only running replicas can hand over their state.
     pub reads_journals: bool,
     /// A number that changes when the service starts, and when it stops.

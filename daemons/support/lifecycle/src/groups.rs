@@ -45,8 +45,9 @@ fn note_groups(facts: &Facts, record: &mut Record) {
     let own = || facts.groups.iter().filter(|group| group.id.since == wish.since);
     let unknown = || facts.unknown().map(|found| found.id);
     let signs = own().map(|group| group.id).chain(unknown()).chain(unreadable(facts));
-    record.next_number =
-        signs.map(|id| id.number + 1).fold(record.next_number.max(facts.unreserved), u64::max);
+    record.next_number = signs
+        .map(|id| id.number + 1)
+        .fold(record.next_number.max(facts.unreserved).max(facts.has_snapshot.into()), u64::max);
 
     let is_abandoned = |id: &GroupId| Some(id.number) <= wish.abandoned;
     let former = own().filter(|group| group.is_retired || is_abandoned(&group.id)).map(|group| group.id);

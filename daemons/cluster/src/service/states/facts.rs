@@ -2,7 +2,7 @@
 
 use super::Stored;
 use crate::{
-    disks::{Label, group_of},
+    disks::{Label, group_of, snapshots, state_in},
     service::{Cluster, ClusterError, upkeep::takes_part},
 };
 use quorate_formats::{group::set_number, state::RULES};
@@ -27,7 +27,10 @@ impl Cluster {
             self.replaced.iter().filter_map(|set| own(set, "0")).filter(|id| Some(id.since) == since);
         let journals = self.states.journals.iter().flatten().filter(|group| group.function == stored.name);
         let background = &self.states.functions[&stored.name];
+        let files = snapshots(&self.state, &stored.name).unwrap_or_default(); // `publish` reports the error
+        let latest = files.iter().filter_map(|file| Some(state_in(file)?.1)).max();
         Ok(Facts {
+            has_snapshot: since.is_some() && latest >= since,
             record: stored.state.life.clone(),
             deployed: self.deployed(stored),
             groups,

@@ -188,6 +188,7 @@ impl World {
             found,
             unreserved: reserved.iter().filter(is_own).map(|id| id.number + 1).max().unwrap_or(0),
             is_creating: self.creating.is_some(),
+            has_snapshot: false,
             backup: self.backup,
             reads_journals: self.accidents != Accidents::Volumes,
             run: self.run,
