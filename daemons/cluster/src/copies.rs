@@ -54,28 +54,37 @@ impl Source {
         record: &StateRecord,
         key: &EnvironmentKey,
     ) -> io::Result<Self> {
-        let (mut newest, mut why) = (None::<Saved>, "it has no journals".to_owned());
+        let (mut newest, mut failed) = (None::<Saved>, Vec::new());
         let is_candidate = |group: &&Journals| {
             group.function == function && !record.life.set_aside.contains(&group.found.id)
         };
         for group in Journals::find(state)?.iter().rev().filter(is_candidate) {
+            if let Some(error) = &group.error {
+                return Err(io::Error::other(error.clone()));
+            }
             match group.replay(state, key) {
                 Ok(saved) => {
                     newest = [saved].into_iter().chain(newest).max_by_key(|saved| saved.heritage().point())
                 }
-                Err(error) => why = format!("{}: {error}", group.set),
+                Err(error) => failed.push((group.found.epoch, format!("{}: {error}", group.set))),
             }
         }
         // The snapshot of a backup counts until a later epoch has begun.
         let file = record.life.since.and_then(|since| Function::of_state(function, since));
-        let file = file.map(|function| backup::file(state, function.name())).filter(|file| {
-            let point = File::open(file).and_then(inspect).ok().flatten().map(|heritage| heritage.point());
-            point.is_some_and(|point| point.epoch >= record.life.epoch)
-                && point > newest.as_ref().map(|saved| saved.heritage().point())
+        let file = file.and_then(|function| {
+            let file = backup::file(state, function.name());
+            let point = File::open(&file).and_then(inspect).ok()??.point();
+            (point.epoch >= record.life.epoch).then_some((point, Self::File(file)))
         });
-        file.map(Self::File)
-            .or(newest.map(|saved| Self::Replayed(saved.into())))
-            .ok_or_else(|| io::Error::other(why))
+        let replayed = newest.map(|saved| (saved.heritage().point(), Self::Replayed(saved.into())));
+        let newest = file.into_iter().chain(replayed).max_by_key(|(point, _)| *point);
+        Err(io::Error::other(match (newest, failed.into_iter().max_by_key(|(epoch, _)| *epoch)) {
+            (Some((point, _)), Some((epoch, why))) if epoch > point.epoch => format!(
+                "{why}; `quorate functions states` lists older copies, which `quorate functions save --copy` writes to a file"
+            ),
+            (Some((_, source)), _) => return Ok(source),
+            (None, failed) => failed.map_or_else(|| "it has no journals".into(), |(_, why)| why),
+        }))
     }
 
     /// This blocks.

@@ -83,6 +83,8 @@ pub(crate) struct Journals {
     pub(crate) found: Found,
     /// `None` for volumes.
     pub(crate) folder: Option<PathBuf>,
+    /// Why their folder can't be read.
+    pub(crate) error: Option<String>,
 }
 
 /// The deployed name and the group of a stateful set.
@@ -132,23 +134,29 @@ pub(crate) fn snapshots(state: &Path, function: &str) -> io::Result<Vec<PathBuf>
 impl Journals {
     pub(crate) fn on_volumes(set: String, life: String) -> Option<Self> {
         let (function, id) = group_of(&set, &life)?;
-        Some(Self { function, set, life, found: Found { id, stamp: 0, epoch: 0 }, folder: None })
+        Some(Self { function, set, life, found: Found { id, stamp: 0, epoch: 0 }, folder: None, error: None })
     }
 
-    /// Those of all states.
+    /// Those of all states. A folder that can't be read counts as having some.
     pub(crate) fn find(state: &Path) -> io::Result<Vec<Self>> {
         let mut all = Vec::new();
         for set in entries(&state.join("sets"))? {
-            for folder in entries(&set)? {
+            let Some(unknown) = Self::on_volumes(name_of(&set).into(), "0".into()) else { continue };
+            let lives = entries(&set)
+                .inspect_err(|error| all.push(Self { error: Some(error.to_string()), ..unknown }));
+            for folder in lives.unwrap_or_default() {
                 let Some(mut group) = Self::on_volumes(name_of(&set).into(), name_of(&folder).into()) else {
                     continue;
                 };
-                let replicas = entries(&folder)?;
+                let replicas = entries(&folder)
+                    .inspect_err(|error| group.error = Some(error.to_string()))
+                    .unwrap_or_default();
                 for label in replicas.iter().filter_map(|replica| Label::read(replica)) {
                     let Found { stamp, epoch, .. } = &mut group.found;
                     (*stamp, *epoch) = (label.stamp.max(*stamp), label.epoch.max(*epoch));
                 }
                 if group.found.stamp > 0
+                    || group.error.is_some()
                     || replicas
                         .iter()
                         .any(|replica| replica.join("journal").try_exists().unwrap_or(replica.is_dir()))

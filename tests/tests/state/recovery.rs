@@ -73,6 +73,32 @@ async fn a_function_continues_when_its_files_have_arrived() {
 }
 
 #[tokio::test]
+async fn an_unreadable_folder_stops_only_its_function() {
+    // Even root can't follow these links.
+    let script =
+        "cd platform/sets; mv bank-s1-0 ../late; ln -s bank-s1-0 bank-s1-0; ln -s lost+found lost+found";
+    let platform = restart_after(counter::up(NONE, &["bank", "shop"]).await, script).await;
+    advises(&platform, "the journals of `bank` can't be read").await;
+    assert_eq!(value(&platform, "shop").await, "1");
+    let platform = restart_after(platform, "cd platform/sets; rm bank-s1-0; mv ../late bank-s1-0").await;
+    assert_eq!(value(&platform, "bank").await, "1");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_recovery_does_not_fall_back_to_a_former_group() {
+    let platform = counter::up(NONE, &["bank"]).await;
+    platform.data.answer(&["functions", "recover", "bank", "--force"]).await;
+    assert_eq!(platform.result("bank.add(0)").await, "2");
+    let platform =
+        restart_after(platform, "rm -r platform/quorate.db* platform/sets/bank-s1-1/*/*/journal").await;
+    counter::deploy(&platform, "bank", None, &[]).await;
+    let refused = platform.data.run(&["functions", "recover", "bank"]).await;
+    assert!(refused.code != Some(0) && refused.stderr.contains("lists older copies"), "{refused:?}");
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn journals_keep_the_last_call_and_the_guard_of_a_migration() {
     const COUNTS: Option<&str> = Some("(drop (call $add))");
     let platform = counter::up(NONE, &["bank"]).await;

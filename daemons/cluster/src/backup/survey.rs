@@ -67,7 +67,7 @@ impl Survey {
             };
             survey.states.insert(name, State { function, record, holder });
         }
-        for Journals { function, set, life: its_life, found, folder } in journals {
+        for Journals { function, set, life: its_life, found, folder, .. } in journals {
             let is_known = sets
                 .readable
                 .get(&set)
@@ -77,7 +77,7 @@ impl Survey {
                     .get(&function)
                     .is_some_and(|record| record.life.set_aside.contains(&found.id))
                 || survey.states.get(&function).is_some_and(|state| !matches!(state.holder, Holder::Backup));
-            if !is_known && folder.is_some_and(|folder| folder.exists()) {
+            if !is_known && folder.is_none_or(|folder| folder.exists()) {
                 survey.lacks.push(format!("it has no state of `{function}` from the journals {set}, which the database does not know"));
             }
         }

@@ -34,6 +34,9 @@ use tokio::task::JoinSet;
 /// The most actions for one function before the service turns to its other work.
 const ACTIONS_MAX: usize = 256;
 
+/// A worker that merely restarts misses fewer questions than this.
+const UNANSWERED_MAX: u32 = 6;
+
 /// What the service knows about stateful sets besides their records. It can learn all of it again after a crash.
 pub(super) struct Observations {
     pub(super) copies: CopyService,
@@ -66,6 +69,8 @@ struct Background {
     lineage: Option<(GroupId, Lineage)>,
     has_asked: bool,
     is_asking: bool,
+    /// How many questions in a row have had no answer.
+    unanswered: u32,
     is_restoring: bool,
     /// Why a group has refused the backup's snapshot.
     refusal: Option<String>,
@@ -73,6 +78,7 @@ struct Background {
 
 pub(super) enum Finished {
     Asked(Option<(GroupId, Lineage)>),
+    Unanswered(String),
     Restored { refusal: Option<String> },
 }
 
@@ -123,11 +129,22 @@ impl Observations {
         let background = self.functions.entry(name.clone()).or_default();
         match finished {
             Finished::Asked(lineage) => {
-                background.is_asking = false;
+                (background.is_asking, background.unanswered) = (false, 0);
                 if lineage == background.lineage && background.has_asked {
                     return;
                 }
                 background.lineage = lineage;
+            }
+            Finished::Unanswered(why) => {
+                (background.is_asking, background.lineage) = (false, None);
+                background.unanswered = background.unanswered.saturating_add(1);
+                if background.unanswered == UNANSWERED_MAX {
+                    tracing::warn!(
+                        function = name,
+                        why,
+                        "can't ask a worker for the epoch of its state; undone calls go unnoticed meanwhile"
+                    );
+                }
             }
             Finished::Restored { refusal } => {
                 (background.is_restoring, background.refusal) = (false, refusal)
@@ -280,7 +297,8 @@ impl Cluster {
         self.states.tasks.spawn(async move {
             match within(CHECKPOINT, states.ask(&set, &Order::Lineage)).await {
                 Ok((Reply::Lineage(Some(lineage)), _)) => (name, Finished::Asked(Some((id, lineage)))),
-                _ => (name, Finished::Asked(None)),
+                Ok(_) => (name, Finished::Asked(None)),
+                Err(status) => (name, Finished::Unanswered(status.message().into())),
             }
         });
     }

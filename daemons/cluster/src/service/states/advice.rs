@@ -71,6 +71,18 @@ impl Cluster {
 
     fn advice(&self, stored: &Stored, facts: &Facts, stop: Stop) -> String {
         let name = &stored.name;
+        let mut own = self
+            .states
+            .journals
+            .iter()
+            .flatten()
+            .filter(|group| group.function == *name && !facts.record.set_aside.contains(&group.found.id));
+        if let Some(error) = own.find_map(|group| group.error.as_ref()) {
+            return format!(
+                "the journals of `{name}` can't be read ({error}); correct that or move the folder away, and restart"
+            );
+        }
+        let file = if facts.reads_journals { "" } else { " FILE" };
         let recover = format!("quorate functions recover {name}");
         let backup = stored
             .function()
@@ -82,7 +94,7 @@ impl Cluster {
                 let set = facts.unreadable.first().map(|id| format!("sets/{}", stored.set(*id)));
                 let key = stored.unreadable.clone().or(set).unwrap_or_default();
                 let otherwise = match stored.deployed {
-                    Some(_) => format!("begin a new group with `{recover}`"),
+                    Some(_) => format!("begin a new group with `{recover}{file}`"),
                     None => format!("save its state with `quorate functions save {name} FILE --copy COPY`"),
                 };
                 format!("the record `{key}` can't be read; run the version that wrote it, or {otherwise}")
@@ -95,10 +107,9 @@ impl Cluster {
             ),
             (Stop::UnknownJournals(id), None) => format!(
                 "`{name}` has journals ({}) that the database does not know; put the right database back and restart, or {}begin a new \
-                 group with `{recover}{}`",
+                 group with `{recover}{file}`",
                 stored.set(id),
                 if stored.function().is_some() { "" } else { "deploy the function again and " },
-                if facts.reads_journals { "" } else { " FILE" },
             ),
             (Stop::OldStore, _) => format!(
                 "the database is older than the journals of `{name}`; put the newer database back and restart, or give their state to a new \
