@@ -24,20 +24,30 @@ const RETRY: Duration = Duration::from_secs(300);
 /// Never returns, unless the configuration asks for no backups.
 pub(crate) async fn take_regularly(config: Arc<Config>) {
     let (Some(folder), every) = (config.backup.folder.clone(), config.backup.every) else { return };
-    let newest = scheduled(&config, &folder).unwrap_or_default().pop();
+    let newest = scheduled(&config, &folder)
+        .unwrap_or_default()
+        .into_iter()
+        .rfind(|(_, manifest)| manifest.lacks.is_empty());
     let age = newest.and_then(|(_, manifest)| clock::epoch_ms().checked_sub(manifest.taken_ms));
     let mut pause = age.map_or(Duration::ZERO, |age_ms| every.saturating_sub(Duration::from_millis(age_ms)));
+    let mut was_complete = true;
     loop {
         tokio::time::sleep(pause).await;
         // A backup blocks, and must not delay the end of the process.
         let (config, folder, (done, outcome)) =
             (Arc::clone(&config), folder.clone(), tokio::sync::oneshot::channel());
         std::thread::spawn(move || done.send(take_next(&config, &folder)).is_ok());
-        pause = every;
-        if let Ok(Err(error)) = outcome.await {
-            tracing::error!(%error, "a scheduled backup has failed; retrying");
-            pause = every.min(RETRY);
-        }
+        pause = match outcome.await {
+            Ok(Err(error)) => {
+                tracing::error!(%error, "a scheduled backup has failed; retrying");
+                every.min(RETRY)
+            }
+            // A group may only have been starting. More retries would push the older backups out.
+            Ok(Ok(is_complete)) if std::mem::replace(&mut was_complete, is_complete) && !is_complete => {
+                every.min(RETRY)
+            }
+            _ => every,
+        };
     }
 }
 
@@ -58,7 +68,8 @@ fn scheduled(config: &Config, folder: &Path) -> Result<Vec<(PathBuf, Manifest)>,
     Ok(all.into_iter().filter_map(own).collect())
 }
 
-fn take_next(config: &Config, folder: &Path) -> Result<(), BackupError> {
+/// Returns whether the backup is complete.
+fn take_next(config: &Config, folder: &Path) -> Result<bool, BackupError> {
     let all = entries(folder).map_err(reading(folder))?;
     for interrupted in all.iter().filter(|backup| number(backup).is_some() && is_unfinished(backup)) {
         // This empties it, unless somebody is writing to it.
@@ -68,7 +79,8 @@ fn take_next(config: &Config, folder: &Path) -> Result<(), BackupError> {
     let to = folder.join(format!("scheduled-{next:06}-{}", time_in_name(clock::epoch_ms())));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(writing(&to))?;
     let protect = |to: &Path| fs::set_permissions(to, fs::Permissions::from_mode(0o700));
-    match &*runtime.block_on(take(config, &to, true, protect))?.lacks {
+    let lacks = runtime.block_on(take(config, &to, true, protect))?.lacks;
+    match &*lacks {
         [] => tracing::info!(backup = %to.display(), "took a scheduled backup"),
         lacks => {
             tracing::error!(backup = %to.display(), why = lacks.join("; "), "a scheduled backup is incomplete")
@@ -76,7 +88,8 @@ fn take_next(config: &Config, folder: &Path) -> Result<(), BackupError> {
     }
     let all = scheduled(config, folder)?;
     superseded(&all, config.backup.keep as usize)
-        .try_for_each(|backup| fs::remove_dir_all(backup).map_err(writing(backup)))
+        .try_for_each(|backup| fs::remove_dir_all(backup).map_err(writing(backup)))?;
+    Ok(lacks.is_empty())
 }
 
 /// The backups that are not among the newest, and are neither the last with a state nor the last with all its calls.

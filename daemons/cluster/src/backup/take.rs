@@ -33,7 +33,7 @@ use std::{
     io,
     path::Path,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tonic::Status;
 
@@ -132,6 +132,8 @@ impl Taking<'_> {
         let working = self.working_groups(&before).await;
         let held = join_all(working.iter().map(|(name, set)| within(hold, self.hold(name, set)))).await;
         if !is_last && held.iter().any(Result::is_err) {
+            let failed = working.iter().zip(held).filter(|(_, held)| held.is_err());
+            self.try_alone(failed.map(|(group, _)| group).collect()).await;
             return Ok(None);
         }
 
@@ -242,6 +244,21 @@ impl Taking<'_> {
             }
         }
         working
+    }
+
+    /// Gives groups that have not paused in time the longest limit, while no other group waits for them.
+    async fn try_alone(&mut self, groups: Vec<(&String, &SetRecord)>) {
+        let limit = Duration::from_secs(ATTEMPTS[ATTEMPTS.len() - 1]);
+        let is_late = async |(name, set): &(&String, &SetRecord)| {
+            let began = Instant::now();
+            within(limit, self.hold(name, set))
+                .await
+                .err()
+                .filter(|_| began.elapsed() > PROBE)
+                .map(|why| ((*name).clone(), why))
+        };
+        let late = join_all(groups.iter().map(is_late)).await;
+        self.broken.extend(late.into_iter().flatten());
     }
 
     async fn hold(&self, name: &str, set: &SetRecord) -> Result<Held, Status> {
