@@ -76,7 +76,17 @@ impl Release {
         let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
         database.execute("UPDATE records SET expires_ms = ?1", [i64::MAX]).expect("it can be written");
         drop(database);
-        self.up_on(data).await
+        let stored = self.up_on(data).await;
+        if way == Way::Backup {
+            let data = &stored.platform.data;
+            let mut names = fs::read_dir(data.path())
+                .expect("it is there")
+                .flatten()
+                .filter_map(|entry| entry.file_name().into_string().ok());
+            let kept = names.find(|name| name.starts_with("backup-")).expect("the backup is kept");
+            assert!(data.answer(&["backup", "--verify", &kept]).await.contains("the state of account"));
+        }
+        stored
     }
 
     async fn up_on(self, data: Data) -> Stored {

@@ -111,6 +111,9 @@ pub async fn run_one(daemon: Daemon, config: Config, program: Program) -> Result
     let linger = if daemon == Daemon::Gateway { config.gateway.linger } else { Duration::ZERO };
     let state = state_folder(&config.data);
     let engine = config.engines.open(&state, config.durability).await?;
+    if daemon == Daemon::Cluster && quorate_cluster::backup::is_backup(&state) {
+        life::forget_members(&engine, &config, &state).await?;
+    }
     let (leave, leaving) = watch::channel(false);
     let (end, ending) = watch::channel(false);
     let mut running = Running::new(Arc::new(config), engine, leaving, ending)?;

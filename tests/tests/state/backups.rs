@@ -4,7 +4,7 @@ use super::{
     accidents::{advises, assert_fails, shell, value},
     counter,
 };
-use quorate_tests::{Data, NONE, Platform, eventually, process};
+use quorate_tests::{Data, NONE, PATIENCE, Platform, eventually, process};
 use rustix::process::Signal;
 use std::fs;
 
@@ -61,6 +61,18 @@ async fn no_state_begins_empty_beside_its_snapshot() {
     counter::deploy(&platform, "bank", None, &[]).await;
     assert_eq!(platform.post("/v1/functions/bank.add?wait=60", "[0]").await.json()["kind"], "stopped");
     platform.data.answer(&["functions", "recover", "bank"]).await;
+    assert_eq!(value(&platform, "bank").await, "1");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_separate_cluster_service_starts_on_a_backup() {
+    let backup = backup_of_bank().await;
+    let mut service = backup.command(&["cluster"]).spawn().expect("the program is there");
+    eventually("a new group", async || names(&backup.place("platform/sets"), "bank-s1-1").pop()).await;
+    service.kill().await.expect("it is our child");
+    backup.deserted(PATIENCE).await;
+    let platform = Platform::up_on(backup, NONE).await;
     assert_eq!(value(&platform, "bank").await, "1");
     platform.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use super::{
     error::{BackupError, reading, refused, writing},
-    files::{DATABASE, Draft, MANIFEST, NO_PLACE, PLACE, is_unfinished, state_folder},
+    files::{COPIED, DATABASE, Draft, MANIFEST, NO_PLACE, PLACE, is_unfinished, state_folder},
     manifest::{Manifest, time_in_name},
 };
 use crate::disks::{entries, name_of};
@@ -10,15 +10,20 @@ use quorate_engines::store::{Store, StoreError};
 use quorate_formats::backup;
 use quorate_pods::state::inspect;
 use quorate_records::{deployed, set::SetRecord, states::StateRecord, table::catch_unreadable};
+use quorate_transport::write_durably;
 use std::{
     fs::{self, File},
     path::Path,
+    time::UNIX_EPOCH,
 };
+
+/// What the file [`PLACE`] has once the copy of a backup is complete.
+const PREPARED: &str = "a backup whose copy is kept\n";
 
 /// Whether the database in a [`state_folder`] is from a backup, and no platform has started on it yet.
 #[must_use]
 pub fn is_backup(state: &Path) -> bool {
-    fs::read_to_string(state.join(PLACE)).is_ok_and(|place| place == NO_PLACE)
+    fs::read_to_string(state.join(PLACE)).is_ok_and(|place| place == NO_PLACE || place == PREPARED)
 }
 
 /// Refuses an unfinished backup. If no lock file is created in it, another backup can take its place.
@@ -42,8 +47,8 @@ pub fn check_finished(data: &Path) -> Result<(), BackupError> {
 pub fn prepare_folder(data: &Path) -> Result<(), BackupError> {
     check_finished(data)?;
     // Separate daemons start at the same time.
-    let _lock = File::open(data.join(MANIFEST)).inspect(|manifest| _ = manifest.lock());
-    let Some(manifest) = Manifest::read(data)? else { return Ok(()) };
+    let _lock = File::open(state_folder(data).join(PLACE)).inspect(|place| _ = place.lock());
+    let Some(manifest) = Manifest::read(data)? else { return prepare_without_manifest(data) };
     // A damaged snapshot stops only its function, and an operator may have added a token.
     let is_needed = |file: &str| {
         !file.starts_with("platform/states/") && (file != "tokens.json" || !data.join(file).exists())
@@ -56,6 +61,56 @@ pub fn prepare_folder(data: &Path) -> Result<(), BackupError> {
             ),
         ));
     }
+    keep_copy(data, &manifest)?;
+    manifest.lacks.iter().for_each(|why| tracing::warn!(why, "the backup is incomplete"));
+    fs::remove_file(data.join(MANIFEST))
+        .and_then(|()| File::open(data)?.sync_all())
+        .map_err(writing(data))?;
+    note_prepared(data)
+}
+
+/// The same for the backup of an earlier release.
+fn prepare_without_manifest(data: &Path) -> Result<(), BackupError> {
+    let database = data.join(DATABASE);
+    if !fs::read_to_string(state_folder(data).join(PLACE)).is_ok_and(|place| place == NO_PLACE)
+        || !database.exists()
+    {
+        return Ok(());
+    }
+    if data.join(format!("{DATABASE}-wal")).metadata().is_ok_and(|log| log.len() > 0) {
+        return Err(refused(
+            data,
+            format!(
+                "has a backup without a manifest beside {DATABASE}-wal; if the backup was copied over other data, move that file away, and \
+                 otherwise delete platform/{PLACE}"
+            ),
+        ));
+    }
+    let changed = database.metadata().and_then(|about| about.modified()).map_err(reading(&database))?;
+    let taken_ms = changed.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().saturating_mul(1000);
+    let snapshots = entries(&state_folder(data).join("states")).map_err(reading(data))?;
+    let snapshots = snapshots
+        .iter()
+        .map(|file| format!("platform/states/{}", name_of(file)))
+        .filter(|file| file.ends_with(".backup"));
+    let files =
+        snapshots.chain(COPIED.map(String::from)).chain([DATABASE.into(), format!("platform/{PLACE}")]);
+    keep_copy(
+        data,
+        &Manifest {
+            taken_ms,
+            files: files.map(|file| (file, String::new())).collect(),
+            ..Manifest::default()
+        },
+    )?;
+    note_prepared(data)
+}
+
+fn note_prepared(data: &Path) -> Result<(), BackupError> {
+    write_durably(&state_folder(data).join(PLACE), PREPARED.as_bytes(), true).map_err(writing(data))
+}
+
+fn keep_copy(data: &Path, manifest: &Manifest) -> Result<(), BackupError> {
     let time = time_in_name(manifest.taken_ms);
     // The backup may have been copied over other data. SQLite would apply their log to its database.
     let mut foreign = entries(&state_folder(data).join("states")).map_err(reading(data))?;
@@ -72,8 +127,7 @@ pub fn prepare_folder(data: &Path) -> Result<(), BackupError> {
         manifest.duplicate(data, Draft::begin(&kept)?)?;
     }
     tracing::warn!(copy = %kept.display(), "starting on a backup; its unchanged copy stays until you delete it");
-    manifest.lacks.iter().for_each(|why| tracing::warn!(why, "the backup is incomplete"));
-    fs::remove_file(data.join(MANIFEST)).and_then(|()| File::open(data)?.sync_all()).map_err(writing(data))
+    Ok(())
 }
 
 /// Lets each state in the store of a backup wait for its snapshot. This must come before the records of its sets are deleted.

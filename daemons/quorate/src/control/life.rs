@@ -41,6 +41,11 @@ pub(super) async fn forget_pods(engine: &Engine, config: &Config, state: &Path) 
     if config.tls.ca.is_none() {
         Authority::forget(&config.tls_folder())?;
     }
+    forget_members(engine, config, state).await
+}
+
+/// The part of [`forget_pods`] that a separate cluster service needs to start on a backup.
+pub(super) async fn forget_members(engine: &Engine, config: &Config, state: &Path) -> Result<(), Failure> {
     let (is_copy, is_backup) = (is_copy(state)?, backup::is_backup(state));
     if is_backup {
         backup::prepare_store(engine.store(), state).await?;
