@@ -235,7 +235,7 @@ impl Copies for CopyService {
         let draft =
             tempfile::NamedTempFile::with_prefix_in(format!("{}.unfinished-", function.name()), &folder);
         let draft = draft.map_err(unwritten)?;
-        let sequence = self.states.checkpoint(&newest_set(store, function).await?, false).await?.sequence;
+        let sequence = self.states.checkpoint(&newest_set(store, function).await?).await?;
         let (set, mut skipped) = (newest_set(store, function).await?, 0);
         let point = loop {
             match receive(self.states.saved(&set, sequence, skipped).await?, draft.path())

@@ -1,7 +1,7 @@
 //! Copies the database and all states as they are at one moment.
 //!
-//! The workers hold back their ordered calls from the checkpoints until the copy of the database has begun. So that nobody waits
-//! for a group that hangs, each group first has to answer a question.
+//! All workers hold back their ordered calls while the copy of the database begins. Each group then takes a checkpoint, and goes on
+//! without waiting for the others. So that nobody waits for a group that hangs, each one first has to answer a question.
 
 use super::{
     error::{BackupError, refused, writing},
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::copies::{Source, receive};
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, future::join_all, stream::BoxStream};
+use futures::{StreamExt, future::join_all, stream::BoxStream};
 use quorate_config::Config;
 use quorate_engines::{Durability, Engine, clock, sqlite};
 use quorate_formats::{
@@ -24,11 +24,11 @@ use quorate_pods::state::inspect;
 use quorate_process::retry::until;
 use quorate_records::{
     set::SetRecord,
-    states::{COMPLETE, Checkpoint, States, backup_times, newest_set, within},
+    states::{CHECKPOINT, COMPLETE, Hold, States, backup_times, newest_set, within},
 };
 use quorate_transport::{identity::Identities, network::Network, tls::ControlTls, write_durably};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io,
     path::Path,
@@ -37,14 +37,14 @@ use std::{
 };
 use tonic::Status;
 
-/// For how many seconds calls may be held back in each attempt. A group that works may be executing a slow call.
-const ATTEMPTS: [u64; 5] = [5, 10, 20, 30, 30];
+/// For how many seconds groups wait for the calls that another one has in flight, in each attempt.
+const ATTEMPTS: [u64; 5] = [2, 2, 5, 10, 30];
 
 /// How long a group may take for a question.
 const PROBE: Duration = Duration::from_secs(10);
 
-/// A group whose calls wait, and its state.
-type Held = (Checkpoint, BoxStream<'static, Result<Bytes, Status>>);
+/// The state that a replica sends.
+type Parts = BoxStream<'static, Result<Bytes, Status>>;
 
 struct Taking<'a> {
     data: &'a Path,
@@ -55,6 +55,8 @@ struct Taking<'a> {
     skipped: BTreeMap<String, usize>,
     /// The functions whose groups do not work, and why.
     broken: BTreeMap<String, Status>,
+    /// The functions that have not paused in time. They pause before all others.
+    slow: BTreeSet<String>,
 }
 
 /// Writes a backup of the platform in `config.data`, which has to be running if replicas have states. This blocks its thread.
@@ -97,8 +99,10 @@ async fn fill(config: &Config, draft: Draft<'_>, is_running: bool) -> Result<Man
         return Err(BackupError::NotRunning);
     }
     let tls = if is_running { ControlTls::of(config)? } else { None };
-    let (states, (skipped, broken)) = (States::new(Network::of_daemon(tls.as_ref())), Default::default());
-    let mut taking = Taking { data, to: draft.path(), engine: Arc::clone(&engine), states, skipped, broken };
+    let (states, (skipped, broken, slow)) =
+        (States::new(Network::of_daemon(tls.as_ref())), Default::default());
+    let mut taking =
+        Taking { data, to: draft.path(), engine: Arc::clone(&engine), states, skipped, broken, slow };
     let mut attempts = ATTEMPTS.map(Duration::from_secs).into_iter().peekable();
     let mut manifest = loop {
         let hold = attempts.next().expect("the last attempt takes what it gets");
@@ -130,10 +134,10 @@ impl Taking<'_> {
         fs::create_dir_all(folder.join("states")).map_err(unwritten)?;
         let before = self.survey().await?;
         let working = self.working_groups(&before).await;
-        let held = join_all(working.iter().map(|(name, set)| within(hold, self.hold(name, set)))).await;
-        if !is_last && held.iter().any(Result::is_err) {
-            let failed = working.iter().zip(held).filter(|(_, held)| held.is_err());
-            self.try_alone(failed.map(|(group, _)| group).collect()).await;
+        let (slow, others) = working.iter().partition(|(name, _)| self.slow.contains(*name));
+        let mut held = self.hold(slow, CHECKPOINT).await;
+        held.extend(self.hold(others, hold).await);
+        if !is_last && held.values().any(Result::is_err) {
             return Ok(None);
         }
 
@@ -145,12 +149,10 @@ impl Taking<'_> {
         });
         let _ = copying.await;
         let after = self.survey().await;
-        let release = |(mut checkpoint, parts): Held| match checkpoint.hold.message().now_or_never() {
-            None => Ok(parts),
-            Some(_) => Err(Status::unavailable("its worker has ended during the backup")),
-        };
-        let mut streams: BTreeMap<_, _> =
-            working.into_keys().zip(held.into_iter().map(|held| held.and_then(release))).collect();
+        let saving =
+            held.into_iter().map(|(name, hold)| timed(name.clone(), self.save(&working[&name], name, hold)));
+        let saved = join_all(saving).await;
+        let mut streams = self.note_failures(saved);
         copied.await.expect("copying does not panic")?;
         let Survey { states, lacks } = after?;
         let has_changed = |name: &String| {
@@ -246,26 +248,38 @@ impl Taking<'_> {
         working
     }
 
-    /// Gives groups that have not paused in time the longest limit, while no other group waits for them.
-    async fn try_alone(&mut self, groups: Vec<(&String, &SetRecord)>) {
-        let limit = Duration::from_secs(ATTEMPTS[ATTEMPTS.len() - 1]);
-        let is_late = async |(name, set): &(&String, &SetRecord)| {
-            let began = Instant::now();
-            within(limit, self.hold(name, set))
-                .await
-                .err()
-                .filter(|_| began.elapsed() > PROBE)
-                .map(|why| ((*name).clone(), why))
-        };
-        let late = join_all(groups.iter().map(is_late)).await;
-        self.broken.extend(late.into_iter().flatten());
+    async fn hold(
+        &mut self,
+        groups: Vec<(&String, &SetRecord)>,
+        limit: Duration,
+    ) -> BTreeMap<String, Result<Hold, Status>> {
+        let held = join_all(
+            groups.into_iter().map(|(name, set)| timed(name.clone(), within(limit, self.states.hold(set)))),
+        )
+        .await;
+        self.note_failures(held)
     }
 
-    async fn hold(&self, name: &str, set: &SetRecord) -> Result<Held, Status> {
-        let checkpoint = self.states.checkpoint(set, true).await?;
-        let parts =
-            self.states.saved(set, checkpoint.sequence, self.skipped.get(name).copied().unwrap_or(0)).await?;
-        Ok((checkpoint, parts.boxed()))
+    async fn save(&self, set: &SetRecord, name: String, hold: Result<Hold, Status>) -> Result<Parts, Status> {
+        let (hold, sequence) = (hold?, self.states.checkpoint(set).await?);
+        let parts = self.states.saved(set, sequence, self.skipped.get(&name).copied().unwrap_or(0)).await?;
+        hold.release().map(|()| parts.boxed())
+    }
+
+    /// A group that has used up the longest time limit is not asked again.
+    fn note_failures<T>(
+        &mut self,
+        all: Vec<(String, Result<T, Status>, Duration)>,
+    ) -> BTreeMap<String, Result<T, Status>> {
+        let note = |(name, outcome, took): (String, Result<T, Status>, _)| {
+            match &outcome {
+                Err(why) if took >= CHECKPOINT => _ = self.broken.insert(name.clone(), why.clone()),
+                Err(_) => _ = self.slow.insert(name.clone()),
+                Ok(_) => {}
+            }
+            (name, outcome)
+        };
+        all.into_iter().map(note).collect()
     }
 
     /// Saves what the journals of a function prove.
@@ -273,6 +287,11 @@ impl Taking<'_> {
         let key = EnvironmentKey::new(&Identities::at(self.to).private_key().map_err(io::Error::other)?);
         write(&Source::newest(&state_folder(self.data), name, &state.record, &key)?, file)
     }
+}
+
+async fn timed<T>(name: String, step: impl Future<Output = T>) -> (String, T, Duration) {
+    let began = Instant::now();
+    (name, step.await, began.elapsed())
 }
 
 fn write(source: &Source, path: &Path) -> io::Result<Heritage> {

@@ -104,7 +104,7 @@ pub(super) async fn save(
         })?
     } else {
         refuse_if_stopped(&deployed)?;
-        let checkpoint = |set| async { Ok((states.checkpoint(&set, false).await?.sequence, set)) };
+        let checkpoint = |set| async { Ok((states.checkpoint(&set).await?, set)) };
         let patience = gateway.patience() + CHECKPOINT;
         let (sequence, set) =
             gateway.once_started(function, |_, status| !status.is_waiting, patience, checkpoint).await?;

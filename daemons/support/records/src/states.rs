@@ -6,7 +6,7 @@ pub use record::{COMPLETE, StateCopy, StateRecord, backup_times};
 
 use crate::set::{Journal, Member, SetRecord, SetState};
 use bytes::Bytes;
-use futures::{Stream, StreamExt, future::join_all, stream};
+use futures::{FutureExt, Stream, StreamExt, future::join_all, stream};
 use quorate_engines::store::Store;
 use quorate_formats::{
     backup,
@@ -106,13 +106,21 @@ pub struct States {
     channels: Mutex<HashMap<(String, String), Channel>>,
 }
 
-/// A checkpoint of a group.
+/// The ordered calls of a group wait until this is dropped.
 #[derive(Debug)]
-pub struct Checkpoint {
-    /// Its batch.
-    pub sequence: u64,
-    /// If calls are held, they go on when this is dropped. It ends if they have gone on before.
-    pub hold: Streaming<CheckpointResponse>,
+pub struct Hold(Streaming<CheckpointResponse>);
+
+impl Hold {
+    /// Lets the calls go on.
+    ///
+    /// # Errors
+    /// When they have gone on before.
+    pub fn release(mut self) -> Result<(), Status> {
+        self.0
+            .message()
+            .now_or_never()
+            .map_or(Ok(()), |_| Err(Status::unavailable("its worker has ended meanwhile")))
+    }
 }
 
 impl States {
@@ -154,15 +162,27 @@ impl States {
         decoded(worker.ask(StateOrder { bytes: order.to_bytes() }).await?.into_inner())
     }
 
-    /// Makes a group take a checkpoint with all calls so far. With `hold`, further ones wait.
+    /// Makes a group take a checkpoint with all calls so far, and returns its batch.
     ///
     /// # Errors
     /// When the group does not work.
-    pub async fn checkpoint(&self, set: &SetRecord, hold: bool) -> Result<Checkpoint, Status> {
+    pub async fn checkpoint(&self, set: &SetRecord) -> Result<u64, Status> {
+        Ok(self.pause(set, CheckpointRequest::default()).await?.0)
+    }
+
+    /// Holds back the further calls of a group, and returns when none is in flight.
+    ///
+    /// # Errors
+    /// When the group does not work.
+    pub async fn hold(&self, set: &SetRecord) -> Result<Hold, Status> {
+        Ok(self.pause(set, CheckpointRequest { hold: true, only_hold: true }).await?.1)
+    }
+
+    async fn pause(&self, set: &SetRecord, request: CheckpointRequest) -> Result<(u64, Hold), Status> {
         let taken = async {
-            let mut hold = self.worker_of(set)?.checkpoint(CheckpointRequest { hold }).await?.into_inner();
+            let mut hold = self.worker_of(set)?.checkpoint(request).await?.into_inner();
             let first = hold.message().await?.ok_or_else(|| Status::unavailable("the worker has ended"))?;
-            Ok(Checkpoint { sequence: first.sequence, hold })
+            Ok((first.sequence, Hold(hold)))
         };
         within(CHECKPOINT, taken).await
     }

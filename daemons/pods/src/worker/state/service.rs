@@ -60,9 +60,13 @@ impl States for StatesService {
         tokio::spawn(async move {
             let hold = async {
                 let _calls = if request.get_ref().hold { Some(keepers.calls.write().await) } else { None };
-                let taken =
-                    keepers.checkpoint().await.map_err(|error| Status::unavailable(error.to_string()));
-                let _ = to.send(taken.map(|sequence| CheckpointResponse { sequence: sequence.0 })).await;
+                let taken = if request.get_ref().only_hold {
+                    Ok(0)
+                } else {
+                    keepers.checkpoint().await.map(|sequence| sequence.0)
+                };
+                let taken = taken.map_err(|error| Status::unavailable(error.to_string()));
+                let _ = to.send(taken.map(|sequence| CheckpointResponse { sequence })).await;
                 std::future::pending::<()>().await;
             };
             tokio::select! {

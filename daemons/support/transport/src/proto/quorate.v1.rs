@@ -264,6 +264,9 @@ pub struct CheckpointRequest {
     /// Whether further calls wait until the client closes the stream. If that takes too long, the worker closes it.
     #[prost(bool, tag = "1")]
     pub hold: bool,
+    /// Whether the worker takes no checkpoint, and responds as soon as no call is in flight.
+    #[prost(bool, tag = "2")]
+    pub only_hold: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckpointResponse {
