@@ -7,6 +7,7 @@
 //! states/account-s1.EPOCH-RANDOM.state                       a state that a restore has replaced
 //! ```
 
+use crate::label::{Label, newest_stamp};
 use quorate_formats::{
     environment::EnvironmentKey,
     function::{Function, is_of_state, version_in},
@@ -16,62 +17,11 @@ use quorate_formats::{
 use quorate_lifecycle::{Found, GroupId};
 use quorate_pbft::membership::Chain;
 use quorate_pods::state::{JournalFolder, Saved, replay};
-use quorate_records::states::StateRecord;
-use quorate_transport::{pod::PodSpec, write_durably};
-use serde::{Deserialize, Serialize};
+use quorate_transport::pod::PodSpec;
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
-
-const LABEL: &str = "label.json";
-
-/// All that is needed to compare a journal with the store, and to read it without the store.
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Label {
-    /// The id of the state, hexadecimal.
-    id: Option<String>,
-    epoch: u64,
-    pub(crate) stamp: u64,
-    index: u32,
-    /// The configurations up to the one that the replica has joined, hexadecimal.
-    chain: String,
-}
-
-impl Label {
-    fn of(spec: &PodSpec) -> Option<Self> {
-        Some(Self {
-            index: spec.index?,
-            chain: hex::encode(&spec.chain().ok()?.to_bytes()),
-            ..Self::default()
-        })
-    }
-
-    /// A damaged label counts as none, so its journal counts as old.
-    pub(crate) fn read(replica: &Path) -> Option<Self> {
-        serde_json::from_slice(&fs::read(replica.join(LABEL)).ok()?).ok()
-    }
-
-    /// This blocks.
-    pub(crate) fn write(spec: &PodSpec, record: &StateRecord) -> io::Result<()> {
-        let label = Self {
-            id: record.lineage.as_ref().map(|lineage| hex::encode(&lineage.id)),
-            epoch: record.life.epoch,
-            stamp: record.life.stamp_max,
-            ..Self::read(&spec.data).or_else(|| Self::of(spec)).ok_or(io::ErrorKind::InvalidData)?
-        };
-        if !spec.data.exists() {
-            // The replica syncs only the folders that it creates itself.
-            fs::create_dir_all(&spec.data)?;
-            spec.data
-                .ancestors()
-                .skip(1)
-                .take(4)
-                .try_for_each(|folder| fs::File::open(folder)?.sync_all())?;
-        }
-        write_durably(&spec.data.join(LABEL), &serde_json::to_vec(&label)?, true)
-    }
-}
 
 /// The journals of one group.
 #[derive(Clone, Debug)]
@@ -151,10 +101,12 @@ impl Journals {
                 let replicas = entries(&folder)
                     .inspect_err(|error| group.error = Some(error.to_string()))
                     .unwrap_or_default();
-                for label in replicas.iter().filter_map(|replica| Label::read(replica)) {
-                    let Found { stamp, epoch, .. } = &mut group.found;
-                    (*stamp, *epoch) = (label.stamp.max(*stamp), label.epoch.max(*epoch));
-                }
+                group.found.stamp = replicas.iter().map(|replica| newest_stamp(replica)).max().unwrap_or(0);
+                group.found.epoch = replicas
+                    .iter()
+                    .filter_map(|replica| Some(Label::read(replica)?.epoch))
+                    .max()
+                    .unwrap_or(0);
                 if group.found.stamp > 0
                     || group.error.is_some()
                     || replicas

@@ -8,6 +8,7 @@ pub mod backend;
 pub mod backup;
 mod copies;
 mod disks;
+mod label;
 pub mod reconcile;
 mod service;
 

@@ -73,6 +73,21 @@ async fn a_function_continues_when_its_files_have_arrived() {
 }
 
 #[tokio::test]
+async fn old_files_are_noticed_however_they_were_copied() {
+    let platform = restart_after(counter::up(NONE, &["bank"]).await, "cp -a platform old").await;
+    assert_eq!(platform.result("bank.add(0)").await, "2");
+    let journals =
+        "cp -a platform new; cd old; for it in sets/bank*/*/*/journal; do cp -a $it/. ../platform/$it; done";
+    let platform = restart_after(platform, journals).await;
+    advises(&platform, "are older than the database").await;
+    let platform = restart_after(platform, "rm platform/quorate.db*; cp -a old/. platform").await;
+    advises(&platform, "the database is older").await;
+    let platform = restart_after(platform, "rm -r platform; mv new platform").await;
+    assert_eq!(value(&platform, "bank").await, "2");
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn an_unreadable_folder_stops_only_its_function() {
     // Even root can't follow these links.
     let script =

@@ -4,7 +4,7 @@ use super::{Finished, Stored};
 use crate::{
     backend::Stop,
     copies::Source,
-    disks::Label,
+    label::Label,
     service::{Cluster, ClusterError, creation::code, members::reincarnate},
 };
 use futures::{StreamExt, stream};

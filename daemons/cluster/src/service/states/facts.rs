@@ -2,7 +2,8 @@
 
 use super::Stored;
 use crate::{
-    disks::{Label, group_of, snapshots, state_in},
+    disks::{group_of, snapshots, state_in},
+    label::oldest_stamp,
     service::{Cluster, ClusterError, upkeep::takes_part},
 };
 use quorate_formats::{group::set_number, state::RULES};
@@ -121,7 +122,7 @@ impl Cluster {
             let folder = self.replica_folder(set, index, joined);
             Disk {
                 has_journal: folder.join("journal").exists(),
-                stamp: Label::read(&folder).map_or(0, |label| label.stamp),
+                stamp: oldest_stamp(&folder),
                 is_unwritable: self.states.unwritable.contains(&member.pod),
             }
         } else {
