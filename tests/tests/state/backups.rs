@@ -78,6 +78,19 @@ async fn a_separate_cluster_service_starts_on_a_backup() {
 }
 
 #[tokio::test]
+async fn a_snapshot_from_another_day_is_not_started_on() {
+    let (platform, backup) = (counter::up(NONE, &["bank"]).await, Data::empty());
+    platform.data.answer(&["functions", "save", "bank", "older"]).await;
+    assert_eq!(platform.result("bank.add(0)").await, "2");
+    platform.data.answer(&["backup", &backup.place("")]).await;
+    fs::copy(platform.stop().await.place("older"), backup.place("platform/states/bank-s1.backup"))
+        .expect("copied");
+    let platform = Platform::up_on(backup, NONE).await;
+    advises(&platform, "no snapshot of its own").await;
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn a_damaged_backup_says_what_is_wrong() {
     let backup = backup_of_bank().await;
     for (script, words) in [
@@ -90,6 +103,9 @@ async fn a_damaged_backup_says_what_is_wrong() {
         assert_fails(&copy.run(&["backup", "--verify", "."]).await, 3, words);
         assert_fails(&copy.run(&UP).await, 2, words);
     }
+    let copy = backup.copied();
+    shell(&copy, "truncate -s 9 backup.json").await;
+    assert_fails(&copy.run(&["backup", "--verify", "."]).await, 3, "is no manifest");
     shell(&backup, "cp platform/states/* whole; truncate -s -1 platform/states/*").await;
     assert_fails(&backup.run(&["backup", "--verify", "."]).await, 3, "no state of `bank`");
     let platform = Platform::up_on(backup, NONE).await;

@@ -92,16 +92,15 @@ fn take_next(config: &Config, folder: &Path) -> Result<bool, BackupError> {
     Ok(lacks.is_empty())
 }
 
-/// The backups that are not among the newest, and are neither the last with a state nor the last with all its calls.
+/// The backups that are not among the newest, and are neither the last with a state nor the last with all its calls. Each
+/// epoch counts on its own, because a restore may have undone calls.
 fn superseded<T>(all: &[(T, Manifest)], keep: usize) -> impl Iterator<Item = &T> {
     let mut seen = BTreeSet::new();
     all.iter().rev().enumerate().filter_map(move |(place, (backup, manifest))| {
         let before = seen.len();
-        seen.extend(
-            manifest.states.iter().flat_map(|(name, state)| {
-                [false, state.complete].map(|complete| (name, &state.id, complete))
-            }),
-        );
+        seen.extend(manifest.states.iter().flat_map(|(name, state)| {
+            [false, state.complete].map(|complete| (name, &state.id, state.epoch, complete))
+        }));
         (place >= keep && seen.len() == before).then_some(backup)
     })
 }
@@ -128,5 +127,15 @@ mod tests {
             ("newest", backup(&[("shop", "2", true)])),
         ];
         assert_eq!(Vec::from_iter(superseded(&all, 2).copied()), ["doubtful", "older"]);
+    }
+
+    #[test]
+    fn the_last_backup_before_a_restore_stays() {
+        let backup = |epoch| Manifest {
+            states: [("bank".into(), SavedState { epoch, ..SavedState::default() })].into(),
+            ..Manifest::default()
+        };
+        let all = Vec::from_iter([1, 1, 2, 2].map(backup).into_iter().enumerate());
+        assert_eq!(Vec::from_iter(superseded(&all, 1).copied()), [2, 0]);
     }
 }

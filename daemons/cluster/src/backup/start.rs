@@ -62,6 +62,17 @@ pub fn prepare_folder(data: &Path) -> Result<(), BackupError> {
         ));
     }
     keep_copy(data, &manifest)?;
+    // Replicas refuse a damaged snapshot, but would take an intact one from another day.
+    for file in manifest.files.keys().filter(|file| file.starts_with("platform/states/")) {
+        let path = data.join(file);
+        if !manifest.damage(data, |chosen| chosen == file).is_empty()
+            && File::open(&path).and_then(inspect).is_ok()
+        {
+            tracing::error!(file, "this snapshot does not belong to the backup; setting it aside");
+            let aside = path.with_added_extension(format!("not-of-{}", time_in_name(manifest.taken_ms)));
+            fs::rename(&path, aside).map_err(writing(&path))?;
+        }
+    }
     manifest.lacks.iter().for_each(|why| tracing::warn!(why, "the backup is incomplete"));
     fs::remove_file(data.join(MANIFEST))
         .and_then(|()| File::open(data)?.sync_all())

@@ -2,7 +2,7 @@
 
 use super::{
     error::{BackupError, refused, writing},
-    files::{DATABASE, copy, is_unfinished, state_folder},
+    files::{DATABASE, MANIFEST, copy, is_unfinished, state_folder},
     manifest::{Manifest, SavedState},
     start::is_backup,
     survey::Survey,
@@ -17,7 +17,13 @@ use std::{fs::File, path::Path};
 /// # Errors
 /// When the folder is no backup.
 pub async fn verify(folder: &Path) -> Result<Manifest, BackupError> {
-    let (mut manifest, snapshots): (_, Vec<_>) = match Manifest::read(folder)? {
+    let manifest = match Manifest::read(folder) {
+        Err(error) if File::open(folder.join(MANIFEST)).is_ok() => {
+            return Ok(Manifest { lacks: vec![error.to_string()], ..Manifest::default() });
+        }
+        read => read?,
+    };
+    let (mut manifest, snapshots): (_, Vec<_>) = match manifest {
         Some(mut manifest) => {
             manifest.lacks.extend(manifest.damage(folder, |_| true));
             let snapshot = |file: &String| {

@@ -120,8 +120,9 @@ impl Cluster {
                  their state to a new group with `{recover}`"
             ),
             (Stop::LostJournals { lost, voters }, _) => format!(
-                "{lost} of the {voters} replicas of `{name}` have lost their journals; bring the disks back{}, or begin a new group with `{recover}`",
+                "{lost} of the {voters} replicas of `{name}` have lost their journals; bring the disks back{}, or begin a new group with `{recover}{}`",
                 if facts.reads_journals { " and restart" } else { "" },
+                if lost == voters { " [FILE]" } else { "" },
             ),
             (Stop::LostKeys, _) => format!(
                 "the keys of the replicas of `{name}` are missing; put the folder identities/ back and restart, or begin a new group with `{recover}`"
@@ -131,7 +132,7 @@ impl Cluster {
                     (true, Some(refusal)) => {
                         format!("the snapshot in the backup can't be used ({refusal}), so ")
                     }
-                    (true, None) => "the backup has no snapshot for them, so ".to_owned(),
+                    (true, None) => "the backup has no snapshot of its own for them, so ".to_owned(),
                     (false, _) => String::new(),
                 };
                 format!(
