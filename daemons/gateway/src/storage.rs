@@ -52,7 +52,8 @@ impl Storage {
             return Ok(());
         };
         Err(ProblemKind::DatabaseFull.with(match priority {
-            Priority::Token => format!(
+            Priority::Token if limit < config.limits.database_bytes as u64 => "the disk of the data folder is full; make room on it, or wait until requests expire (timeouts.keep)".into(),
+Priority::Token => format!(
                 "the database contains {used} of {limit} bytes; wait until requests expire (timeouts.keep), or raise \
                  limits.database_bytes if the disk has room"
             ),

@@ -336,7 +336,8 @@ fn described(refusal: &Refusal) -> String {
         Refusal::Migration(error) => reason(error).1,
         Refusal::GoesBack(version) => format!(
             "version {version} has migrated the entries, and this module is older and has no `migrate` of its own; \
-             `skip_migration=true` (`--skip-migration`) lets it use them as they are"
+             deploy the module of that version or a later one, or let this one use them as they are with `skip_migration=true` \
+             (`--skip-migration`)"
         ),
         Refusal::Unusable => "the replicas can't use the module or its variables".to_owned(),
         Refusal::TooLarge => format!("the entries would have more than {STATE_BYTES_MAX} bytes"),

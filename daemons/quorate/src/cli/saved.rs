@@ -301,7 +301,7 @@ fn tell(name: &str, source: &str, restored: &Restored, global: &GlobalOptions) -
     }
     let lost = restored.changed_ms.map(|changed_ms| {
         let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(changed_ms));
-        format!("\nIts last change was at {time}. Any later change is lost; `quorate functions undone {name}` lists the answered calls.")
+        format!("\nIts last change was at {time}. If there was a later change, it is lost; `quorate functions undone {name}` lists the answered calls.")
     });
     let aside = restored.set_aside.as_ref().map(|copy| {
         format!(
