@@ -45,7 +45,11 @@ impl Storage {
         };
         if is_due && let Ok(Some(used)) = records.bytes().await {
             let disk = disk_left(config).map_or(u64::MAX, |left| used.saturating_add(left));
-            known().1 = Some((used, disk.min(config.limits.database_bytes as u64)));
+            let limit = disk.min(config.limits.database_bytes as u64);
+            let had_room = known().1.replace((used, limit)).is_none_or(|(used, limit)| used < limit);
+            if had_room && used >= disk {
+                tracing::error!(data = %config.data.display(), "the disk of the data folder is full; refusing new requests");
+            }
         }
         let Some((used, limit)) = known().1.filter(|(used, limit)| *used >= limit / 100 * priority as u64)
         else {
