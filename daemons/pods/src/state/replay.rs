@@ -131,14 +131,25 @@ impl Replay<'_> {
         end: Sequence,
     ) -> io::Result<Replica<Program>> {
         // A replica that waits for a quorum still has the lock of its folder.
-        let links = tempfile::tempdir()?;
+        let (links, mut segments) = (tempfile::tempdir()?, BTreeSet::new());
         for file in fs::read_dir(path.canonicalize()?)? {
             let file = file?;
-            std::os::unix::fs::symlink(file.path(), links.path().join(file.file_name()))?;
+            let link = links.path().join(file.file_name());
+            std::os::unix::fs::symlink(file.path(), &link)?;
+            segments.extend(Some(link).filter(|link| link.extension().is_some_and(|it| it == "journal")));
         }
         let (joined, me) = (chain.latest(), ReplicaId(*index));
         let owner = Owner { group: joined.group, configuration: joined.digest(), replica: me };
-        let opened = Journal::open_with_pages(&JournalSetup::new(links.path()), owner, joined.scope());
+        let open = || Journal::open_with_pages(&JournalSetup::new(links.path()), owner, joined.scope());
+        let mut opened = open();
+        // An old copy may have brought back segments that the replica had deleted. Their names are positions with a fixed width.
+        segments.pop_last();
+        while opened.is_err()
+            && let Some(oldest) = segments.pop_first()
+        {
+            fs::remove_file(oldest)?;
+            opened = open().or(opened);
+        }
         let [link, real] = [links.path(), path].map(|folder| folder.display().to_string());
         let Opened { first, records, copy, .. } =
             opened.map_err(|error| io::Error::other(error.to_string().replace(&link, &real)))?;
