@@ -74,6 +74,11 @@ pub(crate) fn state_in(snapshot: &Path) -> Option<(String, u32)> {
     name_of(snapshot).split('.').next().and_then(version_in)
 }
 
+/// The functions that have snapshots.
+pub(crate) fn saved_functions(state: &Path) -> impl Iterator<Item = String> + use<> {
+    entries(&state.join("states")).unwrap_or_default().into_iter().filter_map(|file| Some(state_in(&file)?.0))
+}
+
 /// The snapshots of a function.
 pub(crate) fn snapshots(state: &Path, function: &str) -> io::Result<Vec<PathBuf>> {
     let mut all = entries(&state.join("states"))?;

@@ -88,6 +88,33 @@ async fn old_files_are_noticed_however_they_were_copied() {
 }
 
 #[tokio::test]
+async fn a_function_with_variables_waits_for_their_key() {
+    let platform = counter::up(NONE, &["bank"]).await;
+    assert_eq!(counter::deploy(&platform, "bank", None, &["--env", "WORD=one"]).await.code, Some(0));
+    assert_eq!(platform.result("bank.add(0)").await, "2");
+    let platform = restart_after(platform, "mkdir late; mv identities/operator.* late").await;
+    advises(&platform, "put identities/operator.* back").await;
+    let refused = platform.data.run(&["functions", "recover", "bank"]).await;
+    assert!(refused.code != Some(0) && refused.stderr.contains("identities/operator."), "{refused:?}");
+    let platform = restart_after(platform, "mv late/* identities").await;
+    assert_eq!(value(&platform, "bank").await, "2");
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_recovery_reads_past_segments_that_a_copy_has_brought_back() {
+    let platform = restart_after(counter::up(NONE, &["bank"]).await, "cp -a platform/sets old").await;
+    assert_eq!(platform.result("bank.add(0)").await, "2");
+    // When a replica deletes a segment depends on its speed, so the old one gets the lowest name.
+    let script = "cd old; for it in bank*/*/*/journal; do cp $(ls $it/*.journal | head -1) ../platform/sets/$it/$(printf %020d 0).journal; done";
+    let platform = restart_after(platform, script).await;
+    advises(&platform, "have lost their journals").await;
+    platform.data.answer(&["functions", "recover", "bank"]).await;
+    assert_eq!(value(&platform, "bank").await, "2");
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn an_unreadable_folder_stops_only_its_function() {
     // Even root can't follow these links.
     let script =

@@ -2,7 +2,7 @@
 
 use super::{Cluster, ClusterError};
 use quorate_formats::environment::EnvironmentKey;
-use quorate_records::set::SetRecord;
+use quorate_records::{deployed::Version, set::SetRecord};
 use quorate_transport::pod::ToPod;
 
 impl Cluster {
@@ -26,15 +26,28 @@ impl Cluster {
             self.backend.tell(pod, ToPod::Key(key.for_state(set.function.name()))).await?;
         }
         let Some(environment) = environment else { return Ok(()) };
-        // Another cluster service may have started the pod.
-        self.provide(&code.version).await?;
-        let sealed = tokio::fs::read(self.content_file(&environment.sha256))
-            .await
-            .map_err(|source| ClusterError::Module { sha256: environment.sha256.clone(), source })?;
-        match key.open(&environment.digest, &sealed) {
+        match key.open(&environment.digest, &self.sealed(&code.version, &environment.sha256).await?) {
             Ok(environment) => Ok(self.backend.tell(pod, ToPod::Environment(environment)).await?),
             Err(error) => failed(&error),
         }
+    }
+
+    /// Whether the variables of a set were encrypted with another key than the platform has.
+    pub(super) async fn is_locked(&self, set: &SetRecord) -> bool {
+        let Some(version) = set.deployed.as_ref().map(|code| &code.version) else { return false };
+        let Some(environment) = &version.environment else { return false };
+        // The start of a pod reports these errors, and a removed version has no variables any more.
+        let Ok(sealed) = self.sealed(version, &environment.sha256).await else { return false };
+        let key = self.backend.private_key(&self.identities).await;
+        key.is_ok_and(|key| EnvironmentKey::new(&key).open(&environment.digest, &sealed).is_err())
+    }
+
+    async fn sealed(&self, version: &Version, sha256: &str) -> Result<Vec<u8>, ClusterError> {
+        // Another cluster service may have started the pod.
+        self.provide(version).await?;
+        tokio::fs::read(self.content_file(sha256))
+            .await
+            .map_err(|source| ClusterError::Module { sha256: sha256.into(), source })
     }
 }
 

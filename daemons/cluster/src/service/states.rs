@@ -11,7 +11,7 @@ use super::{Cluster, ClusterError};
 use crate::{
     backend::{PodEvent, RunningPod},
     copies::CopyService,
-    disks::{Journals, group_of},
+    disks::{Journals, group_of, saved_functions},
 };
 use quorate_formats::{
     function::Function,
@@ -226,7 +226,9 @@ impl Cluster {
     async fn search_disks(&mut self) -> Result<(), ClusterError> {
         if self.states.journals.is_none() {
             let all = self.states.copies.journals().await.map_err(ClusterError::Disks)?;
-            self.states.changed.extend(all.iter().map(|group| group.function.clone()));
+            self.states
+                .changed
+                .extend(all.iter().map(|group| group.function.clone()).chain(saved_functions(&self.state)));
             self.states.journals = Some(all);
         }
         Ok(())

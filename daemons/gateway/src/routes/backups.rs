@@ -147,7 +147,7 @@ async fn receiver(
             .map_err(|status| of_replicas(&status))?
             .iter()
             .any(|set| set_number(&set.name) + 1 >= state.life.next_number),
-        Some(_) if how.new_group => true,
+        Some(stop) if how.new_group && stop != Stop::Locked => true,
         Some(_) => return Err(ProblemKind::Stopped.with(state.stopped.unwrap_or_default())),
     };
     if let Some(last) = state.life.next_number.checked_sub(1).filter(|_| needs_group) {

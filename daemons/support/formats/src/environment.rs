@@ -91,7 +91,8 @@ pub enum EnvironmentError {
     /// The stored variables were encrypted with another key, or are damaged.
     #[error(
         "the variables of the current version can't be decrypted, because the platform has lost the key of its \
-         cluster service (identities/operator.der); remove the function, and deploy it with all variables"
+         cluster service (identities/operator.der); put that back, or save any state, remove the function, and deploy it with all \
+         variables"
     )]
     Locked,
 }

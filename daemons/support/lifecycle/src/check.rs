@@ -60,6 +60,9 @@ fn stop(facts: &Facts) -> Option<Stop> {
 
 fn stop_of(facts: &Facts, group: &Group) -> Option<Stop> {
     let Record { distrusted, stamp_max, epoch, .. } = facts.record;
+    if group.is_locked {
+        return Some(Stop::Locked);
+    }
     if let Some((_, stop)) = distrusted.filter(|(id, _)| *id == group.id) {
         return Some(stop);
     }

@@ -75,6 +75,8 @@ pub struct Group {
     pub is_waiting: bool,
     /// Whether the private keys of its worker and of a quorum are there.
     pub has_keys: bool,
+    /// Whether its worker is due, and the platform's key does not decrypt the variables of its version.
+    pub is_locked: bool,
     /// Whether its members were started with other rules of execution than this build has.
     pub has_other_rules: bool,
     /// The number of its configuration.

@@ -28,6 +28,7 @@ pub(crate) fn run(facts: &Facts) -> Option<Action> {
     match (facts.record.stop, facts.reads_journals) {
         (None | Some(Stop::NoState), _) | (Some(Stop::LostJournals { .. }), false) => {}
         (Some(Stop::LostJournals { .. }), true) => return None,
+        (Some(Stop::Locked), _) => return halt(group),
         // Only the replicas can hand over this state. Without a worker, they get nothing to vote on.
         (Some(_), false) if !group.worker.is_running() => return start_replica(facts, group),
         (Some(_), _) => return halt(group),

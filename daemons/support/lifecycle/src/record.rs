@@ -73,6 +73,8 @@ pub enum Stop {
     },
     /// The private keys of its group are missing.
     LostKeys,
+    /// Its variables can't be decrypted, so its replicas would replay their journals wrongly.
+    Locked,
     /// The state has existed, and no group has it.
     NoState,
 }

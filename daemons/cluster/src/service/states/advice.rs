@@ -5,7 +5,7 @@ use crate::{
     disks::{name_of, size, snapshots},
     service::{Cluster, ClusterError},
 };
-use quorate_lifecycle::{Facts, Journal, Stop};
+use quorate_lifecycle::{Deployed, Facts, Journal, Stop};
 use quorate_records::{deployed, set::SetRecord, states::StateCopy};
 use std::path::Path;
 
@@ -63,9 +63,13 @@ impl Cluster {
             copy(group.name(), group.folder.as_deref(), !life.set_aside.contains(&group.found.id))
         });
         let files = snapshots(&self.state, &stored.name).map_err(ClusterError::Disks)?;
-        let files = files
-            .iter()
-            .map(|file| copy(name_of(file).into(), Some(file), life.stop.is_some() || life.is_backup));
+        let files = files.iter().map(|file| {
+            copy(
+                name_of(file).into(),
+                Some(file),
+                life.stop.is_some() || life.is_backup || facts.deployed == Deployed::Unknown,
+            )
+        });
         Ok(journals.chain(files).collect())
     }
 
@@ -123,6 +127,10 @@ impl Cluster {
                 "{lost} of the {voters} replicas of `{name}` have lost their journals; bring the disks back{}, or begin a new group with `{recover}{}`",
                 if facts.reads_journals { " and restart" } else { "" },
                 if lost == voters { " [FILE]" } else { "" },
+            ),
+            (Stop::Locked, _) => format!(
+                "the variables of `{name}` need the key that the platform has lost; put identities/operator.* back, which each backup has, and \
+                 restart, or save the state with `quorate functions save {name} FILE --copy COPY`, and restore it to a new function"
             ),
             (Stop::LostKeys, _) => format!(
                 "the keys of the replicas of `{name}` are missing; put the folder identities/ back and restart, or begin a new group with `{recover}`"

@@ -96,6 +96,7 @@ impl Cluster {
             is_retired: self.replaced.contains(&set.name),
             is_waiting: set.is_waiting,
             has_keys: has_key(identity::member(None)) && keyless.count() <= set.replication.faulty() as usize,
+            is_locked: self.states.due.contains_key(&set.worker.pod) && self.is_locked(set).await,
             has_other_rules: code.is_some_and(|code| code.rules != RULES),
             configuration: set.number(),
             voters: set.voters().len(),
