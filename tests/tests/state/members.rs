@@ -199,7 +199,6 @@ async fn a_new_group_decides_about_a_version_only_when_it_has_the_state() {
     let (deployed, ()) =
         tokio::join!(counter::deploy(&platform, "counter", Some("unreachable"), &[]), give_up);
     assert!(deployed.code == Some(3) && deployed.stderr.contains("not installed yet"), "{deployed:?}");
-    silent.iter().for_each(|replica| process::signal(replica.process(), Signal::CONT));
 
     platform.data.answer(&["functions", "recover", "counter", &file]).await;
     let decided =
