@@ -119,6 +119,10 @@ def call_all(client):
     assert call("state", "account")["count"] == 0 and call("alarms", "account")["count"] == 0
     assert call("restore", "account", body=b'{"key": "ada", "value": "7"}')["size"]["count"] == 1
     assert call("restore", "account", body=bytes(call("save", "account")))["size"]["count"] == 1
+    assert call("undone", "account")["calls"] == []
+    (copy,) = call("states")[0]["copies"]
+    call("discard", "account", copy["name"], status=204)
+    assert call("states")[0]["copies"] == []
     call("remove", "account", delete_state=True, status=204)
 
     assert call("scale", "mul", body=("Scale", {"desired": 1})) == {"desired": 1}
