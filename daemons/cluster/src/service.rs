@@ -55,7 +55,7 @@ use std::{
 };
 use tokio::{
     net::TcpListener,
-    sync::{Notify, mpsc},
+    sync::{Notify, mpsc, watch},
     task::JoinSet,
 };
 
@@ -100,6 +100,8 @@ pub struct Setup {
     pub network: Network,
     /// The socket for its API.
     pub listener: TcpListener,
+    /// Becomes true when the service has compared all states with their journals for the first time, or has failed to.
+    pub checked: watch::Sender<bool>,
     /// The signal to shut down.
     pub shutdown: Shutdown,
 }
@@ -219,7 +221,9 @@ async fn work(setup: Setup) -> Result<(), ClusterError> {
     if cluster.state == backup::state_folder(&cluster.config.data) {
         server.spawn(backup::take_regularly(Arc::clone(&cluster.config)));
     }
-    cluster.drive((setup.pods, requests, inspected, making_done, orders), events, address).await?;
+    cluster
+        .drive((setup.pods, requests, inspected, making_done, orders), events, address, setup.checked)
+        .await?;
     cluster.stamp_states().await
 }
 
@@ -410,6 +414,7 @@ impl Cluster {
         (mut pods, mut requests, mut inspections, mut made, mut orders): Inbox,
         bus: Arc<dyn Queue>,
         address: SocketAddr,
+        checked: watch::Sender<bool>,
     ) -> Result<(), ClusterError> {
         tracing::info!(%address, sets = self.sets.len(), "cluster service started");
         let (faults, mut fault_messages) = mpsc::channel(16);
@@ -423,7 +428,9 @@ impl Cluster {
         let mut shutdown = self.shutdown.clone();
         while !*shutdown.borrow() {
             let step = async {
-                self.apply_desired().await?;
+                let applied = self.apply_desired().await;
+                checked.send_replace(true);
+                applied?;
                 self.report_delays();
                 let wake_at = self.wake_at().max(ticked + TICK);
                 tokio::select! {

@@ -150,6 +150,7 @@ impl Service {
             events,
         });
         let setup = Setup {
+            checked: watch::Sender::default(),
             config: Arc::new(config),
             state: folder.path().into(),
             fresh: true,

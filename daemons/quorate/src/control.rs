@@ -64,6 +64,9 @@ const LEASE_ALONE: Duration = Duration::from_secs(3600);
 /// How often the control plane tells the supervisor that it works.
 const ALIVE_EVERY: Duration = Duration::from_secs(5);
 
+/// How long the gateway waits for the first check of all states. A slow disk must not keep the other functions from running.
+const FIRST_CHECK: Duration = Duration::from_secs(10);
+
 /// The time limit for a graceful shutdown of the daemons.
 const GRACE: Duration = Duration::from_secs(2);
 
@@ -166,6 +169,8 @@ struct Running {
     injector: Option<Injector>,
     /// The time to live of announcements and leaderships.
     lease: Duration,
+    /// False while the records still have what the former run of the platform found out about states.
+    checked: watch::Sender<bool>,
 }
 
 impl Running {
@@ -192,7 +197,18 @@ impl Running {
             gateway: None,
             injector: None,
             lease: LEASE,
+            checked: watch::Sender::new(true),
         })
+    }
+
+    fn first_check(&self) -> impl Future<Output = ()> + use<> {
+        let (mut checked, mut ending) = (self.checked.subscribe(), self.ending.clone());
+        async move {
+            tokio::select! {
+                _ = tokio::time::timeout(FIRST_CHECK, checked.wait_for(|is_checked| *is_checked)) => {}
+                () = shutdown::requested(&mut ending) => {}
+            }
+        }
     }
 
     async fn start(&mut self, daemon: Daemon) -> Result<(), Failure> {
@@ -206,7 +222,9 @@ impl Running {
                 let serving =
                     gateway::start(config, engine, network, port, injector, leaving, ending).await?;
                 self.announce(daemon, self.gateway).await?;
+                let first_check = self.first_check();
                 self.spawn(daemon, async {
+                    first_check.await;
                     serving.await;
                     Ok::<_, Failure>(())
                 });
@@ -263,7 +281,7 @@ impl Running {
         self.announce(Daemon::Cluster, Some(port.local_addr()?)).await?;
         let (config, engine, ending) = (self.config.clone(), self.engine.clone(), self.ending.clone());
         let setup = kept.setup(config, engine, self.network.clone(), state.into(), port, ending);
-        self.spawn(Daemon::Cluster, cluster::run(setup));
+        self.spawn(Daemon::Cluster, cluster::run(cluster::Setup { checked: self.checked.clone(), ..setup }));
         Ok(())
     }
 
@@ -372,6 +390,7 @@ async fn start(
     if setup.config.engines.store == EMBEDDED {
         running.lease = LEASE_ALONE;
     }
+    running.checked.send_replace(setup.restarts > 0);
     if accepts_faults {
         let orders_to = to_supervisor.clone();
         running.injector = Some(Box::new(move |injection| {
@@ -395,20 +414,22 @@ async fn start(
     let gateway = running.gateway.expect("the gateway was started above");
     let scheme = if setup.config.gateway.tls_cert.is_some() { "https" } else { "http" };
     let url = format!("{scheme}://{gateway}");
-    to_supervisor.send(FromControl::Serving { url: url.clone() })?;
-    tokio::spawn(say_alive(running.engine.clone(), to_supervisor.clone(), url));
+    // The check needs the supervisor's reports, which `serve` forwards.
+    let (first_check, alive) =
+        (running.first_check(), say_alive(running.engine.clone(), to_supervisor.clone(), url));
+    tokio::spawn(async {
+        first_check.await;
+        alive.await;
+    });
     Ok((running, end))
 }
 
-/// Tells the supervisor regularly that the gateway still serves, as long as this process and its engine answer.
+/// Tells the supervisor regularly that the gateway serves, as long as this process and its engine answer.
 async fn say_alive(engine: Arc<Engine>, to_supervisor: mpsc::UnboundedSender<FromControl>, url: String) {
-    loop {
+    while to_supervisor.send(FromControl::Serving { url: url.clone() }).is_ok() {
         tokio::time::sleep(ALIVE_EVERY).await;
         // This waits for the thread that writes, and changes nothing. An error is an answer, too.
         let _ = engine.store().delete("alive").await;
-        if to_supervisor.send(FromControl::Serving { url: url.clone() }).is_err() {
-            return;
-        }
     }
 }
 

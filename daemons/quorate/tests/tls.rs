@@ -150,6 +150,7 @@ impl Platform {
         let (backend, pods) =
             quorate_cluster::backend::process::ProcessBackend::new(&self.path("pods"), None, orders, told);
         let setup = Setup {
+            checked: watch::Sender::default(),
             config,
             state: self.path("state"),
             fresh: true,

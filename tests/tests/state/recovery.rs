@@ -67,7 +67,7 @@ async fn a_function_continues_when_its_files_have_arrived() {
     );
     assert_eq!(platform.post("/v1/functions/bank.add", "[0]").await.json()["kind"], "stopped");
     let platform = restart_after(platform, "rm platform/quorate.db*; mv late/* platform").await;
-    assert_eq!(value(&platform, "bank").await, "1");
+    assert_eq!(platform.result("bank.value(0)").await, "1", "even the first call is accepted");
     platform.replicas("bank-s1").await;
     platform.stop().await;
 }

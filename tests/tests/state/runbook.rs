@@ -29,13 +29,8 @@ async fn follow(platform: Platform, heading: &str, expected: &str) -> Platform {
     let copy = state(&platform).await["copies"][0]["name"].to_string();
     for Example { command, output } in examples(&section) {
         let (script, pattern) = (format!("COPY={copy}; {command}"), &section[output]);
-        eventually(pattern, async || {
-            let shown = shown(&platform, &script).await;
-            // The gateway serves before the cluster service has looked at the disks.
-            assert!(is_like(&shown, pattern) || command == "quorate status\n", "$ {command}{shown}");
-            is_like(&shown, pattern).then_some(())
-        })
-        .await;
+        let shown = shown(&platform, &script).await;
+        assert!(is_like(&shown, pattern), "$ {command}{shown}");
     }
     assert_eq!(value(&platform, "bank").await, expected);
     platform

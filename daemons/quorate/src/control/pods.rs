@@ -21,7 +21,11 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
 };
-use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
+use tokio::{
+    net::TcpListener,
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
 
 /// The backend for pods and its reports.
 pub(super) struct PodManager {
@@ -81,7 +85,8 @@ impl PodManager {
         shutdown: Shutdown,
     ) -> cluster::Setup {
         let Self { backend, events: pods, fresh } = self;
-        cluster::Setup { config, state, fresh, engine, backend, pods, network, listener, shutdown }
+        let checked = watch::Sender::default();
+        cluster::Setup { config, state, fresh, engine, backend, pods, network, listener, checked, shutdown }
     }
 }
 
@@ -158,7 +163,6 @@ mod tests {
     };
     use quorate_records::set::DAEMONS;
     use std::time::Duration;
-    use tokio::sync::watch;
 
     const PATIENCE: Duration = Duration::from_secs(20);
 

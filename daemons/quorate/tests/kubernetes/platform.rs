@@ -60,6 +60,7 @@ impl Platform {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let cluster = listener.local_addr().unwrap().to_string();
         let setup = Setup {
+            checked: watch::Sender::default(),
             config: config.clone(),
             state: folder.path().into(),
             fresh: false,

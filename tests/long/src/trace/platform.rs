@@ -123,6 +123,7 @@ impl TracedPlatform {
         let (end, shutdown) = watch::channel(false);
         let (backend, pods) = self.pods.attach();
         let setup = cluster::Setup {
+            checked: watch::Sender::default(),
             config: Arc::clone(&self.config),
             state: self.data.path().into(),
             fresh: first,
