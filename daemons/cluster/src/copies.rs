@@ -78,13 +78,14 @@ impl Source {
         });
         let replayed = newest.map(|saved| (saved.heritage().point(), Self::Replayed(saved.into())));
         let newest = file.into_iter().chain(replayed).max_by_key(|(point, _)| *point);
-        Err(io::Error::other(match (newest, failed.into_iter().max_by_key(|(epoch, _)| *epoch)) {
-            (Some((point, _)), Some((epoch, why))) if epoch > point.epoch => format!(
+        match (newest, failed.into_iter().max_by_key(|(epoch, _)| *epoch)) {
+            (Some((point, _)), Some((epoch, why))) if epoch > point.epoch => Err(io::Error::other(format!(
                 "{why}; `quorate functions states` lists older copies, which `quorate functions save --copy` writes to a file"
-            ),
-            (Some((_, source)), _) => return Ok(source),
-            (None, failed) => failed.map_or_else(|| "it has no journals".into(), |(_, why)| why),
-        }))
+            ))),
+            (Some((_, source)), _) => Ok(source),
+            (None, Some((_, why))) => Err(io::Error::other(why)),
+            (None, None) => Err(io::Error::other("it has no journals")),
+        }
     }
 
     /// This blocks.

@@ -37,18 +37,17 @@ pub(crate) async fn take_regularly(config: Arc<Config>) {
         let (config, folder, (done, outcome)) =
             (Arc::clone(&config), folder.clone(), tokio::sync::oneshot::channel());
         std::thread::spawn(move || done.send(take_next(&config, &folder)).is_ok());
-        pause = match outcome.await {
-            Ok(Err(error)) => {
-                tracing::error!(%error, "a scheduled backup has failed; retrying");
-                every.min(RETRY)
-            }
-            // A group may only have been starting. More retries would push the older backups out.
-            Ok(Ok(is_complete)) if std::mem::replace(&mut was_complete, is_complete) && !is_complete => {
-                every.min(RETRY)
-            }
-            _ => every,
-        };
+        let taken = outcome.await.ok().and_then(|taken| {
+            taken.inspect_err(|error| tracing::error!(%error, "a scheduled backup has failed; retrying")).ok()
+        });
+        pause = if is_repeated(taken, &mut was_complete) { every.min(RETRY) } else { every };
     }
+}
+
+/// Whether a backup is repeated soon; `None` stands for one that has failed. An incomplete one is repeated once, because a group
+/// may only have been starting. More retries would push the older backups out.
+fn is_repeated(is_complete: Option<bool>, was_complete: &mut bool) -> bool {
+    is_complete.is_none_or(|is_complete| std::mem::replace(was_complete, is_complete) && !is_complete)
 }
 
 /// The number in `scheduled-000012-TIME`. It orders the backups whatever the clock does.
@@ -127,6 +126,16 @@ mod tests {
             ("newest", backup(&[("shop", "2", true)])),
         ];
         assert_eq!(Vec::from_iter(superseded(&all, 2).copied()), ["doubtful", "older"]);
+    }
+
+    #[test]
+    fn a_failed_backup_is_always_repeated_and_an_incomplete_one_once() {
+        let mut was_complete = true;
+        let taken = [None, None, Some(false), Some(false), None, Some(false), Some(true), Some(false)];
+        assert_eq!(
+            taken.map(|taken| is_repeated(taken, &mut was_complete)),
+            [true, true, true, false, true, false, false, true]
+        );
     }
 
     #[test]

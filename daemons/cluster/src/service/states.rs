@@ -168,9 +168,7 @@ impl Cluster {
             .into_iter()
             .filter(|deployed| deployed.state().is_some());
         let mut records = StateRecord::table(self.engine.store()).list().await?.readable;
-        records.retain(|_, record| {
-            record.life.since.is_some() || record.stopped.is_some() || !record.copies.is_empty()
-        });
+        records.retain(|_, record| record.has_state());
         let sets =
             self.sets.keys().chain(&self.states.unreadable).filter_map(|set| Some(group_of(set, "0")?.0));
         self.states

@@ -91,15 +91,14 @@ impl Gateway {
 
     pub(super) async fn all_states(&self) -> Result<Vec<StateStatus>, Problem> {
         let records = StateRecord::table(self.engine.store()).list().await?;
-        let is_shown = |record: &StateRecord| {
-            record.life.since.is_some() || record.stopped.is_some() || !record.copies.is_empty()
-        };
-        let readable =
-            records.readable.into_iter().filter(|(_, record)| is_shown(record)).map(|(function, record)| {
+
+        let readable = records.readable.into_iter().filter(|(_, record)| record.has_state()).map(
+            |(function, record)| {
                 let (id, epoch) =
                     record.lineage.map(|lineage| (hex::encode(&lineage.id), lineage.epoch)).unzip();
                 StateStatus { function, id, epoch, stopped: record.stopped, copies: record.copies }
-            });
+            },
+        );
         let unreadable = records.unreadable.into_iter().map(|(function, error)| StateStatus {
             function,
             id: None,

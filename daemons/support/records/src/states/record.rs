@@ -36,6 +36,12 @@ pub struct StateCopy {
 }
 
 impl StateRecord {
+    /// Whether the function keeps a state, or anything is left of one.
+    #[must_use]
+    pub fn has_state(&self) -> bool {
+        self.life.since.is_some() || self.stopped.is_some() || !self.copies.is_empty()
+    }
+
     /// The records by the normalised names of their functions.
     #[must_use]
     pub fn table(store: &dyn Store) -> Table<'_, Self> {
