@@ -403,6 +403,18 @@ impl Client {
         self.text(&format!("/v1/receipts/{id}")).await
     }
 
+    /// Why the gateway accepts no requests, if it says so. A proxy may not forward this question.
+    pub async fn unready(&mut self) -> Option<String> {
+        match self.text("/readyz").await {
+            Err(ClientError::Problem(problem))
+                if problem.kind == quorate_request::ProblemKind::Unavailable =>
+            {
+                Some(problem.detail)
+            }
+            _ => None,
+        }
+    }
+
     /// Fetches a path without parsing the response.
     async fn text(&mut self, path: &str) -> Result<Bytes, ClientError> {
         let (status, body) = self.send(Method::GET, path, &[], Bytes::new(), GRACE).await?;

@@ -58,9 +58,11 @@ async fn no_state_begins_empty_beside_its_snapshot() {
     let backup = backup_of_bank().await;
     shell(&backup, "rm backup.json platform/quorate.db").await;
     let platform = Platform::up_on(backup, NONE).await;
+    advises(&platform, "If `bank` is not deployed").await;
     counter::deploy(&platform, "bank", None, &[]).await;
     assert_eq!(platform.post("/v1/functions/bank.add?wait=60", "[0]").await.json()["kind"], "stopped");
-    platform.data.answer(&["functions", "recover", "bank"]).await;
+    let said = platform.data.answer(&["functions", "recover", "bank"]).await;
+    assert!(said.contains("from the newest of its copies"), "{said}");
     assert_eq!(value(&platform, "bank").await, "1");
     platform.stop().await;
 }
@@ -184,6 +186,7 @@ async fn the_disk_that_is_full_is_named() {
         (Platform::up_on(Data::with_small_disk("platform"), NONE).await, Data::with_small_disk("disk"));
     let (_, _, folder) = (platform.data.fill(), target.fill(), target.place("disk/monday"));
     assert_fails(&platform.data.run(&["backup", &folder]).await, 2, &format!("the disk of {folder}"));
+    advises(&platform, "make room on the disk of the data folder").await;
     platform.data.answer(&["backup", "elsewhere"]).await;
     let data = platform.stop().await;
     shell(&data, "rm -f platform/quorate.db-*").await;

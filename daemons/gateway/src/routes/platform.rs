@@ -307,9 +307,9 @@ impl Gateway {
     /// Checks that the disk has room for the largest request, if requests are stored there.
     fn disk_has_room(&self) -> Result<(), Problem> {
         match disk_left(&self.config) {
-            Some(left) if left < self.config.limits.body_bytes as u64 => {
-                Err(ProblemKind::Unavailable.with(format!("the disk has only {left} bytes left")))
-            }
+            Some(left) if left < self.config.limits.body_bytes as u64 => Err(ProblemKind::Unavailable.with(
+                format!("the disk has only {left} bytes left; make room on the disk of the data folder"),
+            )),
             _ => Ok(()),
         }
     }

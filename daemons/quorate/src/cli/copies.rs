@@ -78,8 +78,14 @@ pub(super) fn of_copies(states: &[StateStatus]) -> String {
         return String::new();
     }
     let copies = table(["FUNCTION", "COPY", "SIZE", "ROLE", "PATH"], &rows);
+    let unused = states.iter().filter(|state| {
+        state.stopped.is_none() && state.id.is_none() && state.copies.iter().any(|copy| copy.needed)
+    });
+    let advice = String::from_iter(unused.map(|StateStatus { function, .. }| {
+ format!("If `{function}` is not deployed, deploy it, and give it its state with `quorate functions recover {function}`.\n")
+}));
     format!(
-        "\n{copies}These copies of states stay until `quorate functions discard FUNCTION COPY` deletes them.\n"
+        "\n{copies}These copies of states stay until `quorate functions discard FUNCTION COPY` deletes them.\n{advice}"
     )
 }
 

@@ -161,6 +161,11 @@ impl Recover {
             downloaded => Ok(downloaded?),
         };
         let known = client.states().await?.into_iter().find(|state| state.function == function.name);
+        let has_snapshot = known
+            .iter()
+            .flat_map(|state| &state.copies)
+            .any(|copy| copy.needed && copy.name.ends_with(".backup"));
+        let origin = if has_snapshot { "the newest of its copies" } else { "a surviving replica" };
         let known = known.and_then(|state| hex::decode(&state.id?)?.try_into().ok());
         let theirs = surviving.as_ref().ok().and_then(|(_, heritage)| Some(heritage.lineage.as_ref()?.id));
         if let Some((path, own)) = &given
@@ -174,9 +179,9 @@ impl Recover {
             }
             (Ok((draft, _)), given) => {
                 given.iter().for_each(|(path, _)| {
-                    eprintln!("note: the journals have a newer state than {}", path.display())
+                    eprintln!("note: {origin} has a newer state than {}", path.display())
                 });
-                (draft.path(), "a surviving replica".to_owned())
+                (draft.path(), origin.to_owned())
             }
             (Err(why), Some((path, _))) => {
                 eprintln!("warning: {why}");

@@ -30,9 +30,10 @@ impl Status {
             return print_json(&processes);
         }
         let (queues, states) = (client.queues().await?, client.states().await?);
+        let unready = client.unready().await.map(|why| format!("The gateway is not ready: {why}"));
         let stops =
             processes.iter().map(|process| &process.stopped).chain(states.iter().map(|state| &state.stopped));
-        let stops: BTreeSet<_> = stops.flatten().map(|why| format!("\n{why}.\n")).collect();
+        let stops: BTreeSet<_> = stops.chain([&unready]).flatten().map(|why| format!("\n{why}.\n")).collect();
         print(&format!(
             "platform at {}\n\n{}\n{}\n{}{}{}{}",
             client.url(),

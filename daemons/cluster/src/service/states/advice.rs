@@ -130,7 +130,7 @@ impl Cluster {
             ),
             (Stop::Locked, _) => format!(
                 "the variables of `{name}` need the key that the platform has lost; put identities/operator.* back, which each backup has, and \
-                 restart, or save the state with `quorate functions save {name} FILE --copy COPY`, and restore it to a new function"
+                 restart; if the key is gone for good, deploy a new function and restore a snapshot to it"
             ),
             (Stop::LostKeys, _) => format!(
                 "the keys of the replicas of `{name}` are missing; put the folder identities/ back and restart, or begin a new group with `{recover}`"
