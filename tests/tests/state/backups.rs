@@ -59,10 +59,11 @@ async fn no_state_begins_empty_beside_its_snapshot() {
     shell(&backup, "rm backup.json platform/quorate.db").await;
     let platform = Platform::up_on(backup, NONE).await;
     advises(&platform, "If `bank` is not deployed").await;
+    assert_fails(&platform.data.run(&["backup", "without"]).await, 3, "no state of `bank` from its snapshot");
     counter::deploy(&platform, "bank", None, &[]).await;
     assert_eq!(platform.post("/v1/functions/bank.add?wait=60", "[0]").await.json()["kind"], "stopped");
     let said = platform.data.answer(&["functions", "recover", "bank"]).await;
-    assert!(said.contains("from the newest of its copies"), "{said}");
+    assert!(said.contains("from the snapshot bank-s1.backup"), "{said}");
     assert_eq!(value(&platform, "bank").await, "1");
     platform.stop().await;
 }

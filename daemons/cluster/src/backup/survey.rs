@@ -1,7 +1,7 @@
 //! Finds the states that a backup has to contain. Functions, worker sets and disks each count as a sign of one.
 
 use super::error::{BackupError, reading};
-use crate::disks::Journals;
+use crate::disks::{Journals, saved_functions};
 use quorate_engines::store::Store;
 use quorate_formats::{backup, function::Function, group::set_number};
 use quorate_records::{
@@ -9,7 +9,10 @@ use quorate_records::{
     set::{SetRecord, keeps_state, life},
     states::StateRecord,
 };
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 pub(super) struct Survey {
     /// By the deployed name.
@@ -43,6 +46,11 @@ impl Survey {
         let unreadable = [&functions.unreadable, &sets.unreadable, &records.unreadable].into_iter().flatten();
         let mut survey =
             Self { states: BTreeMap::new(), lacks: unreadable.map(|(_, error)| error.to_string()).collect() };
+        for name in BTreeSet::from_iter(saved_functions(folder)) {
+            if !functions.readable.contains_key(&name) && !functions.unreadable.contains_key(&name) {
+                survey.lacks.push(format!("it has no state of `{name}` from its snapshot in platform/states/, because that function is not deployed"));
+            }
+        }
         for (name, deployed) in functions.readable {
             let Some(function) = deployed.function().filter(|function| function.keeps_state()) else {
                 continue;
