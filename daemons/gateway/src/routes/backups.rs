@@ -236,6 +236,11 @@ pub(super) async fn restore(
     let status = match send(&gateway, &set, first, body).await? {
         Ok(status) => status,
         Err(reason) if how.new_group && set.is_waiting => {
+            // Another recovery may have given it one.
+            if matches!(gateway.states.ask(&set, &Order::Status).await, Ok((Reply::Done(now), _)) if !now.is_waiting)
+            {
+                return Err(ProblemKind::NotRestorable.with(reason));
+            }
             return Err(ProblemKind::NotRestorable.with(format!(
                 "{reason}; the new group waits for a state and accepts deployments, and `quorate functions recover {name}` takes what the former one can prove"
             )));

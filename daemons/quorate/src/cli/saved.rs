@@ -11,7 +11,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use quorate_formats::{hex, state::Heritage};
 use quorate_gateway::{
-    api::{DeployedFunction, Restoration, Restored},
+    api::{DeployedFunction, Restoration, Restored, StateStatus},
     client::{Client, ClientError},
 };
 use quorate_pods::state::inspect;
@@ -161,11 +161,11 @@ impl Recover {
             downloaded => Ok(downloaded?),
         };
         let known = client.states().await?.into_iter().find(|state| state.function == function.name);
-        let has_snapshot = known
-            .iter()
-            .flat_map(|state| &state.copies)
-            .any(|copy| copy.needed && copy.name.ends_with(".backup"));
-        let origin = if has_snapshot { "the newest of its copies" } else { "a surviving replica" };
+        let origin = match (&known, &surviving) {
+            (Some(state), Ok((_, newest))) => snapshot_with(client, state, newest).await,
+            _ => None,
+        };
+        let origin = origin.map_or("a surviving replica".into(), |copy| format!("the snapshot {copy}"));
         let known = known.and_then(|state| hex::decode(&state.id?)?.try_into().ok());
         let theirs = surviving.as_ref().ok().and_then(|(_, heritage)| Some(heritage.lineage.as_ref()?.id));
         if let Some((path, own)) = &given
@@ -181,7 +181,7 @@ impl Recover {
                 given.iter().for_each(|(path, _)| {
                     eprintln!("note: {origin} has a newer state than {}", path.display())
                 });
-                (draft.path(), origin.to_owned())
+                (draft.path(), origin)
             }
             (Err(why), Some((path, _))) => {
                 eprintln!("warning: {why}");
@@ -193,6 +193,14 @@ impl Recover {
         let how = Restoration { use_file: theirs.is_some(), ..how };
         tell(&self.name, &source, &upload(client, &self.name, how, path).await?, global)
     }
+}
+
+/// The name of a backup's snapshot on the platform, if it has this state.
+async fn snapshot_with(client: &mut Client, state: &StateStatus, newest: &Heritage) -> Option<String> {
+    let copy = state.copies.iter().find(|copy| copy.needed && copy.name.ends_with(".backup"))?;
+    let (_, saved) =
+        download(client, &state.function, Source::Copy(&copy.name), &std::env::temp_dir()).await.ok()?;
+    (saved.point() == newest.point()).then(|| copy.name.clone())
 }
 
 /// Why a snapshot is not of this function's state. One of an earlier release has no id, so only its module can tell.
