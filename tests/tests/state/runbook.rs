@@ -106,3 +106,18 @@ async fn a_backup_over_the_data_folder_replaces_nothing_for_good() {
     assert_eq!(platform.get("/v1/functions/bank").await.json()["current"], 1);
     follow(platform, "The wrong state was restored", "2").await.stop().await;
 }
+
+#[tokio::test]
+async fn a_snapshot_outlasts_the_key_for_variables() {
+    let platform = counter::up(NONE, &["bank"]).await;
+    assert_eq!(counter::deploy(&platform, "bank", None, &["--env", "CURRENCY=EUR"]).await.code, Some(0));
+    platform.data.answer(&["functions", "save", "bank", "bank.state"]).await;
+    let platform = follow(
+        restart_after(platform, "rm identities/operator.*").await,
+        "The key for variables is lost",
+        "1",
+    )
+    .await;
+    platform.data.answer(&["backup", "complete"]).await;
+    platform.stop().await;
+}

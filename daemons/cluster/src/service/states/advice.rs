@@ -129,8 +129,9 @@ impl Cluster {
                 if lost == voters { " [FILE]" } else { "" },
             ),
             (Stop::Locked, _) => format!(
-                "the variables of `{name}` need the key that the platform has lost; put identities/operator.* back, which each backup has, and \
-                 restart; if the key is gone for good, deploy a new function and restore a snapshot to it"
+                "the variables of `{name}` need the key that the platform has lost; keep a copy of its new key, put identities/operator.* \
+                 back, which each backup has, and restart; if the key is gone for good, restore a snapshot to a function with another \
+                 name, and then run `quorate functions remove {name} --delete-state`"
             ),
             (Stop::LostKeys, _) => format!(
                 "the keys of the replicas of `{name}` are missing; put the folder identities/ back and restart, or begin a new group with `{recover}`"
