@@ -4,8 +4,10 @@ usage: roles.py CREDENTIALS REFUSED
 
 Writes a profile for each role to the file CREDENTIALS, and says on standard error where it listens. From then on, each
 request needs one of these roles, and the file REFUSED gets a line for each request that its role does not allow.
+A pod gets its role for the token of its service account, as with IRSA.
 """
 
+import base64
 import json
 import signal
 import sys
@@ -16,6 +18,8 @@ import boto3
 from moto import settings
 from moto.iam import access_control
 from moto.moto_server.threaded_moto_server import ThreadedMotoServer
+from moto.iam.models import iam_backends
+from moto.sts.responses import TokenResponse
 
 REGION = "eu-central-1"
 TEMPLATE = Path(__file__).parents[2] / "daemons/deploy/cloudformation.yaml"
@@ -41,6 +45,11 @@ def matches(patterns, name):
     return any(fnmatchcase(name, pattern) for pattern in ([patterns] if isinstance(patterns, str) else patterns))
 
 
+def note_refusal(line):
+    with open(sys.argv[2], "a", encoding="utf-8") as refused:
+        refused.write(f"{line}\n")
+
+
 class Request(access_control.IAMRequest):
     """moto's own check ignores resources, and knows neither batches nor the inline policies of a stack."""
 
@@ -58,9 +67,20 @@ class Request(access_control.IAMRequest):
             for statement in statements_of(policy)
         )
         if not allowed:
-            with open(sys.argv[2], "a", encoding="utf-8") as refused:
-                refused.write(f"{self._access_key.arn.rsplit('/', 1)[1]}: {service}:{action} on {resource}\n")
+            note_refusal(f"{self._access_key.arn.split('/')[1]}: {service}:{action} on {resource}")
             self._raise_access_denied()
+
+
+def check_web_identity(request, resource=None):
+    """Compares the token of a service account with a role's trust policy. Its signature is not checked."""
+    form = request.querystring
+    role = iam_backends["123456789012"]["aws"].get_role_by_arn(form["RoleArn"][0])
+    claims = json.loads(base64.urlsafe_b64decode(form["WebIdentityToken"][0].split(".")[1] + "=="))
+    (trust,) = json.loads(role.assume_role_policy_document)["Statement"]
+    wanted = {key.rsplit(":", 1)[1]: value for key, value in trust["Condition"]["StringEquals"].items()}
+    if wanted["sub"] != claims["sub"] or wanted["aud"] not in claims["aud"]:
+        note_refusal(f"{claims['sub']}: sts:AssumeRoleWithWebIdentity on {role.name}")
+        raise PermissionError(role.name)
 
 
 server = ThreadedMotoServer(ip_address="127.0.0.1", port=0)
@@ -93,6 +113,7 @@ with open(sys.argv[1], "w", encoding="utf-8") as credentials:
             credentials.write(f"aws_secret_access_key = {key['SecretAccessKey']}\n")
             credentials.write(f"aws_session_token = {key['SessionToken']}\n")
 access_control.IAMRequest = Request
+TokenResponse._authenticate_and_authorize_normal_action = check_web_identity
 settings.INITIAL_NO_AUTH_ACTION_COUNT = 0
 print(f"listens at {endpoint}", file=sys.stderr, flush=True)
 signal.pause()

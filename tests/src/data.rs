@@ -140,6 +140,9 @@ impl Data {
                 command.env_remove(name);
             }
         }
+        command.envs(
+            arguments.iter().copied().find_map(crate::http::token_for).map(|token| ("QUORATE_TOKEN", token)),
+        );
         // The user's files and the current folder must have no influence.
         command.env("HOME", self.path()).env("NO_COLOR", "1").env(DATA, self.path()).current_dir(self.path());
         command.env_remove("XDG_STATE_HOME").env_remove("XDG_CONFIG_HOME").env_remove("RUST_LOG");

@@ -12,10 +12,18 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::{error::Error, time::Duration};
+use std::{error::Error, sync::Mutex, time::Duration};
 
 /// The time limit for connecting, because the process at an address may have ended.
 const CONNECT: Duration = Duration::from_secs(2);
+
+/// The address of a gateway, and the access token that all requests and commands of this process send to it.
+pub(crate) static TOKEN: Mutex<Option<(&str, String)>> = Mutex::new(None);
+
+pub(crate) fn token_for(url: &str) -> Option<String> {
+    let known = TOKEN.lock().expect("nobody panics with it");
+    known.as_ref().filter(|(gateway, _)| url.starts_with(gateway)).map(|(_, token)| token.clone())
+}
 
 /// Why there is no response.
 pub type NoAnswer = Box<dyn Error + Send + Sync>;
@@ -76,7 +84,11 @@ impl Http {
         let mut request = Request::new(Full::default());
         *request.method_mut() = method;
         *request.uri_mut() = url.parse::<Uri>().expect("a URL");
-        Asked { http: self.clone(), request }
+        let asked = Asked { http: self.clone(), request };
+        match token_for(url) {
+            Some(token) => asked.header("authorization", &format!("Bearer {token}")),
+            None => asked,
+        }
     }
 }
 

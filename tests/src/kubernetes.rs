@@ -1,26 +1,26 @@
-//! The platform as `daemons/deploy/local` deploys it: in the Kubernetes cluster of `KUBECONFIG`, with etcd
-//! and moto on the node beside it.
+//! A platform in the cluster of `tests/kubernetes/up`. A connection or a request that its own rules deny fails the test.
 
 #[path = "../../daemons/quorate/tests/kubernetes/api_server.rs"]
 pub mod api_server;
+mod install;
 
 use crate::{
     Http, Status, binary,
-    command::{kubectl, repository, run},
+    command::{kubectl, run},
     data, process,
-    servers::{etcd::Etcd, moto::Moto, proxy::Proxy},
 };
 use api_server::Stopped;
+use install::{IMAGE, Installation, NAMESPACES, Overlay, take, text};
 use serde_json::Value;
 use std::{
     env,
-    fs::{self, File},
+    fs::File,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
 
-/// The address of the gateways: a NodePort on loopback.
+/// The address of the gateways: a NodePort on the loopback interface of the cluster's network.
 pub const GATEWAY: &str = "http://127.0.0.1:30740";
 
 /// Longer than loading images, starting pods and electing leaders takes on a busy machine.
@@ -29,14 +29,16 @@ pub const PATIENCE: Duration = Duration::from_secs(240);
 /// The time limit for a response, which exceeds the longest wait that clients request.
 const ANSWER: Duration = Duration::from_secs(20);
 
-/// The image with the real binary.
-const IMAGE: &str = "quorate:local";
+/// The manifests have two instances of each daemon.
+const DAEMONS: usize = 10;
 
 /// A deployed platform, which is deleted at the end of the test in any case.
 pub struct Deployed {
     /// An HTTP client with persistent connections.
     pub http: Http,
-    _servers: (Moto, Etcd, Proxy, Proxy),
+    installation: Installation,
+    /// Whether a denial fails the test.
+    is_checked: bool,
     /// The folder with the cluster's files.
     folder: PathBuf,
     /// Tests share one namespace and one NodePort, and a test that stops the API server needs the cluster
@@ -55,85 +57,60 @@ pub struct Pods<'a> {
     pub variable: &'a str,
 }
 
-fn text(path: &Path) -> &str {
-    path.to_str().expect("is UTF-8")
-}
-
-/// The manifests of the overlay with additional configuration.
-fn rendered(config: &str) -> String {
-    let folder = tempfile::tempdir().expect("a folder in /tmp");
-    for part in ["base", "local"] {
-        let to = folder.path().join(part);
-        fs::create_dir(&to).expect("the folder is ours");
-        for entry in fs::read_dir(repository().join("daemons/deploy").join(part)).expect("is there") {
-            let entry = entry.expect("stays while we read");
-            fs::copy(entry.path(), to.join(entry.file_name())).expect("the folder is ours");
-        }
-    }
-    let file = folder.path().join("base/quorate.toml");
-    let read = |text: &str| -> toml::Table { text.parse().expect("is TOML") };
-    let mut all = read(&fs::read_to_string(&file).expect("is in the base"));
-    all.extend(read(config));
-    fs::write(&file, all.to_string()).expect("the folder is ours");
-    kubectl(&["kustomize", text(&folder.path().join("local"))])
-}
-
 impl Deployed {
-    /// Deploys the platform with additional configuration and waits until it has answered a request with all
+    /// Installs the manifests for EKS with additional configuration and waits until it has answered a request with all
     /// operators.
     ///
     /// # Panics
     /// When it does not answer.
     pub async fn start(config: &str, pods: Option<Pods<'_>>) -> Self {
-        Self::deploy(config, pods, File::lock_shared).await
+        Self::deploy(Overlay::Eks, config, pods, File::lock_shared).await
     }
 
-    /// The same while no other test uses the cluster.
+    /// The same with the overlay `local`.
+    ///
+    /// # Panics
+    /// When it does not answer.
+    pub async fn start_local(config: &str) -> Self {
+        Self::deploy(Overlay::Local, config, None, File::lock_shared).await
+    }
+
+    /// Installs the manifests for EKS while no other test uses the cluster.
     ///
     /// # Panics
     /// When it does not answer.
     pub async fn start_alone(config: &str) -> Self {
-        Self::deploy(config, None, File::lock).await
+        Self::deploy(Overlay::Eks, config, None, File::lock).await
     }
 
     async fn deploy(
+        overlay: Overlay,
         config: &str,
         pods: Option<Pods<'_>>,
         lock: impl FnOnce(&File) -> std::io::Result<()>,
     ) -> Self {
         let alone = data::lock(&crate::binary::target().0.join("tmp/kubernetes.lock"));
-        let kubeconfig =
-            env::var_os("KUBECONFIG").expect("names a cluster: tests/kubernetes/up brings one up");
+        let kubeconfig = env::var_os("KUBECONFIG").expect("the tests run in tests/kubernetes/enter");
         let folder = Path::new(&kubeconfig).parent().expect("lies in a folder").to_owned();
         let users = File::create(folder.join("tests.lock")).expect("lies beside it");
         lock(&users).expect("the file system has locks");
-        take_away_the_one_before();
+        install::remove();
         run("tests/kubernetes/image", &[text(binary())], "");
         if let Some(pods) = pods {
             run("tests/kubernetes/image", &[text(pods.program), pods.image, pods.variable], "");
         }
-        let address = "{.items[0].status.addresses[?(@.type==\"InternalIP\")].address}";
-        let node = kubectl(&["get", "nodes", "-o", &format!("jsonpath={address}")]);
-        let (moto, etcd) = (Moto::start(), Etcd::start(1));
-        // Pods must reach the servers, which listen on this machine's loopback.
-        let aws = Proxy::on(&node, &moto.endpoint).await;
-        let store = Proxy::on(&node, &etcd.endpoint(0)).await;
-        let image = pods.map_or(IMAGE, |pods| pods.image);
-        let of_pods = format!("value: {IMAGE}");
-        let rendered = rendered(config);
-        assert!(rendered.contains(&of_pods), "the base says which image pods have");
-        let manifests = rendered
-            .replace(":2379\n", &format!(":{}\n", store.port))
-            .replace(":4566\n", &format!(":{}\n", aws.port))
-            .replace(&of_pods, &format!("value: {image}"));
-        let http = Http::new(ANSWER);
-        let deployed = Self { http, _servers: (moto, etcd, aws, store), folder, _locks: [alone, users] };
-        kubectl(&["apply", "-f", "daemons/deploy/base/namespace.yaml"]);
-        let folder = tempfile::tempdir().expect("a folder");
-        let certificates = folder.path().join("tls");
-        let secrets = run(text(binary()), &["tls", "make", text(&certificates), "--secrets"], "");
-        run("kubectl", &["-n", "quorate", "create", "-f", "-"], &secrets);
-        run("kubectl", &["apply", "-f", "-"], &manifests);
+        let (http, installation) = (Http::new(ANSWER), Installation::start_servers(overlay).await);
+        let deployed = Self { http, installation, is_checked: true, folder, _locks: [alone, users] };
+        let _of_the_former_platform = deployed.take_denied();
+        deployed.installation.apply(config, pods.map_or(IMAGE, |pods| pods.image));
+        crate::eventually_within(PATIENCE, "all daemons to be ready", async || {
+            let selector = "app.kubernetes.io/component,!quorate.io/set";
+            let pods = kubectl(&["-n", "quorate", "get", "pods", "--no-headers", "-l", selector]);
+            assert!(!pods.contains("CrashLoopBackOff"), "a daemon crashes at its start:\n{pods}");
+            tokio::time::sleep(Duration::from_secs(1)).await; // each look starts a process
+            (pods.matches(" 1/1 ").count() == DAEMONS).then_some(())
+        })
+        .await;
         crate::eventually_within(PATIENCE, "a gateway to be ready", || deployed.get("/readyz")).await;
         let answer = crate::eventually_within(PATIENCE, "the first answer", || async {
             let body = r#"{"expression": "((3+5)*(4-2))/1"}"#;
@@ -144,6 +121,22 @@ impl Deployed {
         .await;
         assert!(answer.contains(r#""result":"16""#), "{answer}");
         deployed
+    }
+
+    /// What network policies, IAM roles and the roles of Kubernetes have denied since the last call, a line for each.
+    #[must_use]
+    pub fn take_denied(&self) -> String {
+        let (connections, actions) =
+            (run("tests/kubernetes/policies", &[], ""), self.installation.take_refused());
+        let requests = take(&self.folder.join("logs/audit.log"));
+        let forbidden =
+            requests.lines().filter(|line| line.contains(r#""authorization.k8s.io/decision":"forbid""#));
+        Vec::from_iter(connections.lines().chain(actions.lines()).chain(forbidden)).join("\n")
+    }
+
+    /// Ends a test that has broken the rules on purpose.
+    pub fn end_unchecked(mut self) {
+        self.is_checked = false;
     }
 
     /// A gateway's response, if there is one.
@@ -232,32 +225,46 @@ impl Deployed {
     }
 }
 
-/// Deletes a former platform, which may belong to an aborted run.
-fn take_away_the_one_before() {
-    kubectl(&["delete", "namespace/quorate", "--ignore-not-found", "--wait=false"]);
-    // If the namespace still has pods, Kubernetes checks it again after up to 90 seconds, or when the
-    // namespace changes.
-    for news in [
-        &["wait", "--for=delete", "pods", "--all", "--timeout=120s"][..],
-        &["annotate", "namespace", "quorate", "quorate.io/pods=gone"],
-    ] {
-        // This fails if everything is already deleted.
-        let _ = Command::new("kubectl").args(["-n", "quorate"]).args(news).output();
+/// A node without power, which starts again when this is dropped.
+pub struct DeadNode(String);
+
+impl DeadNode {
+    /// Kills a node with all its pods.
+    #[must_use]
+    pub fn kill(name: &str) -> Self {
+        let number = name.trim_start_matches("node-");
+        run("tests/kubernetes/node", &["kill", number], "");
+        Self(number.into())
     }
-    kubectl(&["delete", "namespace/quorate", "--ignore-not-found", "--timeout=180s"]);
+}
+
+impl Drop for DeadNode {
+    fn drop(&mut self) {
+        run("tests/kubernetes/node", &["start", &self.0], "");
+    }
 }
 
 impl Drop for Deployed {
     fn drop(&mut self) {
+        let denied = self.take_denied();
         if std::thread::panicking() {
-            let logs =
-                ["logs", "-l", "app.kubernetes.io/component", "--prefix", "--tail=20", "--ignore-errors"];
-            for what in
-                [&["get", "pods", "-o", "wide"][..], &["get", "events", "--sort-by=.lastTimestamp"], &logs]
-            {
-                let _ = Command::new("kubectl").args(["-n", "quorate"]).args(what).status();
+            let logs = ["logs", "-l", "app.kubernetes.io/name", "--prefix", "--tail=40", "--ignore-errors"];
+            let warnings = ["get", "events", "--sort-by=.lastTimestamp", "--field-selector=type=Warning"];
+            for namespace in NAMESPACES {
+                // The last one has the reason why a daemon has crashed.
+                for what in [
+                    &["get", "pods", "-o", "wide"][..],
+                    &warnings,
+                    &logs,
+                    &[&logs[..], &["--previous"]].concat(),
+                ] {
+                    let _ = Command::new("kubectl").args(["-n", namespace]).args(what).status();
+                }
             }
+            eprintln!("denied:\n{denied}");
         }
-        let _ = Command::new("kubectl").args(["delete", "namespace", "quorate", "--wait=false"]).status();
+        kubectl(&["uncordon", "-l", "kubernetes.io/hostname"]);
+        install::remove();
+        assert!(denied.is_empty() || !self.is_checked || std::thread::panicking(), "denied:\n{denied}");
     }
 }

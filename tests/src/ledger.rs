@@ -71,7 +71,11 @@ impl Ledger {
     /// Deploys the ledger, and starts this number of clients.
     pub async fn start(platform: &Platform, clients: u64) -> Self {
         platform.data.answer(&["deploy", MODULE]).await;
-        let (url, http) = (platform.url.clone(), platform.http.clone());
+        Self::at(platform.url.clone(), platform.http.clone(), clients).await
+    }
+
+    /// Starts this number of clients of a ledger that is deployed.
+    pub async fn at(url: String, http: Http, clients: u64) -> Self {
         call(&http, &url, "open", &format!("bank {MONEY}")).await;
         for client in 0..clients {
             call(&http, &url, "open", &format!("client{client} 0")).await;

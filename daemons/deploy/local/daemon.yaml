@@ -19,7 +19,7 @@ spec:
               value: http://$(NODE_ADDRESS):4566
             - name: QUORATE_AWS_REGION
               value: us-east-1
-            - name: QUORATE_KUBERNETES_SPREAD # there is only one node
+            - name: QUORATE_KUBERNETES_SPREAD # there may be only one node
               value: soft
             - name: QUORATE_KUBERNETES_CPU # the whole platform has to fit on two cores
               value: 10m

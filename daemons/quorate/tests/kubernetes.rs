@@ -1,5 +1,4 @@
-//! Pods in a real Kubernetes cluster: the one in `KUBECONFIG`. Its node runs Docker, whose `docker.sock` is
-//! next to that file, as `tests/kubernetes/up` creates it. Without a cluster these tests fail.
+//! Pods in a real Kubernetes cluster. These tests have to run in `tests/kubernetes/enter`.
 #![cfg(feature = "kubernetes")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -469,10 +468,9 @@ async fn no_pod_counts_as_ended_while_the_api_server_is_unavailable() {
         let silence = tokio::time::timeout(Duration::from_secs(35), pods.events.recv()).await;
         assert!(silence.is_err(), "{silence:?}");
         drop(away);
-        // The watch has been resumed.
-        let object = cluster.object("add-0-worker").await;
+        // The watch has been resumed. The API server may also carry out the deletion that it has not answered.
         let api: Api<Pod> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
-        api.delete(&object, &DeleteParams::default()).await.unwrap();
+        api.delete_collection(&DeleteParams::default(), &ListParams::default()).await.unwrap();
         assert_eq!(pods.ended(1).await, "deleted");
         cluster.no_pods().await;
     })

@@ -1,9 +1,8 @@
-//! The two example platforms, and a lying replica, in a real Kubernetes cluster with the local overlay.
+//! The two example platforms, and a lying replica, in a real Kubernetes cluster.
 
 #![cfg(feature = "engines")]
 
 mod state;
-mod volumes;
 mod year;
 
 use crate::engines::large_module;
@@ -24,7 +23,7 @@ const PLATFORM_2: &str = include_str!("../../../daemons/examples/platform-2.toml
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_platform_in_kubernetes_answers_a_burst_with_more_pods() {
-    let platform = Deployed::start(PLATFORM_1, None).await;
+    let platform = Deployed::start_local(PLATFORM_1).await;
     let is_working = |status: &Status| {
         (status.daemon.as_str(), status.function.as_deref(), status.state.as_str())
             == ("worker", Some("add"), "ready")

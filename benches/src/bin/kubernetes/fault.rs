@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 pub(super) enum Fault {
     Killed,
     Frozen,
-    /// The kubelet is frozen as well for [`Fault::ALONE`], so that nothing is started on the node.
+    /// All kubelets are frozen as well for [`Fault::ALONE`], so that no pod is started.
     KilledWithoutKubelet,
     Lies,
 }
@@ -19,7 +19,7 @@ impl Fault {
     pub(super) const ALL: [(Self, &str); 4] = [
         (Self::Killed, "is killed"),
         (Self::Frozen, "is frozen"),
-        (Self::KilledWithoutKubelet, "is killed while the kubelet is frozen for 15 s"),
+        (Self::KilledWithoutKubelet, "is killed while the kubelets are frozen for 15 s"),
         (Self::Lies, "answers wrongly"),
     ];
 
@@ -31,11 +31,15 @@ impl Fault {
             Self::Killed => process::kill(process_of(pod)),
             Self::Frozen => process::signal(process_of(pod), Signal::STOP),
             Self::KilledWithoutKubelet => {
-                let kubelet = process::of("-", "kubelet.kubeconfig").first().expect("a node has one").pid;
-                process::signal(kubelet, Signal::STOP);
+                let nodes = kubectl(&["get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"]);
+                let kubelet = |node| {
+                    process::of("-", &format!("/{node}.kubeconfig")).first().expect("a node has one").pid
+                };
+                let kubelets = Vec::from_iter(nodes.split(' ').map(kubelet));
+                kubelets.iter().for_each(|kubelet| process::signal(*kubelet, Signal::STOP));
                 process::kill(process_of(pod));
                 tokio::time::sleep(Self::ALONE).await;
-                process::signal(kubelet, Signal::CONT);
+                kubelets.iter().for_each(|kubelet| process::signal(*kubelet, Signal::CONT));
             }
             Self::Lies => {
                 let address = kubectl(&["get", "pod", pod, "-o", "jsonpath={.status.podIP}"]);

@@ -121,7 +121,5 @@ pub(super) fn pods(selector: &str) -> Vec<String> {
 pub(super) fn process_of(pod: &str) -> u32 {
     let variable = format!("HOSTNAME={pod}");
     let found = process::of(&variable, &variable);
-    // Each pod has another process, which keeps its network.
-    let found = found.iter().find(|process| process.command != "/pause");
-    found.unwrap_or_else(|| panic!("pod {pod} has no process")).pid
+    found.first().unwrap_or_else(|| panic!("pod {pod} has no process")).pid
 }

@@ -1,4 +1,4 @@
-//! Access to the test cluster: an image of this program on its node, and a namespace for each test.
+//! Access to the test cluster: an image of this program on its nodes, and a namespace for each test.
 
 use super::api_server::{self, Stopped};
 use futures::FutureExt;
@@ -12,14 +12,7 @@ use kube::{
     runtime::{conditions, wait::await_condition},
 };
 use serde_json::json;
-use std::{
-    fs::File,
-    hash::{DefaultHasher, Hash, Hasher},
-    panic::AssertUnwindSafe,
-    path::{Path, PathBuf},
-    process::{Command, Stdio},
-    time::Duration,
-};
+use std::{fs::File, panic::AssertUnwindSafe, path::PathBuf, process::Command, time::Duration};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -42,9 +35,9 @@ pub(crate) async fn alone_in_namespace(name: &str, test: impl AsyncFnOnce(&Clust
 
 async fn run(name: &str, alone: bool, test: impl AsyncFnOnce(&Cluster)) {
     let kubeconfig = std::env::var_os("KUBECONFIG").map(PathBuf::from);
-    let kubeconfig = kubeconfig.expect("KUBECONFIG names a cluster: tests/kubernetes/up brings one up");
+    let kubeconfig = kubeconfig.expect("the tests run in tests/kubernetes/enter");
     let folder = kubeconfig.parent().unwrap().to_owned();
-    let image = image(&folder);
+    let image = image();
     let lock = File::create(folder.join("tests.lock")).unwrap();
     let locked = tokio::task::spawn_blocking(move || {
         if alone {
@@ -181,41 +174,10 @@ impl Cluster {
     }
 }
 
-/// Creates an image with the program and its shared libraries on the node, once for each binary.
-fn image(folder: &Path) -> String {
-    let binary = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let about = std::fs::metadata(binary).unwrap();
-    let mut hasher = DefaultHasher::new();
-    (about.len(), about.modified().unwrap()).hash(&mut hasher);
-    let image = format!("quorate:test-{:016x}", hasher.finish());
-    let lock = File::create(folder.join("image.lock")).unwrap();
-    lock.lock().unwrap();
-    let socket = format!("unix://{}", folder.join("docker.sock").display());
-    let docker = || {
-        let mut docker = Command::new("docker");
-        docker.args(["-H", &socket]);
-        docker
-    };
-    if docker().args(["image", "inspect", &image]).stdout(Stdio::null()).status().unwrap().success() {
-        return image;
-    }
-    let root = tempfile::tempdir().unwrap();
-    std::fs::copy(binary, root.path().join("quorate")).unwrap();
-    let linked = Command::new("ldd").arg(binary).output().unwrap();
-    for word in String::from_utf8(linked.stdout).unwrap().split_whitespace().filter(|w| w.starts_with('/')) {
-        let inside = root.path().join(&word[1..]);
-        std::fs::create_dir_all(inside.parent().unwrap()).unwrap();
-        std::fs::copy(word, inside).unwrap();
-    }
-    let mut tar = Command::new("tar");
-    tar.arg("-C").arg(root.path()).args(["-c", "."]).stdout(Stdio::piped());
-    let mut tar = tar.spawn().unwrap();
-    let imported = docker()
-        .args(["import", "--change", "ENTRYPOINT [\"/quorate\"]", "-", &image])
-        .stdin(tar.stdout.take().unwrap())
-        .stdout(Stdio::null())
-        .status()
-        .unwrap();
-    assert!(imported.success() && tar.wait().unwrap().success());
-    image
+/// Loads an image with the program into the nodes, and returns its name.
+fn image() -> String {
+    const NAME: &str = "quorate:pods";
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/kubernetes/image");
+    assert!(Command::new(script).args([env!("CARGO_BIN_EXE_quorate"), NAME]).status().unwrap().success());
+    NAME.into()
 }

@@ -14,7 +14,7 @@ Kills random processes of a platform under load, or its pods in Kubernetes, and 
 
 usage: storm [--kubernetes] [--minutes N] [--every MS] [--outstanding N] [--seed N]
 
-  --kubernetes     in the cluster of KUBECONFIG, from a client at a NodePort; needs the cargo feature `engines`
+  --kubernetes     inside tests/kubernetes/enter, from a client at a NodePort; needs the cargo feature `engines`
   --minutes N      how long (10)
   --every MS       between two kills (2000; 10000 in Kubernetes)
   --outstanding N  requests at any time (16)

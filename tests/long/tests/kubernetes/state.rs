@@ -1,24 +1,20 @@
 //! A function that keeps state in a real Kubernetes cluster: its replicas have disks that outlive them.
 
-use super::volumes::Volumes;
 use quorate_tests::{
-    Data, eventually_within, kubectl,
-    kubernetes::{Deployed, GATEWAY, PATIENCE},
-    ledger,
+    Data, NONE, eventually_within, kubectl,
+    kubernetes::{DeadNode, Deployed, GATEWAY, PATIENCE},
+    ledger::{self, Ledger},
 };
 use std::cell::Cell;
 
-const CONFIG: &str =
-    "[functions.default]\nreplication = \"none\"\n[kubernetes]\nstorage_class = \"quorate-test\"\n";
 const SET: &str = "quorate.io/set=account-s1-0";
 
-/// Starts a platform that has this many volumes, and deploys the ledger.
-async fn with_ledger(volumes: usize) -> (Volumes, Deployed, Data) {
-    let volumes = Volumes::create("quorate-test", volumes);
-    let platform = Deployed::start(CONFIG, None).await;
+/// Starts a platform and deploys the ledger.
+async fn with_ledger(config: &str) -> (Deployed, Data) {
+    let platform = Deployed::start(config, None).await;
     let data = Data::empty();
     data.answer(&["deploy", ledger::MODULE, "--url", GATEWAY]).await;
-    (volumes, platform, data)
+    (platform, data)
 }
 
 fn claims() -> Vec<String> {
@@ -28,8 +24,7 @@ fn claims() -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
-    // One for each replica, and one for a successor.
-    let (_volumes, platform, data) = with_ledger(5).await;
+    let (platform, data) = with_ledger(NONE).await;
     let call = async |function: &str, input: &str| {
         eventually_within(PATIENCE, function, || async {
             let url = format!("{GATEWAY}/v1/functions/account.{function}?wait=10");
@@ -78,8 +73,8 @@ async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ledger_in_kubernetes_grows_shrinks_and_is_renewed_without_a_failed_call() {
-    // No volume is used twice: seven for the larger group, and one for each renewal.
-    let (_volumes, platform, data) = with_ledger(20).await;
+    // Seven replicas have to fit on six nodes.
+    let (platform, data) = with_ledger(&format!("{NONE}[kubernetes]\nspread = \"soft\"\n")).await;
     let opened = Cell::new(0);
     let open = async || {
         let url = format!("{GATEWAY}/v1/functions/account.open?wait=18");
@@ -126,4 +121,63 @@ async fn a_ledger_in_kubernetes_grows_shrinks_and_is_renewed_without_a_failed_ca
     assert_eq!(reach((replication, "{ f = 2 }"), 7, 7).await, "5");
     assert_eq!(reach((replication, "{ f = 1 }"), 4, 4).await, "3");
     assert_eq!(reach(("QUORATE_FUNCTIONS_ACCOUNT_RENEW", "60s"), 4, 12).await, "3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_transfer_happens_once_while_one_node_is_drained_and_another_is_killed() {
+    let (platform, _) = with_ledger(NONE).await;
+    let mut ledger = Ledger::at(GATEWAY.into(), platform.http.clone(), 2).await;
+    let whole = || {
+        eventually_within(PATIENCE, "four ready replicas", async || {
+            let mut replicas = platform.status().await?;
+            replicas.retain(|it| {
+                it.set.as_deref() == Some("account-s1-0") && it.state == "ready" && it.view.is_some()
+            });
+            replicas.iter().find(|it| it.primary == Some(true) && replicas.len() == 4)?.index
+        })
+    };
+    let node_of = |selector: &str| {
+        kubectl(&[
+            "-n",
+            "quorate",
+            "get",
+            "pods",
+            "-l",
+            &format!("{SET},{selector}"),
+            "-o=jsonpath={.items[*].spec.nodeName}",
+        ])
+    };
+    whole().await;
+    let (disks, nodes) = (claims(), node_of("quorate.io/index"));
+    // The volume of a replica needs a node in its zone that has no other replica. Nodes 1 and 4 share a zone, and so on.
+    let has_spare = |node: &&str| {
+        !nodes.contains(&format!(
+            "node-{}",
+            (node["node-".len()..].parse::<u8>().expect("a number") + 2) % 6 + 1
+        ))
+    };
+    let drained =
+        nodes.split(' ').find(has_spare).unwrap_or_else(|| panic!("a zone has no replica: {nodes}"));
+    kubectl(&[
+        "drain",
+        drained,
+        "--ignore-daemonsets",
+        "--force",
+        "--delete-emptydir-data",
+        "--grace-period=10",
+        "--timeout=240s",
+    ]);
+    ledger.answered(10).await;
+    let primary = whole().await;
+    assert!(!node_of("quorate.io/index").contains(drained));
+    kubectl(&["uncordon", drained]);
+    kubectl(&["-n", "etcd", "rollout", "status", "statefulset/etcd", "--timeout=240s"]);
+
+    let dead = DeadNode::kill(&node_of(&format!("quorate.io/index={primary}")));
+    ledger.answered(10).await;
+    drop(dead);
+    whole().await;
+    ledger.answered(10).await;
+    assert!(ledger.finish().await >= 20);
+    assert_eq!(claims(), disks, "each replica has kept its volume");
 }

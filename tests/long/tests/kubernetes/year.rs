@@ -1,6 +1,5 @@
 //! The operator's year in a real Kubernetes cluster, where pods are killed and volumes get lost.
 
-use super::volumes::Volumes;
 use crate::year::{
     live,
     site::{Door, Site},
@@ -15,11 +14,7 @@ use std::{cell::RefCell, time::Duration};
 
 use tokio::sync::watch;
 
-const CONFIG: &str = "[functions.default]\nreplication = \"none\"\n[timeouts]\nrequest = \"5s\"\n\
-                      [kubernetes]\nstorage_class = \"quorate-year\"\n";
-
-/// No volume is used twice, so each successor and each new group needs new ones.
-const VOLUMES: usize = 48;
+const CONFIG: &str = "[functions.default]\nreplication = \"none\"\n[timeouts]\nrequest = \"5s\"\n";
 
 struct Cluster {
     platform: Deployed,
@@ -79,7 +74,6 @@ impl Site for Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_are_told_the_truth_for_a_year_in_kubernetes() {
-    let _volumes = Volumes::create("quorate-year", VOLUMES);
     let platform = Deployed::start(CONFIG, None).await;
     let door = watch::Sender::new(Door { url: Some(GATEWAY.into()), setbacks: 0 });
     live(&Cluster { platform, door, lost: RefCell::default() }).await;

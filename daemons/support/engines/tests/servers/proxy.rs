@@ -11,8 +11,7 @@ use tokio::{
 pub struct Proxy {
     /// The proxy's URL.
     pub endpoint: String,
-    /// The proxy's port.
-    pub port: u16,
+
     state: Arc<watch::Sender<State>>,
     accepts: tokio::task::JoinHandle<()>,
 }
@@ -30,15 +29,15 @@ struct State {
 impl Proxy {
     /// A proxy on loopback for `http://ADDRESS`.
     pub async fn to(endpoint: &str) -> Self {
-        Self::on("127.0.0.1", endpoint).await
+        Self::on(("127.0.0.1", 0), endpoint).await
     }
 
     /// A proxy on another address of this machine for `http://ADDRESS`.
-    pub async fn on(host: &str, endpoint: &str) -> Self {
+    pub async fn on(address: (&str, u16), endpoint: &str) -> Self {
         let to: SocketAddr = endpoint.trim_start_matches("http://").parse().expect("an address");
-        let listener = TcpListener::bind((host, 0)).await.expect("a free port");
+        let listener = TcpListener::bind(address).await.expect("a free port");
         let bound = listener.local_addr().expect("it is bound");
-        let (endpoint, port) = (format!("http://{bound}"), bound.port());
+        let endpoint = format!("http://{bound}");
         let state = Arc::new(watch::Sender::default());
         let states = Arc::clone(&state);
         let accepts = tokio::spawn(async move {
@@ -49,7 +48,7 @@ impl Proxy {
                 }
             }
         });
-        Self { endpoint, port, state, accepts }
+        Self { endpoint, state, accepts }
     }
 
     /// Breaks all connections. New ones are accepted.
