@@ -3,6 +3,7 @@
 #![cfg(feature = "engines")]
 
 mod state;
+mod tour;
 mod year;
 
 use crate::engines::large_module;
