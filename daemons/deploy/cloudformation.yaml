@@ -245,6 +245,7 @@ Resources:
                   - dynamodb:GetItem
                   - dynamodb:BatchGetItem
                   - dynamodb:PutItem
+                  - dynamodb:BatchWriteItem # deletes an anonymous request to a program with its response
                 Resource: !GetAtt Records.Arn
               - Sid: CountRecords
                 Effect: Allow

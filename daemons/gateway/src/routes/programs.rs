@@ -246,7 +246,7 @@ impl<'a> Exchange<'a> {
             if let Some(id) = ended
                 && let Err(error) = gateway.engine.records().forget(id).await
             {
-                tracing::debug!(request = %id, %error, "can't remove an answered request; it will expire");
+                tracing::warn!(request = %id, %error, "can't remove an answered request; it will expire");
             }
         });
         submitted.await.map_err(|_| ProblemKind::Internal.with("the request was lost on its way"))?
