@@ -7,7 +7,8 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_formats::state::{Line, read_lines};
-use quorate_wasm::{ALARM_BYTES_MAX, KEY_BYTES_MAX, Module, Rule, VALUE_BYTES_MAX};
+use quorate_pods::state::{check_alarm, check_entry};
+use quorate_wasm::{Module, Rule};
 use sha2::{Digest as _, Sha256};
 use std::{
     fs::File,
@@ -75,16 +76,9 @@ pub(crate) fn import(path: &Path, mut each: impl FnMut(Bytes)) -> Result<[u8; 32
         each(std::mem::take(part).into());
     };
     let read = read_lines(BufReader::new(File::open(path).map_err(Error::at(path))?), |line| {
-        let fits = match &line {
-            Line::Entry(key, value) => {
-                (1..=KEY_BYTES_MAX).contains(&key.len()) && value.len() <= VALUE_BYTES_MAX
-            }
-            Line::Alarm(alarm) => (1..=ALARM_BYTES_MAX).contains(&alarm.name.len()),
-        };
-        if !fits {
-            return Err(io::Error::other(format!(
-                "a key has 1 to {KEY_BYTES_MAX} bytes, a value up to {VALUE_BYTES_MAX}, and an alarm 1 to {ALARM_BYTES_MAX}"
-            )));
+        match &line {
+            Line::Entry(key, value) => check_entry(key, value)?,
+            Line::Alarm(alarm) => check_alarm(alarm)?,
         }
         part += &line.into_json();
         if part.len() >= PART_BYTES {

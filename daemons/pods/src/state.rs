@@ -27,7 +27,7 @@ mod upgrade;
 pub use bare::{Bare, Invocation};
 pub use quorate_formats::state::Failure;
 pub use replay::{JournalFolder, replay};
-pub use snapshot::{Saved, inspect};
+pub use snapshot::{Saved, check_alarm, check_entry, inspect};
 
 use crate::room::Room;
 use books::Books;

@@ -108,6 +108,30 @@ impl Saved {
     }
 }
 
+/// Checks an entry from a file.
+///
+/// # Errors
+/// When a state can't hold it.
+pub fn check_entry(key: &[u8], value: &[u8]) -> io::Result<()> {
+    if (1..=KEY_BYTES_MAX).contains(&key.len()) && value.len() <= VALUE_BYTES_MAX {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "a key has 1 to {KEY_BYTES_MAX} bytes, and a value at most {VALUE_BYTES_MAX}"
+    )))
+}
+
+/// Checks an alarm from a file.
+///
+/// # Errors
+/// When a state can't hold it.
+pub fn check_alarm(alarm: &Alarm) -> io::Result<()> {
+    if (1..=ALARM_BYTES_MAX).contains(&alarm.name.len()) {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("the name of an alarm has 1 to {ALARM_BYTES_MAX} bytes")))
+}
+
 /// Checks a whole file, and returns what it says about itself; `None` for JSON Lines.
 ///
 /// # Errors
@@ -189,11 +213,7 @@ impl<'a> Parts<'a> {
     }
 
     fn entry(&mut self, key: Bytes, value: Bytes) -> io::Result<()> {
-        if !(1..=KEY_BYTES_MAX).contains(&key.len()) || value.len() > VALUE_BYTES_MAX {
-            let limits =
-                format!("a key has 1 to {KEY_BYTES_MAX} bytes, and a value at most {VALUE_BYTES_MAX}");
-            return Err(io::Error::other(limits));
-        }
+        check_entry(&key, &value)?;
         let bytes = key.len() + value.len();
         self.part.entries.push((key, value));
         self.grown(bytes)
@@ -201,9 +221,7 @@ impl<'a> Parts<'a> {
 
     fn alarm(&mut self, alarm: Alarm) -> io::Result<()> {
         let bytes = alarm.name.len();
-        if !(1..=ALARM_BYTES_MAX).contains(&bytes) {
-            return Err(io::Error::other(format!("the name of an alarm has 1 to {ALARM_BYTES_MAX} bytes")));
-        }
+        check_alarm(&alarm)?;
         self.alarms.push(alarm);
         self.grown(bytes)
     }
