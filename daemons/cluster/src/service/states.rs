@@ -11,7 +11,7 @@ use super::{Cluster, ClusterError};
 use crate::{
     backend::{PodEvent, RunningPod},
     copies::CopyService,
-    disks::{Journals, group_of, saved_functions},
+    disks::{Journals, group_of, saved_functions, snapshots},
 };
 use quorate_formats::{
     function::Function,
@@ -27,6 +27,7 @@ use quorate_records::{
 use quorate_transport::identity;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
     sync::Arc,
 };
 use tokio::task::JoinSet;
@@ -82,13 +83,15 @@ pub(super) enum Finished {
     Restored { refusal: Option<String> },
 }
 
-/// The records of one function.
+/// The records and files of one function.
 struct Stored {
     name: String,
     deployed: Option<FunctionRecord>,
     state: StateRecord,
     /// The key of one of the two that can't be read.
     unreadable: Option<String>,
+    /// Its snapshots, or why they can't be listed. No action changes them.
+    snapshots: Result<Vec<PathBuf>, String>,
 }
 
 impl Observations {
@@ -259,6 +262,7 @@ impl Cluster {
         let state = catch_unreadable(StateRecord::of(self.engine.store(), &name).await)?;
         let unreadable = state.as_ref().err().or(deployed.as_ref().err()).map(|error| error.key.clone());
         Ok(Stored {
+            snapshots: snapshots(&self.state, &name).map_err(|error| error.to_string()),
             name,
             deployed: deployed.unwrap_or_default(),
             state: state.unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use super::Stored;
 use crate::{
-    disks::{name_of, size, snapshots},
+    disks::{name_of, size},
     service::{Cluster, ClusterError},
 };
 use quorate_lifecycle::{Deployed, Facts, Journal, Stop};
@@ -62,7 +62,10 @@ impl Cluster {
         let journals = journals.map(|group| {
             copy(group.name(), group.folder.as_deref(), !life.set_aside.contains(&group.found.id))
         });
-        let files = snapshots(&self.state, &stored.name).map_err(ClusterError::Disks)?;
+        let files = stored
+            .snapshots
+            .as_ref()
+            .map_err(|why| ClusterError::Disks(std::io::Error::other(why.clone())))?;
         let files = files.iter().map(|file| {
             copy(
                 name_of(file).into(),

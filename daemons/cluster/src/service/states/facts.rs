@@ -2,7 +2,7 @@
 
 use super::Stored;
 use crate::{
-    disks::{group_of, snapshots, state_in},
+    disks::{group_of, state_in},
     label::oldest_stamp,
     service::{Cluster, ClusterError, upkeep::takes_part},
 };
@@ -28,7 +28,7 @@ impl Cluster {
             self.replaced.iter().filter_map(|set| own(set, "0")).filter(|id| Some(id.since) == since);
         let journals = self.states.journals.iter().flatten().filter(|group| group.function == stored.name);
         let background = &self.states.functions[&stored.name];
-        let files = snapshots(&self.state, &stored.name).unwrap_or_default(); // `publish` reports the error
+        let files = stored.snapshots.as_deref().unwrap_or_default(); // `publish` reports the error
         let latest = files.iter().filter_map(|file| Some(state_in(file)?.1)).max();
         Ok(Facts {
             has_snapshot: since.is_some() && latest >= since,
