@@ -29,9 +29,6 @@ pub const PATIENCE: Duration = Duration::from_secs(240);
 /// The time limit for a response, which exceeds the longest wait that clients request.
 const ANSWER: Duration = Duration::from_secs(20);
 
-/// The manifests have two instances of each daemon.
-const DAEMONS: usize = 10;
-
 /// A deployed platform, which is deleted at the end of the test in any case.
 pub struct Deployed {
     /// An HTTP client with persistent connections.
@@ -103,14 +100,7 @@ impl Deployed {
         let deployed = Self { http, installation, is_checked: true, folder, _locks: [alone, users] };
         let _of_the_former_platform = deployed.take_denied();
         deployed.installation.apply(config, pods.map_or(IMAGE, |pods| pods.image));
-        crate::eventually_within(PATIENCE, "all daemons to be ready", async || {
-            let selector = "app.kubernetes.io/component,!quorate.io/set";
-            let pods = kubectl(&["-n", "quorate", "get", "pods", "--no-headers", "-l", selector]);
-            assert!(!pods.contains("CrashLoopBackOff"), "a daemon crashes at its start:\n{pods}");
-            tokio::time::sleep(Duration::from_secs(1)).await; // each look starts a process
-            (pods.matches(" 1/1 ").count() == DAEMONS).then_some(())
-        })
-        .await;
+
         crate::eventually_within(PATIENCE, "a gateway to be ready", || deployed.get("/readyz")).await;
         let answer = crate::eventually_within(PATIENCE, "the first answer", || async {
             let body = r#"{"expression": "((3+5)*(4-2))/1"}"#;

@@ -57,7 +57,7 @@ impl Installation {
         Self { overlay, folder, _servers: servers }
     }
 
-    /// Applies the manifests, with additional configuration and with this image for worker sets.
+    /// Applies the manifests, with additional configuration and with this image for worker sets, and waits for the daemons.
     pub(super) fn apply(&self, config: &str, image: &str) {
         let folder =
             if self.overlay == Overlay::Eks { "tests/kubernetes/eks" } else { "daemons/deploy/local" };
@@ -81,6 +81,9 @@ impl Installation {
             kubectl(&["-n", "etcd", "rollout", "status", "statefulset/etcd", "--timeout=240s"]);
         }
         apply(&daemons);
+        for kind in ["deployment", "statefulset"] {
+            kubectl(&["-n", "quorate", "rollout", "status", kind, "--timeout=240s"]);
+        }
     }
 
     fn create_secrets(&self) {
