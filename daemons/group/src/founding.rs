@@ -10,11 +10,7 @@ use quorate_formats::state::{Line, read_lines};
 use quorate_pods::state::{check_alarm, check_entry};
 use quorate_wasm::{Module, Rule};
 use sha2::{Digest as _, Sha256};
-use std::{
-    fs::File,
-    io::{self, BufReader},
-    path::Path,
-};
+use std::{fs::File, io::BufReader, path::Path};
 
 /// An imported state enters the log in parts of about this size.
 const PART_BYTES: usize = 256 << 10;
