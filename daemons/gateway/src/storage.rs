@@ -68,7 +68,8 @@ Priority::Token => format!(
 
 /// The free bytes of the disk, if requests are stored there and its file system tells them.
 pub(super) fn disk_left(config: &Config) -> Option<u64> {
-    let disk =
-        statvfs(&config.data).ok().filter(|disk| config.engines.uses(EMBEDDED) && disk.f_blocks > 0)?;
+    // The folder with the database may be a disk of its own.
+    let disk = statvfs(config.data.join("platform")).or_else(|_| statvfs(&config.data));
+    let disk = disk.ok().filter(|disk| config.engines.uses(EMBEDDED) && disk.f_blocks > 0)?;
     Some(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
