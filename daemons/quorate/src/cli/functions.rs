@@ -122,7 +122,9 @@ impl Functions {
                     // The token of a pipeline may not list them.
                     let states = platform.client().states().await.unwrap_or_default();
                     platform.client().remove_with_state(&named.name).await?;
-                    if states.iter().any(|state| state.function == named.name && !state.copies.is_empty()) {
+                    if states.iter().any(|state| {
+                        state.function == named.name && state.copies.iter().any(|copy| !copy.needed)
+                    }) {
                         eprintln!(
                             "note: the copies of its state that were set aside stay; `quorate functions states` lists them"
                         );
