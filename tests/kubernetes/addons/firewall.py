@@ -17,8 +17,9 @@ def nft(node: Path, *arguments: str, script: str = "") -> str:
 
 
 class Firewall:
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: Api, services: str) -> None:
         self.api = api
+        self.services = services
         # By the uid of their namespace. A deleted pod stays, because its peers still try its address for a while.
         self.pods: dict[str, list[Pod]] = {}
         self.applied: tuple[str, list[Path]] = ("", [])
@@ -38,7 +39,7 @@ class Firewall:
     def enforce(self) -> None:
         existing = {namespace["metadata"]["uid"] for namespace in self.api.items("/api/v1/namespaces")}
         self.pods = {uid: pods for uid, pods in self.pods.items() if uid in existing}
-        script = table(self.api.items("/apis/networking.k8s.io/v1/networkpolicies"), self.all_pods())
+        script = table(self.api.items("/apis/networking.k8s.io/v1/networkpolicies"), self.all_pods(), self.services)
         running = nodes()
         if (script, running) != self.applied:
             for node in running:

@@ -1,6 +1,6 @@
 """What add-ons do on EKS: this enforces NetworkPolicies and provisions volumes.
 
-usage: main.py API_SERVER
+usage: main.py API_SERVER SERVICE_CIDR
 
 It runs in the folder of the cluster, where it serves the script `policies` on a socket.
 """
@@ -17,7 +17,7 @@ from firewall import Firewall
 from volumes import provision
 
 api = Api(sys.argv[1])
-firewall = Firewall(api)
+firewall = Firewall(api, sys.argv[2])
 
 
 class Handler(BaseHTTPRequestHandler):

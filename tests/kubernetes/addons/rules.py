@@ -10,7 +10,7 @@ from api import Object
 
 # Connections from a node to its own pods are not forwarded, so they are always allowed, as Kubernetes demands.
 # The rules run after kube-proxy has replaced the address of a Service. It leaves that of a Service without endpoints,
-# to which no policy could allow a connection, so addresses in SERVICES of `settings` are not reported as denied.
+# to which no policy could allow a connection, so the addresses of Services are not reported as denied.
 TABLE = """
 table ip policies {
     set denied { type ipv4_addr . ipv4_addr . inet_service; flags dynamic; }
@@ -21,7 +21,7 @@ table ip policies {
 }
 flush table ip policies
 add rule policies refuse tcp flags & (syn | ack) != syn drop
-add rule policies refuse ip daddr 10.96.0.0/16 drop
+add rule policies refuse ip daddr $services drop
 add rule policies refuse meta l4proto { tcp, udp } add @denied { ip saddr . ip daddr . th dport }
 add rule policies refuse drop
 add rule policies forwarded ct state established,related accept
@@ -98,7 +98,7 @@ def chain(direction: str, policies: list[Object], pods: list[Pod]) -> Iterator[s
     yield from (f"{own} goto refuse" for own in isolated)
 
 
-def table(policies: list[Object], pods: list[Pod]) -> str:
+def table(policies: list[Object], pods: list[Pod], services: str) -> str:
     """A script that replaces all rules at once, and keeps the denied connections."""
     rules = (f"add rule policies {name} {rule}\n" for name in DIRECTIONS for rule in chain(name, policies, pods))
-    return TABLE + "".join(rules)
+    return f"define services = {services}" + TABLE + "".join(rules)
