@@ -115,6 +115,9 @@ impl StateModule {
         }
         let (reply, log) = match order {
             Order::Call(call) => self.call(context, &call, &mut books, state),
+            Order::Read(call) => {
+                self.read_call(context, &call, &books, state, |limits| self.room.enter_ordered(limits))
+            }
             Order::Install(install) => {
                 self.install_within(context, &install, STATE_BYTES_MAX, &mut books, state)
             }
@@ -159,7 +162,9 @@ impl StateModule {
 
     fn look(&self, context: &Context, order: &Order, books: &Books, state: &State) -> (Reply, Bytes) {
         let reply = match order {
-            Order::Call(call) => return self.read_call(context, call, books, state),
+            Order::Call(call) | Order::Read(call) => {
+                return self.read_call(context, call, books, state, |limits| self.room.enter(limits));
+            }
             Order::Try(install) => return self.try_install(context, install, books, state),
             Order::Status => Reply::Done(books.status()),
             Order::Lineage => Reply::Lineage(adoption::lineage(state)),
@@ -190,7 +195,7 @@ impl StateModule {
 fn decoded(context: &Context, order: &[u8]) -> Option<Order> {
     let first_version = |order: &Order| match order {
         Order::Ring(_) | Order::FailedAlarms | Order::Alarms(_) | Order::StageAlarms(_) => RULES_OF_ALARMS,
-        Order::Adopt(_) | Order::Lineage | Order::InstallWithin(_) => RULES_OF_LINEAGE,
+        Order::Adopt(_) | Order::Lineage | Order::InstallWithin(_) | Order::Read(_) => RULES_OF_LINEAGE,
         _ => 1,
     };
     Order::from_slice(order).filter(|order| context.version >= first_version(order))

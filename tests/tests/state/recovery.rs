@@ -6,6 +6,7 @@ use super::{
 };
 use hyper::Method;
 use quorate_tests::{NONE, Platform, eventually, process};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -197,5 +198,35 @@ async fn an_undone_request_fails_until_its_state_is_back() {
     ])
     .await;
     assert_eq!((send("shop.add(bank.add(0))").await, json(&["undone", "bank"]).await), (lost, json!([])));
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_write_that_was_tried_as_a_read_can_be_undone() {
+    // Probes would have the stopped replicas restarted.
+    let config = format!("{NONE}[timeouts]\nprobe_every = \"60s\"\n");
+    let platform = counter::up(&config, &["bank"]).await;
+    platform.data.answer(&["functions", "save", "bank", "bank.state"]).await;
+    // A new worker does not know yet which functions write.
+    let platform = Platform::up_on(platform.stop().await, &config).await;
+    assert_eq!(value(&platform, "bank").await, "1");
+    let mentions = async || {
+        let mut grep =
+            platform.data.command_of("grep".as_ref(), &["-rhao", "add", "platform/sets/bank-s1-0"]);
+        grep.output().await.expect("there is grep").stdout.len()
+    };
+    let (before, replicas) = (mentions().await, platform.replicas("bank-s1").await);
+    let silent = || replicas.iter().filter(|replica| replica.primary != Some(true)).take(2);
+    silent().for_each(|replica| process::signal(replica.process(), Signal::STOP));
+    let accepted = platform.post("/v1/expressions?wait=0", r#"{"expression": "bank.add(0)"}"#).await;
+    eventually("that the late read is in a journal", async || (mentions().await > before).then_some(()))
+        .await;
+    silent().for_each(|replica| process::signal(replica.process(), Signal::CONT));
+
+    let address = format!("{}?wait=60", accepted.header("location"));
+    assert_eq!(platform.get(&address).await.json()["result"], "2");
+    platform.data.answer(&["functions", "restore", "bank", "bank.state"]).await;
+    let answer = platform.get(&address).await.json();
+    assert_eq!(answer["error"]["kind"], "undone", "{answer}");
     platform.stop().await;
 }

@@ -7,7 +7,7 @@
 //! * *upon one that is not, but may have been forgotten*: say so, and execute nothing.
 //! * *upon the last attempt at any other one*: remember that it is cancelled.
 //! * *upon any other one*: execute it, and remember it. If it fails, it changes nothing.
-//! * *upon a call that is not ordered*: answer only if its function has never changed the state. Otherwise, it could say
+//! * *upon a call that is tried as a read*: answer only if its function has never changed the state. Otherwise, it could say
 //!   "sold out" while another attempt at the same call books.
 
 use super::{
@@ -22,6 +22,7 @@ use quorate_formats::{
     state::{Answered, Attempt, Call, Code, Content, Fate, Head, Kept, Release, Reply},
 };
 use quorate_pbft::{Context, State};
+use quorate_request::FunctionLimits;
 use quorate_wasm::{CallError, Surroundings, World};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
@@ -67,12 +68,14 @@ impl StateModule {
         (reply, log)
     }
 
-    pub(super) fn read_call(
+    /// Answers a call without changing anything. `enter` waits until it has room.
+    pub(super) fn read_call<P>(
         &self,
         context: &Context,
         call: &Call,
         books: &Books,
         state: &State,
+        enter: impl FnOnce(&FunctionLimits) -> P,
     ) -> (Reply, Bytes) {
         let Some(release) = books.release.filter(|_| !books.is_waiting) else {
             return (Reply::Closed, Bytes::new());
@@ -82,7 +85,7 @@ impl StateModule {
             return (Reply::NeedsOrder(false), Bytes::new());
         };
         if WRITERS.get(state, content.export.as_bytes()).is_none() {
-            let _place = self.room.enter(&release.code.limits);
+            let _place = enter(&release.code.limits);
             let Executed { answer, log, changes, saw_time } = self.run(context, call, content, books, state);
             // The agreed time is old if nothing was ordered for a while.
             if changes.is_empty() && !saw_time {

@@ -32,7 +32,7 @@ use quorate_transport::{
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -79,13 +79,16 @@ pub(super) struct Keepers {
     bell: Bell,
     /// The latest epoch that the replicas have named.
     epoch: AtomicU64,
-    /// The number of ordered operations that have ended.
+    /// The number of operations that have ended and may have changed the state.
     ordered: AtomicU64,
     /// The last checkpoint, with that number before it.
     proven: tokio::sync::Mutex<Option<(u64, Sequence)>>,
 }
 
 type Failed = (Kind, String);
+
+/// A reply with its proof and the function's log.
+type Replied = (Reply, Option<Proof>, Bytes);
 
 impl Keepers {
     pub(super) fn new(replicas: Replicas, spec: &PodSpec) -> Result<Self, SpecError> {
@@ -125,14 +128,10 @@ impl Keepers {
         })
     }
 
-    async fn submit(
-        &self,
-        order: Bytes,
-        options: Options,
-        patience: Duration,
-    ) -> Result<(Reply, Option<Proof>, Bytes), Failed> {
+    async fn submit(&self, order: Bytes, options: Options, patience: Duration) -> Result<Replied, Failed> {
         let submitted = self.replicas.submit(order, options, patience).await;
-        self.ordered.fetch_add((!options.read_only).into(), Ordering::SeqCst);
+        let may_write = !options.read_only || self.rules < RULES_OF_LINEAGE;
+        self.ordered.fetch_add(may_write.into(), Ordering::SeqCst);
         let (reply, proof, log) = submitted?;
         let former = || (Kind::Unavailable, "the replicas run a former version of their service".to_owned());
         Ok((Reply::from_bytes(reply).ok_or_else(former)?, proof, log))
@@ -260,28 +259,54 @@ impl Keepers {
         self.answer(asked).await.unwrap_or_else(|(kind, detail)| failure(asked.tag, kind, detail))
     }
 
+    fn writers(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.writers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Submits a call as a read; `None` if it has to be ordered.
+    async fn try_read(
+        &self,
+        order: Bytes,
+        export: &str,
+        patience: Duration,
+    ) -> Result<Option<Replied>, Failed> {
+        let replied = self.submit(order, Options { read_only: true, ..Options::default() }, patience).await?;
+        if matches!(
+            replied.0,
+            Reply::NeedsOrder(true) | Reply::Answered(Answered { fate: Fate::Changed, .. })
+        ) {
+            self.writers().insert(export.into());
+        }
+        Ok((!matches!(replied.0, Reply::NeedsOrder(_))).then_some(replied))
+    }
+
     async fn answer(&self, asked: &proto::Operation) -> Result<proto::Outcome, Failed> {
         let Some(Order::Call(call)) = Order::from_bytes(asked.state_call.clone()) else {
             // A scheduler of another release may soon be replaced.
             return Err((Kind::Unavailable, "the call has another encoding".to_owned()));
         };
         let patience = Duration::from_millis(asked.patience_ms.into());
-        let writers = || self.writers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(content) =
-            call.content.filter(|_| asked.alone && !asked.receipt && call.attempt == Attempt::First)
-            && !writers().contains(&content.export)
+        let is_alone = asked.alone && !asked.receipt && call.attempt == Attempt::First;
+        let content = call.content.as_ref();
+        let mut reader =
+            content.map(|it| &it.export).filter(|export| is_alone && !self.writers().contains(*export));
+        if let Some(export) = reader.take_if(|_| self.rules >= RULES_OF_LINEAGE)
+            && let Some(replied) =
+                self.try_read(Order::Read(call.clone()).to_bytes(), export, patience).await?
         {
-            let options = Options { read_only: true, ..Options::default() };
-            match self.submit(asked.state_call.clone(), options, patience).await? {
-                (Reply::NeedsOrder(true), ..) => _ = writers().insert(content.export),
-                (Reply::NeedsOrder(false), ..) => {}
-                replied => return outcome(asked.tag, call.attempt, replied),
-            }
+            return outcome(asked.tag, call.attempt, replied);
         }
         let _in_flight = self.calls.read().await;
         let epoch = self.epoch.load(Ordering::Relaxed);
-        let options = Options { receipt: asked.receipt, ..Options::default() };
-        let replied = self.submit(asked.state_call.clone(), options, patience).await?;
+        // Earlier rules have no order that only reads, so their attempt can end as an ordered call.
+        let replied = if let Some(export) = reader
+            && let Some(replied) = self.try_read(asked.state_call.clone(), export, patience).await?
+        {
+            replied
+        } else {
+            let options = Options { receipt: asked.receipt, ..Options::default() };
+            self.submit(asked.state_call.clone(), options, patience).await?
+        };
         if matches!(
             replied.0,
             Reply::Answered(Answered { fate: Fate::Changed, .. }) | Reply::Unanswered(Fate::Changed)
@@ -295,11 +320,7 @@ impl Keepers {
 }
 
 /// What a scheduler learns from the reply to a call.
-fn outcome(
-    tag: u64,
-    attempt: Attempt,
-    (reply, proof, log): (Reply, Option<Proof>, Bytes),
-) -> Result<proto::Outcome, Failed> {
+fn outcome(tag: u64, attempt: Attempt, (reply, proof, log): Replied) -> Result<proto::Outcome, Failed> {
     let decoded =
         |answer: &Bytes| Answer::from_bytes(answer).map_err(|error| (Kind::Unavailable, error.to_string()));
     let known = |fate| match fate {

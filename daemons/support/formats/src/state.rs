@@ -88,6 +88,8 @@ encoded! {
         Lineage = 36,
         /// [`Order::Install`] for a version whose state may have at most this number of bytes.
         InstallWithin(limited: (Install, u64)) = 37,
+        /// Tries a call as a read. It changes nothing even if it is ordered, as every read is whose replies are late or differ.
+        Read(call: Call) = 38,
     }
 }
 

@@ -148,3 +148,12 @@ fn any_change_of_a_replayed_state_is_noticed() {
         assert!(inspect(&changed[..]).is_err() && inspect(&file[..at]).is_err(), "{at}");
     }
 }
+
+#[test]
+fn a_read_changes_nothing_when_it_is_ordered() {
+    let mut replica = Replica::after(&[&counter("")]);
+    let before = replica.read(&Order::Status);
+    assert_eq!(replica.execute(&Order::Read(call(2, "long"))), Reply::NeedsOrder(true));
+    assert!(matches!(replica.execute(&Order::Read(call(3, "value"))), Reply::Read(_)));
+    assert_eq!(replica.read(&Order::Status), before);
+}

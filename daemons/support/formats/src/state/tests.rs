@@ -46,8 +46,9 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         codes: vec![code],
         failed: Vec::new(),
     });
+    let call = Call { id, accepted_ms: 25, attempt: Attempt::Again, content: Some(content) };
     let orders = vec![
-        Order::Call(Call { id, accepted_ms: 25, attempt: Attempt::Again, content: Some(content) }),
+        Order::Call(call.clone()),
         Order::Install(install.clone()),
         Order::Try(install.clone()),
         Order::Status,
@@ -69,6 +70,7 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         })),
         Order::Lineage,
         Order::InstallWithin((install, 51)),
+        Order::Read(call),
     ];
     let replies = vec![
         Reply::Answered(Answered { fate, head: Some(head), answer: answer.clone() }),
