@@ -86,7 +86,7 @@ async fn refuse_during_restore(gateway: &Gateway) -> Result<(), Problem> {
     if is_pending {
         return Err(ProblemKind::Stopped.with(format!(
             "the backup `{backup}` is not restored yet; the log of the cluster service says why. \
-             Correct backup.restore, or remove it to begin empty"
+             Correct backup.restore or backup.key; to begin empty, remove backup.restore and choose another backup.url"
         )));
     }
     Ok(())
