@@ -1,8 +1,9 @@
 //! The results of `quorate check`.
 
 use quorate_config::Kubernetes;
+use quorate_engines::registry::Failure;
 use serde::{Deserialize, Serialize};
-use std::{fmt::Display, time::Duration};
+use std::time::Duration;
 
 /// The time limit for one check. A network policy drops packets without a response.
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -29,6 +30,26 @@ pub struct Report {
     pub settings: Option<Kubernetes>,
 }
 
+/// The text of an error. The client for Kubernetes would print a whole response, and omit why a connection has failed.
+pub(crate) fn described(error: impl Into<Failure>) -> String {
+    let error = error.into();
+    #[cfg(feature = "kubernetes")]
+    if let Some(error) = error.downcast_ref::<kube::Error>() {
+        use quorate_engines::error_causes::{causes, with_causes};
+        return match error {
+            kube::Error::Api(status) if status.code == 401 => {
+                "the API server does not accept the credentials; log in again".into()
+            }
+            kube::Error::Api(status) => status.message.clone(),
+            _ => with_causes(
+                "a request to the API server of the current context has failed".into(),
+                causes(error),
+            ),
+        };
+    }
+    error.to_string()
+}
+
 impl Report {
     /// An empty one.
     #[must_use]
@@ -37,11 +58,12 @@ impl Report {
     }
 
     /// Adds a result, and returns its value.
-    pub fn note<T>(&mut self, what: &str, result: Result<T, impl Display>) -> Option<T> {
+    pub fn note<T>(&mut self, what: &str, result: Result<T, impl Into<Failure>>) -> Option<T> {
+        let result = result.map_err(described);
         self.findings.push(Finding {
             who: self.who.clone(),
             what: what.into(),
-            problem: result.as_ref().err().map(ToString::to_string),
+            problem: result.as_ref().err().cloned(),
         });
         result.ok()
     }
@@ -50,7 +72,7 @@ impl Report {
     pub async fn attempt<T>(
         &mut self,
         what: &str,
-        work: impl Future<Output = Result<T, impl Display>>,
+        work: impl Future<Output = Result<T, impl Into<Failure>>>,
     ) -> Option<T> {
         match tokio::time::timeout(PATIENCE, work).await {
             Ok(result) => self.note(what, result),
@@ -59,5 +81,24 @@ impl Report {
                 self.note(what, Err(format!("no response within {PATIENCE:?}; {cause}")))
             }
         }
+    }
+}
+
+#[cfg(all(test, feature = "kubernetes"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_of_kubernetes_are_short_and_name_their_cause() {
+        let refusal = |code| {
+            kube::Error::Api(Box::new(kube::core::Status {
+                code,
+                message: "ada may not".into(),
+                ..Default::default()
+            }))
+        };
+        assert_eq!(described(refusal(403)), "ada may not");
+        assert!(described(refusal(401)).ends_with("log in again"));
+        assert!(described(kube::Error::Service("no route".into())).ends_with("has failed: no route"));
     }
 }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     backend::PodDaemon,
-    check::{Finding, Report},
+    check::{Finding, Report, described},
 };
 use futures::future::join_all;
 use k8s_openapi::api::{
@@ -33,7 +33,10 @@ use quorate_engines::registry::Failure;
 use quorate_formats::hex;
 use quorate_transport::{identity, pod::PodSpec};
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::{Duration, Instant},
+};
 
 /// The label of all objects of a check. They lack the platform's name, so no Service, budget or controller selects them.
 const CHECK: &str = "quorate.io/check";
@@ -50,6 +53,8 @@ pub struct Inspection {
     patience: Duration,
     /// A part of the names of its objects and queues.
     id: String,
+    /// Whether it has tried to create anything.
+    has_begun: AtomicBool,
 }
 
 impl Inspection {
@@ -65,6 +70,7 @@ impl Inspection {
             namespace: namespace.into(),
             patience,
             id,
+            has_begun: AtomicBool::new(false),
         })
     }
 
@@ -182,6 +188,7 @@ impl Inspection {
             .for_each(|probe| _ = container[probe].take());
         // A full cluster should pass, too.
         container["resources"]["requests"] = json!({ "cpu": "10m", "memory": "32Mi" });
+        self.has_begun.store(true, Ordering::Relaxed);
         self.pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
         let began = Instant::now();
         loop {
@@ -227,10 +234,7 @@ impl Inspection {
                     .pods
                     .logs(&name, &LogParams { container, ..LogParams::default() })
                     .await
-                    .unwrap_or_else(|error| match error {
-                        kube::Error::Api(status) => status.message,
-                        other => other.to_string(),
-                    });
+                    .unwrap_or_else(described);
                 if let Some(report) = log.lines().find_map(|line| serde_json::from_str(line).ok()) {
                     return Ok::<Report, Failure>(report);
                 }
@@ -249,6 +253,13 @@ impl Inspection {
     /// # Errors
     /// When some may be left.
     pub async fn clean_up(&self) -> Result<(), Failure> {
+        if self.has_begun.load(Ordering::Relaxed) {
+            self.delete_objects().await.map_err(described)?;
+        }
+        Ok(())
+    }
+
+    async fn delete_objects(&self) -> Result<(), kube::Error> {
         let own = ListParams::default().labels(&format!("{CHECK}={}", self.id));
         self.pods.delete_collection(&DeleteParams::default().grace_period(0), &own).await?;
         let Some(claim) = self.claims().get_opt(&self.claim_name()).await? else { return Ok(()) };
@@ -258,7 +269,7 @@ impl Inspection {
                 .patch(volume, &PatchParams::default(), &policy)
                 .await?;
         }
-        Ok(self.claims().delete(&claim.name_any(), &DeleteParams::default()).await.map(drop)?)
+        self.claims().delete(&claim.name_any(), &DeleteParams::default()).await.map(drop)
     }
 }
 

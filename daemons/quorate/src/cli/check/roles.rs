@@ -184,20 +184,17 @@ async fn as_gateway(config: &Config, engine: &Engine, outbound: &QueueName, repo
             let queue = open_external_queue(&config.engines.settings, &trigger.queue).await?;
             queue.hide(&no_message(), Duration::ZERO).await?;
             queue.delete(&no_message()).await?;
-            queue
-                .describe()
-                .await?
-                .max_receives
-                .ok_or("its queue has no redrive policy, so SQS deletes a failing message in the end")?;
+            let lacks_redrive = queue.describe().await?.max_receives.is_none();
+            let redrive = "its queue has no redrive policy, so SQS deletes a failing message in the end";
             // Receiving or replying here would disturb the application, but the gateways know how they fare.
             let status = TriggerStatus::table(engine.store())
                 .get(name)
                 .await?
                 .filter(|status| status.is_fresh(records.now_ms()));
-            status
-                .ok_or("no gateway serves it")?
-                .problem
-                .map_or(Ok(()), |problem| Err(Failure::from(problem)))
+            let serving = status.map_or(Some("no gateway serves it".into()), |status| status.problem);
+            let problems =
+                Vec::from_iter(serving.as_deref().into_iter().chain(lacks_redrive.then_some(redrive)));
+            if problems.is_empty() { Ok(()) } else { Err(Failure::from(problems.join("; "))) }
         };
         report.attempt(&format!("serve the trigger {name}"), check).await;
     }
