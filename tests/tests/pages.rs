@@ -3,7 +3,7 @@
 
 use crate::house::{files, none, root};
 use quorate_tests::{BYZANTINE, Data, PATIENCE, Platform, binary};
-use std::{collections::BTreeSet, env, fs, ops::Range, path::Path};
+use std::{collections::BTreeSet, env, fs, ops::Range, path::Path, process::Command};
 
 /// This configuration makes the output independent of the machine's load: no second worker set starts, and
 /// slow processes don't count as failed.
@@ -121,6 +121,23 @@ async fn commands_print_the_documented_output() {
         }
     }
     platform.stop().await;
+    none(wrong);
+}
+
+/// No test runs the commands in `sh` blocks, but a shell can at least parse them.
+#[test]
+fn commands_that_are_not_run_have_a_valid_syntax() {
+    let (mut wrong, mut blocks) = (Vec::new(), 0);
+    for (path, page) in pages() {
+        for block in page.split("```").filter_map(|block| block.strip_prefix("sh\n")) {
+            let parsed = Command::new("bash").args(["-n", "-c", block]).output().expect("there is bash");
+            if !parsed.status.success() {
+                wrong.push(format!("{path}: {}{block}", String::from_utf8_lossy(&parsed.stderr)));
+            }
+            blocks += 1;
+        }
+    }
+    assert!(blocks > 0, "no block was found");
     none(wrong);
 }
 
