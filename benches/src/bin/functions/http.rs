@@ -1,5 +1,5 @@
-//! Calls over HTTP, in the processor time of all processes of the server: Quorate with four replicas, and workerd with the same
-//! module and an instance for each request.
+//! Calls over HTTP, in the processor time of all processes of the server: Quorate with four replicas, and workerd and Node.js
+//! with the same module and an instance for each request.
 
 use crate::cases::{CASES, Case, TARGET, built, medians};
 use futures::future::join_all;
@@ -7,13 +7,13 @@ use quorate_tests::{Http, Platform, eventually, process};
 use std::{
     collections::BTreeSet,
     fs,
-    net::TcpListener,
+    net::{SocketAddr, TcpListener},
     path::Path,
     time::{Duration, Instant},
 };
 use tokio::process::{Child, Command};
 
-const CONFIG: &str = "durability = \"disk\"\nfunctions.default.sets_max = 1\n";
+pub(crate) const CONFIG: &str = "durability = \"disk\"\nfunctions.default.sets_max = 1\n";
 const CLIENTS: usize = 8;
 /// How long a server is measured.
 const TURN: Duration = Duration::from_secs(2);
@@ -43,22 +43,37 @@ async fn processes(platform: &Platform) -> BTreeSet<u32> {
     platform.status().await.iter().filter_map(|status| status.pid).chain([platform.supervisor()]).collect()
 }
 
+fn free_address() -> SocketAddr {
+    TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("there is a free port")
+}
+
+/// Starts Node.js with a module, and returns it with its address.
+fn node(module: &Path) -> (Child, String) {
+    let address = free_address();
+    let mut server = Command::new("node");
+    server.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/functions/node.mjs"));
+    let server = server.arg(module).arg(address.port().to_string()).kill_on_drop(true).spawn();
+    (server.expect("Node.js is installed"), format!("http://{address}/Ada"))
+}
+
 /// Starts workerd with a module, and returns it with its address.
 fn workerd(module: &Path, folder: &Path) -> (Child, String) {
-    let address =
-        TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("there is a free port");
+    let address = free_address();
     let config = format!(
         r#"using Workerd = import "/workerd/workerd.capnp";
         const config :Workerd.Config = (
             services = [(name = "main", worker = (compatibilityDate = "2026-01-01", modules = [
-                (name = "worker", esModule = embed "worker.mjs"), (name = "module.wasm", wasm = embed "module.wasm")]))],
+                (name = "worker", esModule = embed "worker.mjs"), (name = "call.mjs", esModule = embed "call.mjs"),
+                (name = "module.wasm", wasm = embed "module.wasm")]))],
             sockets = [(name = "http", address = "{address}", http = (), service = "main")]);"#
     );
-    let worker = include_bytes!("../../../functions/worker.mjs");
     let module = fs::read(module).expect("it was built");
-    for (name, bytes) in
-        [("config.capnp", config.as_bytes()), ("worker.mjs", worker), ("module.wasm", &module)]
-    {
+    for (name, bytes) in [
+        ("config.capnp", config.as_bytes()),
+        ("worker.mjs", include_bytes!("../../../functions/worker.mjs")),
+        ("call.mjs", include_bytes!("../../../functions/call.mjs")),
+        ("module.wasm", &module),
+    ] {
         fs::write(folder.join(name), bytes).expect("the folder is ours");
     }
     let mut server = Command::new(format!("{TARGET}/tools/workerd/node_modules/workerd/bin/workerd"));
@@ -67,8 +82,10 @@ fn workerd(module: &Path, folder: &Path) -> (Child, String) {
 }
 
 pub(crate) async fn measure(turns: usize) {
-    println!("| CPU µs for a call over HTTP | four replicas | workerd | four replicas ÷ workerd |");
-    println!("| --- | ---: | ---: | ---: |");
+    println!(
+        "| CPU µs for a call over HTTP | four replicas | workerd | Node.js | four replicas ÷ workerd | ÷ Node.js |"
+    );
+    println!("| --- | ---: | ---: | ---: | ---: | ---: |");
     for case in CASES {
         let (platform, input) = (Platform::up(CONFIG).await, case.input());
         platform.data.answer(&["deploy", &case.module().to_string_lossy(), "--name", "f"]).await;
@@ -76,13 +93,24 @@ pub(crate) async fn measure(turns: usize) {
         let (http, ours) = (&platform.http, format!("{}{path}", platform.url));
         assert!(call(http, &ours, &input).await);
         let folder = tempfile::tempdir().expect("there is room");
-        let (server, theirs) = workerd(&case.module(), folder.path());
-        eventually("that workerd answers", || async { call(http, &theirs, &input).await.then_some(()) })
+        let peers = [workerd(&case.module(), folder.path()), node(&case.module())];
+        for (_, url) in &peers {
+            eventually(&format!("an answer of {url}"), || async {
+                call(http, url, &input).await.then_some(())
+            })
             .await;
-        let servers = [(&ours, processes(&platform).await), (&theirs, server.id().into_iter().collect())];
+        }
+        let of_peers = async || {
+            let mut each = [0.0; 2];
+            for (cpu, (server, url)) in each.iter_mut().zip(&peers) {
+                *cpu = micros(http, url, &input, &server.id().into_iter().collect()).await;
+            }
+            each
+        };
+        let own = processes(&platform).await;
 
-        // Both compile in the background. A turn in which one of ours does is not counted, and neither is the first.
-        let is_compiling = || servers[0].1.iter().any(|pid| process::has_thread(*pid, "compiler"));
+        // All compile in the background. A turn in which one of ours does is not counted, and neither is the first.
+        let is_compiling = || own.iter().any(|pid| process::has_thread(*pid, "compiler"));
         let (mut measured, mut has_compiled) = (Vec::new(), false);
         while !has_compiled || is_compiling() {
             let watch = async {
@@ -91,18 +119,19 @@ pub(crate) async fn measure(turns: usize) {
                 }
             };
             has_compiled |=
-                tokio::join!(micros(http, &ours, &input, &servers[0].1), tokio::time::timeout(TURN, watch))
-                    .1
-                    .is_ok();
+                tokio::join!(micros(http, &ours, &input, &own), tokio::time::timeout(TURN, watch)).1.is_ok();
         }
-        micros(http, &theirs, &input, &servers[1].1).await;
+        of_peers().await;
         for _ in 0..turns {
-            let four = micros(http, &ours, &input, &servers[0].1).await;
-            let one = micros(http, &theirs, &input, &servers[1].1).await;
-            measured.push([four, one, four / one]);
+            let four = micros(http, &ours, &input, &own).await;
+            let [workerd, node] = of_peers().await;
+            measured.push([four, workerd, node, four / workerd, four / node]);
         }
-        let [four, one, ratio] = medians(&measured);
-        println!("| {} | {four:.0} | {one:.0} | {ratio:.1} |", case.name());
+        let [four, workerd, node, by_workerd, by_node] = medians(&measured);
+        println!(
+            "| {} | {four:.0} | {workerd:.0} | {node:.0} | {by_workerd:.1} | {by_node:.1} |",
+            case.name()
+        );
         platform.stop().await;
     }
     first_answer(turns).await;

@@ -1,9 +1,10 @@
-//! The processor time of functions: in the engines, for a unit of fuel, and over HTTP.
+//! The processor time of functions: in the engines, for a unit of fuel, over HTTP, and in their first call.
 //!
 //!     benches/functions/run [--only PART] [--turns N]
 
 mod cases;
 mod engines;
+mod first_call;
 mod fuel;
 mod http;
 
@@ -26,8 +27,10 @@ enum Part {
     Engines,
     /// The time of a unit of fuel in each import and bulk instruction, beside a plain loop.
     Fuel,
-    /// Calls over HTTP with four replicas, beside workerd.
+    /// Calls over HTTP with four replicas, beside workerd and Node.js.
     Http,
+    /// A long first call of a function, beside the same call later on.
+    FirstCall,
 }
 
 #[tokio::main]
@@ -42,5 +45,8 @@ async fn main() {
     }
     if is_wanted(Part::Http) {
         http::measure(turns).await;
+    }
+    if is_wanted(Part::FirstCall) {
+        first_call::measure(turns).await;
     }
 }
