@@ -1,8 +1,7 @@
 //! A function that keeps a large state: how long a start, the replacement of a replica and a backup take, and how much
 //! memory the replicas need.
-//!
-//!     cargo run --release -p quorate-benches --bin state [-- MEGABYTES]
 
+use crate::{CONFIG, memory};
 use quorate_tests::{PATIENCE, Platform, process};
 use rustix::process::Signal;
 use std::{
@@ -26,10 +25,10 @@ const VALUE: usize = 100_000;
 /// How long a restart or the transfer of the whole state may take.
 const LONG: Duration = Duration::from_secs(600);
 
-#[tokio::main]
-async fn main() {
-    let megabytes: usize = std::env::args().nth(1).map_or(1000, |text| text.parse().expect("a number"));
-    let platform = Platform::up("durability = \"disk\"\n").await;
+pub(crate) async fn measure(megabytes: usize) {
+    println!("| a state of {megabytes} MB | time | peak memory of a replica | all journals |");
+    println!("| --- | ---: | ---: | ---: |");
+    let platform = Platform::up(CONFIG).await;
     let module = platform.data.place("store.wasm");
     fs::write(&module, wat::parse_str(MODULE).expect("a module")).expect("written");
     platform.data.answer(&["deploy", &module]).await;
@@ -67,7 +66,7 @@ async fn main() {
     process::signal(platform.supervisor(), Signal::KILL);
     let (data, _) = platform.gone().await;
     let began = Instant::now();
-    let platform = Platform::up_on(data, "durability = \"disk\"\n").await;
+    let platform = Platform::up_on(data, CONFIG).await;
     quorate_tests::eventually_within(LONG.max(PATIENCE), "an answer", || async {
         let answer = platform.post("/v1/functions/store.put?wait=60", "00000000new").await;
         (answer.status == 200).then_some(())
@@ -80,14 +79,9 @@ async fn main() {
 /// Prints a row: the time, the largest resident memory that a replica has had, and the disk space of all journals.
 async fn report(platform: &Platform, what: &str, began: Instant) {
     let took = began.elapsed();
-    let mut most = 0;
-    for replica in platform.replicas(SET).await {
-        let status = fs::read_to_string(format!("/proc/{}/status", replica.process())).unwrap_or_default();
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
-        most = most.max(peak.and_then(|peak| peak.trim().parse().ok()).unwrap_or(0_u64));
-    }
+    let peak = memory::peak(&platform.replicas(SET).await);
     let disk = platform.data.command_of("du".as_ref(), &["-sm", "platform/sets"]).output().await;
     let disk = String::from_utf8(disk.expect("there is `du`").stdout).expect("is UTF-8");
     let disk = disk.split_whitespace().next().unwrap_or_default();
-    println!("| {what} | {:.1} s | {} MB | {disk} MB |", took.as_secs_f64(), most / 1024);
+    println!("| {what} | {:.1} s | {peak:.0} MB | {disk} MiB |", took.as_secs_f64());
 }
