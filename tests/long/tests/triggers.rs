@@ -271,3 +271,24 @@ async fn the_redrive_of_a_message_whose_outcome_was_unknown_runs_nothing_twice()
     }
     shop.platform.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_runs_again_only_if_the_restored_state_has_none_of_its_runs() {
+    let shop = Shop::open("work", 3, "function = \"account.deposit\"").await;
+    let data = &shop.platform.data;
+    let [without, first, second] = ["without", "first", "second"].map(|name| data.place(name));
+    data.answer(&["functions", "save", "account", &without]).await;
+    let mut ids = Vec::new();
+    for saved in [&first, &second] {
+        ids.push(shop.ask("ada 5", Some("a")).await["id"].clone());
+        data.answer(&["functions", "save", "account", saved]).await;
+        data.answer(&["functions", "restore", "account", &without]).await;
+    }
+    assert_ne!(ids[0], ids[1]);
+    for (saved, id) in [&first, &second].into_iter().zip(ids) {
+        data.answer(&["functions", "restore", "account", saved]).await;
+        let reply = shop.ask("ada 5", Some("a")).await;
+        assert_eq!((shop.balance("ada").await.as_str(), &reply["id"]), ("5", &id), "{reply}");
+    }
+    shop.platform.stop().await;
+}

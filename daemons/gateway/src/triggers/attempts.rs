@@ -2,7 +2,10 @@
 //!
 //! The id of its request follows from its key, so each duplicate finds the same record. A request never changes its
 //! outcome, but a failed message should be tried again. So a key has numbered attempts, and the next one begins only
-//! when the one before is known to have had no effect.
+//! when none of those before has an effect.
+//!
+//! An attempt that has failed without an effect stays so, but a restore can undo an effect, and another one can bring it
+//! back. So an attempt with an effect ends a *round*, and each delivery looks at the end of every round.
 
 use super::{Trigger, message::Work};
 use crate::{
@@ -45,25 +48,41 @@ fn check_size(body: &str, (bytes_max, limit): (usize, &str)) -> Result<(), Probl
 
 impl Trigger {
     pub(super) async fn attempt(&self, key: &str) -> Result<Attempt, Problem> {
-        // No id of an HTTP request begins like this.
-        let id = |number: u64| {
-            id_of(&[b"trigger ", self.name.as_bytes(), b" ", &number.to_be_bytes(), key.as_bytes()])
-        };
+        let mut round = 0_u32;
+        loop {
+            // No id of an HTTP request begins like this.
+            let id = |number: u32| {
+                let (round, number) = (round.to_be_bytes(), number.to_be_bytes());
+                id_of(&[b"trigger ", self.name.as_bytes(), b" ", &round, &number, key.as_bytes()])
+            };
+            let (used, latest) = self.count_attempts(id).await?;
+            let record = match latest {
+                Lookup::Unknown => return Ok(Attempt { id: id(0), is_new: true }),
+                Lookup::Expired => return Ok(Attempt { id: id(used - 1), is_new: false }),
+                Lookup::Found(record) => record,
+            };
+            if has_failed_without_effect(&record) {
+                return Ok(Attempt { id: id(used), is_new: true });
+            }
+            if !has_failed_without_effect(&self.gateway.as_of_now(record).await?) {
+                return Ok(Attempt { id: id(used - 1), is_new: false });
+            }
+            round += 1;
+        }
+    }
+
+    /// The number of attempts in a round, and the latest of them.
+    async fn count_attempts(&self, id: impl Fn(u32) -> Uuid) -> Result<(u32, Lookup), Problem> {
         // Without a redrive policy, a message fails thousands of times. So this doubles its steps, and then halves them.
         let (mut used, mut unused, mut latest) = (0, None, Lookup::Unknown);
         while unused != Some(used) {
-            let number = unused.map_or((2 * used).max(1) - 1, |unused| u64::midpoint(used, unused));
+            let number = unused.map_or((2 * used).max(1) - 1, |unused| u32::midpoint(used, unused));
             match self.gateway.engine.records().get(id(number)).await? {
                 Lookup::Unknown => unused = Some(number),
                 found => (used, latest) = (number + 1, found),
             }
         }
-        let is_new = match latest {
-            Lookup::Unknown => true,
-            Lookup::Expired => false,
-            Lookup::Found(record) => has_failed_without_effect(&self.gateway.as_of_now(record).await?),
-        };
-        Ok(Attempt { id: id(used - u64::from(!is_new)), is_new })
+        Ok((used, latest))
     }
 
     /// Submits a request unless it exists, and waits for its outcome.
@@ -74,8 +93,11 @@ impl Trigger {
         let wait = Some(gateway.config.timeouts.request);
         let record = submit_and_keep(gateway, identity(), request, wait, None, self.config.window).await?;
         if record.outcome.is_none() {
-            return Err(ProblemKind::Unavailable
-                .with("a request has passed its deadline without an outcome; its message waits for that"));
+            return Err(ProblemKind::Unavailable.with(if *gateway.shutdown.borrow() {
+                "the gateway is stopping; SQS will deliver its unfinished messages again"
+            } else {
+                "a request has passed its deadline without an outcome; its message waits for that"
+            }));
         }
         Ok(expressions::answer(gateway, &HeaderMap::new(), record, Options::default()))
     }
