@@ -46,6 +46,8 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
         listed[1]["name"].as_str().is_some_and(|name| name.starts_with("000003-")) && listed[2].is_null(),
         "{listed}"
     );
+    let lost =
+        platform.post("/v1/functions/account.deposit?wait=60", "ada 100").await.header("location").to_owned();
     platform.stop().await;
 
     cloud.etcd = Etcd::start(1);
@@ -54,6 +56,7 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
     data.file("backup.key", &"b".repeat(64));
     let waiting = Platform::up_on(data, &config).await;
     assert!(waiting.data.run(&["deploy", ledger::MODULE]).await.stderr.contains("not restored yet"));
+    assert_eq!(waiting.get(&lost).await.json()["kind"], "unavailable");
     let data = waiting.stop().await;
     data.file("backup.key", &"a".repeat(64));
     // The records of all three have survived, and the backup lacks the last two.
@@ -61,6 +64,7 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
     let platform = Platform::up_on(data, &config).await;
     deposited().await;
     assert_eq!(balance(&platform).await, "73");
+    assert_eq!(platform.get(&lost).await.json()["error"]["kind"], "undone");
     let shown = platform.get("/v1/functions/account").await.json().to_string();
     assert!(shown.contains("PIN") && shown.contains(r#""state_mib":8"#), "{shown}");
     platform.data.answer(&["call", "account.deposit", "ada 7"]).await;

@@ -23,10 +23,7 @@ use axum::{
 use check::{CheckedModule, check};
 use quorate_engines::store::StoreError;
 use quorate_formats::environment::VariableChanges;
-use quorate_records::{
-    deployed::{self, FunctionRecord, NewEnvironment, NewVersion, Version},
-    restore::Restore,
-};
+use quorate_records::deployed::{self, FunctionRecord, NewEnvironment, NewVersion, Version};
 use quorate_request::ProblemKind;
 use quorate_transport::pod::Switch;
 use quorate_wasm::Rule;
@@ -61,7 +58,10 @@ pub(super) async fn deploy(
     body: Body,
 ) -> Result<Deployed, Problem> {
     let (module, changes) = read_deployment(&gateway, &headers, body).await?;
-    refuse_during_restore(&gateway).await?;
+    // The first deployment would cancel a restore that has not begun, and a later one could be overwritten.
+    if let Some(why) = gateway.pending_restore().await? {
+        return Err(ProblemKind::Stopped.with(why));
+    }
     let is_dry = how.dry_run;
     let (name, mut new) = checked(&gateway, &module, Rule::NEWEST, how).await?;
     loop {
@@ -72,24 +72,6 @@ pub(super) async fn deploy(
             return Ok(deployed);
         }
     }
-}
-
-/// The first deployment would cancel a restore that has not begun, and a later one could be overwritten.
-async fn refuse_during_restore(gateway: &Gateway) -> Result<(), Problem> {
-    let (store, Some(backup)) = (gateway.engine.store(), &gateway.config.backup.restore) else {
-        return Ok(());
-    };
-    let is_pending = match Restore::of(store).await? {
-        Some(restore) => !restore.is_imported,
-        None => deployed::ever(store).await?.is_empty(),
-    };
-    if is_pending {
-        return Err(ProblemKind::Stopped.with(format!(
-            "the backup `{backup}` is not restored yet; the log of the cluster service says why. \
-             Correct backup.restore or backup.key; to begin empty, remove backup.restore and choose another backup.url"
-        )));
-    }
-    Ok(())
 }
 
 /// Changes settings, limits or environment variables, and keeps everything else.

@@ -12,7 +12,11 @@ use crate::{
 use axum::{Json, extract::State};
 use quorate_engines::records::Changes;
 use quorate_formats::state::Point;
-use quorate_records::{deployed::module_of, states::StateRecord};
+use quorate_records::{
+    deployed::{self, module_of},
+    restore::Restore,
+    states::StateRecord,
+};
 use quorate_request::{CHANGES_MAX, Change, Failure, ProblemKind, Record};
 use serde::Deserialize;
 use std::{
@@ -75,9 +79,32 @@ pub(super) async fn undone(
 }
 
 impl Gateway {
+    /// What to tell a client while the store lacks the records of the backup in `backup.restore`.
+    pub(super) async fn pending_restore(&self) -> Result<Option<String>, Problem> {
+        let (store, Some(backup)) = (self.engine.store(), &self.config.backup.restore) else {
+            return Ok(None);
+        };
+        let is_pending = match Restore::of(store).await? {
+            Some(restore) => !restore.is_imported,
+            None => deployed::ever(store).await?.is_empty(),
+        };
+        Ok(is_pending.then(|| {
+            format!(
+                "the backup `{backup}` is not restored yet; the log of the cluster service says why. \
+                 Correct backup.restore or backup.key; to begin empty, remove backup.restore and choose another backup.url"
+            )
+        }))
+    }
+
     /// Lets a stored request fail if one of its changes was undone.
     pub(crate) async fn as_of_now(&self, mut record: Record) -> Result<Record, Problem> {
-        let Some(outcome) = &mut record.outcome else { return Ok(record) };
+        let Some(outcome) = record.outcome.as_mut().filter(|outcome| !outcome.changes.is_empty()) else {
+            return Ok(record);
+        };
+        // Until then, a state has no record, which would look as if it had lost nothing.
+        if let Some(why) = self.pending_restore().await? {
+            return Err(ProblemKind::Unavailable.with(why));
+        }
         let mut states = BTreeMap::new();
         for name in BTreeSet::from_iter(outcome.changes.iter().map(|call| module_of(&call.effect.function))) {
             let state = StateRecord::of(self.engine.store(), name).await?;
