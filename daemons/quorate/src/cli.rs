@@ -243,7 +243,9 @@ fn code(exit: Exit) -> ExitCode {
 
 fn run(cli: Cli) -> Result<(), Failure> {
     let Cli { global, command } = cli;
-    log::log(global.log.as_deref().map_or("warn", bare), global.log_format)?;
+    // The check reports each failed request itself.
+    let usual = if matches!(command, Command::Check(_)) { "warn,kube_client=off" } else { "warn" };
+    log::log(global.log.as_deref().map_or(usual, bare), global.log_format)?;
     match command {
         Command::New(new) => new.run(&global),
         Command::Dev(dev) => wait_for(dev.run(global)),

@@ -188,3 +188,22 @@ async fn calls_with_long_inputs_wait_in_sqs() {
     assert!(spilled.is_some_and(|line| !line.ends_with(" 0")), "{spilled:?}");
     platform.stop().await;
 }
+
+#[tokio::test]
+async fn the_check_names_an_api_server_that_it_cannot_reach() {
+    let desk = Data::empty();
+    // It closes each connection.
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let server = format!("http://{}", listener.local_addr().expect("an address"));
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    let kubeconfig = serde_json::json!({
+        "current-context": "one",
+        "contexts": [{ "name": "one", "context": { "cluster": "one" } }],
+        "clusters": [{ "name": "one", "cluster": { "server": server } }],
+    });
+    let file = desk.file("kubeconfig", &kubeconfig.to_string());
+    let output = desk.command(&["check"]).env("KUBECONFIG", file).output().await.expect("it runs");
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(stdout.contains(&format!("reach {server}")) && !stderr.contains("kube_client"), "{output:?}");
+    assert_eq!(output.status.code(), Some(1));
+}

@@ -47,6 +47,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// One run of the check.
 pub struct Inspection {
     client: Client,
+    /// The address of the API server.
+    server: String,
     namespace: String,
     pods: Api<Pod>,
     /// How long a pod may take to start.
@@ -64,9 +66,11 @@ impl Inspection {
     /// When there is none.
     pub async fn new(namespace: &str, patience: Duration) -> Result<Self, Failure> {
         let (client, id) = (client().await?, hex::encode(&identity::seed()?[..4]));
+        let server = kube::Config::infer().await?.cluster_url.to_string();
         Ok(Self {
             pods: Api::namespaced(client.clone(), namespace),
             client,
+            server,
             namespace: namespace.into(),
             patience,
             id,
@@ -76,6 +80,11 @@ impl Inspection {
 
     /// Runs all checks. [`Self::clean_up`] has to follow, also if this is cancelled.
     pub async fn run(&self) -> Vec<Finding> {
+        let mut own = Report::of("this command");
+        let reach = format!("reach {}", self.server);
+        if own.attempt(&reach, self.client.apiserver_version()).await.is_none() {
+            return own.findings;
+        }
         let first = self.ask("cluster", self.daemon("cluster"), "settings", &[]).await;
         let Some(settings) = first.settings else { return first.findings };
         let (mut all, mut peers) = (vec![nodes::check(&self.client, &settings).await], Vec::new());
