@@ -563,6 +563,7 @@ fn wrong_words_and_addresses_of_engines_are_refused() {
         ("[dynamo]\ntable = \"a\"", "`dynamo.table` has to be 3 to 255 letters"),
         ("[etcd]\nendpoints = \"\"", "`etcd.endpoints` has to be URLs such as"),
         ("[etcd]\nendpoints = \"http://a:2379,http://b/x\"", "`etcd.endpoints` has to be URLs such as"),
+        ("[etcd]\nendpoints = \"http://a:123790\"", "`etcd.endpoints` has to be URLs such as"),
         ("[etcd]\nhistory = \"0m\"", "`etcd.history` has to be a duration such as"),
         ("[etcd]\nhistory = \"5\"", "`etcd.history` has to be a duration such as"),
         ("[etcd]\ncert = \"c.pem\"", "`etcd.cert` needs `etcd.key`"),
