@@ -166,18 +166,33 @@ impl Module {
         #[cfg(feature = "compiler")]
         if let Some(compiler) = &self.compiler {
             let renew = |used: &mut Host| *used = new_host(std::mem::take(&mut used.state.around));
-            if let Some(outcome) = compiler.run(&mut host, entry, renew) {
-                return (outcome, host);
+            if let Some(patience) = compiler.patience().filter(|patience| *patience < host.limits.fuel) {
+                // A function can't see its fuel, so a call that ends with less of it ends as it would have with all.
+                (host.limits.fuel, host.fuel) = (patience, patience.cast_signed());
+                let outcome = self.interpret(&mut host, entry);
+                if host.fuel >= 0 {
+                    compiler.note(&host);
+                    return (outcome, host);
+                }
+                renew(&mut host);
+                drop(compiler.start().map(std::thread::JoinHandle::join));
             }
+            let outcome = compiler.run(&mut host, entry, renew).unwrap_or_else(|| {
+                let outcome = self.interpret(&mut host, entry);
+                compiler.note(&host);
+                outcome
+            });
+            return (outcome, host);
         }
-        let outcome = if self.has_state {
-            self.interpreter.run_new(&mut host, entry).0
+        (self.interpret(&mut host, entry), host)
+    }
+
+    fn interpret(&self, host: &mut Host, entry: &Entry<'_>) -> Outcome {
+        if self.has_state {
+            self.interpreter.run_new(host, entry).0
         } else {
-            self.interpreter.run_again(&mut host, entry)
-        };
-        #[cfg(feature = "compiler")]
-        self.compiler.iter().for_each(|compiler| compiler.note(&host));
-        (outcome, host)
+            self.interpreter.run_again(host, entry)
+        }
     }
 }
 

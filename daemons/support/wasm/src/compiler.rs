@@ -1,8 +1,8 @@
 //! Decides whether and when a module is compiled to machine code.
 //!
 //! Outcomes don't depend on it, so each process decides for itself. It compiles a module when the interpreter has spent about
-//! half as long on it as compiling will take. Nothing can interrupt the compiler, so it gets only modules whose size bounds its
-//! time and memory, and one at a time.
+//! half as long on it as compiling will take. If a single call takes that long, it waits for the machine code and begins again.
+//! Nothing can interrupt the compiler, so it gets only modules whose size bounds its time and memory, and one at a time.
 //!
 //! Processes do not share machine code, because loading code that another process has written needs `unsafe`.
 
@@ -20,7 +20,7 @@ use std::{
         Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    thread,
+    thread::{self, JoinHandle},
 };
 
 /// The most code that is compiled, and the largest function. The compiler needs up to a kilobyte for each byte of that.
@@ -93,18 +93,28 @@ impl Compiler {
         self.code.get_or_init(compile).is_some()
     }
 
+    /// The fuel after which an interpreted call is better off waiting for machine code; `None` if the compiler is done.
+    pub(crate) fn patience(&self) -> Option<u64> {
+        self.code.get().is_none().then_some(self.pays_at)
+    }
+
+    /// Compiles the module in a thread of its own. Without a thread, the interpreter goes on.
+    pub(crate) fn start(self: &Arc<Self>) -> Option<JoinHandle<bool>> {
+        let compiler = Arc::clone(self);
+        thread::Builder::new()
+            .name("compiler".into())
+            .stack_size(STACK_BYTES)
+            .spawn(move || compiler.compile())
+            .ok()
+    }
+
     /// Notes a call that the interpreter has run, and starts the compiler in the background if that pays.
     pub(crate) fn note(self: &Arc<Self>, host: &Host) {
         let fuel =
             host.used().min(self.pays_at) + ((host.limits.memory - host.memory) / MEMORY_OF_UNIT) as u64;
         let before = self.interpreted.fetch_add(fuel, Relaxed);
         if before < self.pays_at && self.pays_at <= before + fuel {
-            let compiler = Arc::clone(self);
-            // Without a thread, the interpreter goes on.
-            let _ = thread::Builder::new()
-                .name("compiler".into())
-                .stack_size(STACK_BYTES)
-                .spawn(move || compiler.compile());
+            self.start();
         }
     }
 

@@ -125,6 +125,32 @@ fn machine_code_takes_over_when_a_module_is_used_much() {
 }
 
 #[test]
+fn a_long_first_call_begins_again_as_machine_code() {
+    let bytes = wat::parse_str(
+        r#"(module (import "quorate" "caller" (func $caller (param i32 i32) (result i32)))
+            (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+            (memory (export "memory") 1) (data (i32.const 0) "\20\00\00\00\03\00\00\00")
+            (func (export "f") (param i32) (result i32)
+                (drop (call $caller (i32.const 32) (i32.const 3)))
+                (drop (call $write (i32.const 2) (i32.const 0) (i32.const 1) (i32.const 8)))
+                (loop (br_if 0 (local.tee 0 (i32.sub (local.get 0) (i32.const 1))))) (i32.const 7)))"#,
+    )
+    .expect("it is a module");
+    let limits = CallLimits { fuel: 50_000_000, ..CallLimits::default() };
+    // The last loop is endless.
+    for (rounds, compiled_calls) in [(1_000, 0), (5_000_000, 1), (0, 1)] {
+        let call = |module: &Module| {
+            let around = Surroundings { caller: "ada".into(), ..Surroundings::default() };
+            module.call_within(&World::default(), "f", Input::Numbers(&[rounds.into()]), &limits, around)
+        };
+        let [module, other] = [(); 2].map(|()| Module::new(&bytes).expect("it is accepted"));
+        let first = call(&module);
+        assert_eq!((first.outcome.is_ok(), &first.log[..]), (rounds > 0, &b"ada"[..]));
+        assert_eq!((first, module.compiled_calls()), (call(&other.interpreted()), compiled_calls));
+    }
+}
+
+#[test]
 fn modules_that_could_keep_the_compiler_busy_are_only_interpreted() {
     let function = |body: String| {
         format!(r#"(module (func (export "f") (param i32) (result i32) {body} (i32.const 7)))"#)
