@@ -431,6 +431,39 @@ async fn replicas_agree_on_the_time_and_the_random_numbers_of_a_program() {
     platform.stop().await;
 }
 
+/// `look(0)` is 7, and `look(1)` is the time in nanoseconds.
+const GLANCE: &str = r#"(module
+    (import "wasi_snapshot_preview1" "clock_time_get" (func $time (param i32 i64 i32) (result i32)))
+    (memory (export "memory") 1)
+    (data (i32.const 0) "\07")
+    (func (export "look") (param i32) (result i64)
+        (if (local.get 0) (then (drop (call $time (i32.const 0) (i64.const 1) (i32.const 0)))))
+        (i64.load (i32.const 0))))"#;
+
+#[tokio::test]
+async fn only_calls_that_read_the_clock_are_ordered() {
+    let platform = Platform::up(&format!("{BYZANTINE}[functions.look]\nsets_max = 1\n")).await;
+    platform.data.answer(&["deploy", &module(&platform.data, "look.wasm", GLANCE)]).await;
+    let ordered = async || {
+        let file = platform.data.place("receipt.json");
+        platform.data.answer(&["eval", "look(0)", "--receipt", &file]).await;
+        let verified = platform.data.answer(&["verify", &file, "--json"]).await;
+        fs::remove_file(file).expect("is there");
+        let verified: serde_json::Value = serde_json::from_str(&verified).expect("is JSON");
+        verified["signatures"][0]["position"].as_u64().expect("a position")
+    };
+    let before = ordered().await;
+    let time: u64 = platform.result("look(1)").await.parse().expect("a number");
+    assert!(time > 1_700_000_000_000_000_000, "{time}");
+    for _ in 0..60 {
+        assert_eq!(platform.result("look(0)").await, "7");
+    }
+    // On a busy machine, the worker also orders a call whose answers are late.
+    let count = ordered().await - before;
+    assert!((2..30).contains(&count), "{count} calls were ordered");
+    platform.stop().await;
+}
+
 #[tokio::test]
 async fn texts_are_operands_in_expressions() {
     let platform = Platform::up(NONE).await;

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use quorate_dag::{Limits, Value};
 use quorate_formats::function::{Answer, Call};
 use quorate_request::{FunctionLimits, InputKind};
-use quorate_wasm::{AlarmChanges, CallError, Changes, Input, Module, Output, Surroundings, World};
+use quorate_wasm::{
+    AlarmChanges, CallError, CallLimits, Changes, Input, Module, Output, Surroundings, World,
+};
 
 /// What a call changes in its state.
 #[derive(Default)]
@@ -48,11 +50,26 @@ pub(crate) fn execute_as(
     world: &World,
     around: Surroundings,
 ) -> Executed {
+    convert(kind, call, |input, limits| Some(module.call_within(world, call.export, input, limits, around)))
+        .expect("it has a result")
+}
+
+/// Executes a call of a module without state; `None` if it needs the time or random numbers.
+pub(crate) fn execute_without_world(module: &Module, call: &Call<'_>) -> Option<Executed> {
+    convert(None, call, |input, limits| module.call_without_world(call.export, input, limits))
+}
+
+/// Converts the operands of a call, lets `run` execute it, and converts its result if it has one.
+fn convert(
+    kind: Option<InputKind>,
+    call: &Call<'_>,
+    run: impl FnOnce(Input<'_>, &CallLimits) -> Option<quorate_wasm::Call>,
+) -> Option<Executed> {
     let digits = usize::try_from(call.digits_max).unwrap_or(usize::MAX);
     let limits = Limits { digits, ..Limits::default() };
     let operands: Result<Vec<Value>, _> =
         call.operands.iter().map(|operand| Value::from_bytes(operand, &limits)).collect();
-    let Ok(operands) = operands else { return Executed::invalid() };
+    let Ok(operands) = operands else { return Some(Executed::invalid()) };
     let texts: Option<Vec<&[u8]>> = operands.iter().map(Value::as_text).collect();
     // What does not fit the function's signature is refused by the module.
     let input = match (kind, texts.as_deref()) {
@@ -60,7 +77,7 @@ pub(crate) fn execute_as(
         (None | Some(InputKind::Request), Some([variables, body])) => Input::Request { variables, body },
         _ => Input::Numbers(&operands),
     };
-    let called = module.call_within(world, call.export, input, &limits_of(&call.limits), around);
+    let called = run(input, &limits_of(&call.limits))?;
     let answer = match called.outcome {
         Ok(Output::Number(value)) if value.has_more_digits_than(digits) => Answer::Overflow,
         Ok(Output::Number(value)) => Answer::Value(value.to_bytes().into()),
@@ -68,12 +85,12 @@ pub(crate) fn execute_as(
         Err(error) => Answer::Failed(error.to_bytes().into()),
     };
     let changes = Effects { entries: called.changes, alarms: called.alarms };
-    Executed { answer, log: called.log.into(), changes, saw_time: called.saw_time }
+    Some(Executed { answer, log: called.log.into(), changes, saw_time: called.saw_time })
 }
 
-pub(crate) fn limits_of(limits: &FunctionLimits) -> quorate_wasm::CallLimits {
+pub(crate) fn limits_of(limits: &FunctionLimits) -> CallLimits {
     let bytes = |limit: u32| usize::try_from(limit).unwrap_or(usize::MAX);
-    quorate_wasm::CallLimits {
+    CallLimits {
         fuel: limits.fuel.into(),
         memory: bytes(limits.memory),
         input: bytes(limits.input),

@@ -1,7 +1,7 @@
 //! The program of a pod: a built-in function, or the module of a deployed one.
 
 use crate::{
-    call::execute,
+    call::{execute, execute_without_world},
     room::{Room, calls_at_once},
     state::{StateModule, StateSize},
 };
@@ -298,10 +298,13 @@ impl Service for Program {
         if let Code::State(module) = &self.code {
             return Ok(module.read(context, operation, state));
         }
-        if self.sees_the_world() {
-            return Err(NotReadOnly);
-        }
         let _place = self.deployed().map(|deployed| deployed.room.enter(&deployed.limits));
+        if let Some(deployed) = self.deployed().filter(|_| self.sees_the_world())
+            && let Some(call) = Call::from_bytes(operation).filter(|call| deployed.is(call))
+        {
+            let executed = execute_without_world(&deployed.module, &call).ok_or(NotReadOnly)?;
+            return Ok((executed.answer.to_bytes(), executed.log));
+        }
         Ok(self.answer_and_log(operation, &World::default()))
     }
 

@@ -25,6 +25,7 @@ mod tests;
 mod upgrade;
 
 pub use bare::{Bare, Invocation};
+pub(crate) use calls::kind_of;
 pub use quorate_formats::state::Failure;
 pub use replay::{JournalFolder, replay};
 pub use snapshot::{Saved, check_alarm, check_entry, inspect};

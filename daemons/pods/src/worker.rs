@@ -4,7 +4,8 @@
 //! An unreplicated worker (`replication = "none"`) executes operations itself, side by side. A replicated one is the
 //! PBFT client of its set, and 2f+1 equal replies form the answer. The result of a pure function does not depend on the
 //! order of its calls, so each replica executes a call as soon as it arrives: that takes one round trip and no journal.
-//! An order is needed for receipts, which prove a position in the history, and for functions that see the agreed time.
+//! An order is needed for receipts, which prove a position in the history, and for calls that read the time or draw
+//! random numbers.
 //! Both count the operations in flight over all streams and answer BUSY if all slots are occupied.
 //!
 //! The gRPC health service has two entries: the whole server (`""`) is serving as long as the process works,
@@ -12,6 +13,7 @@
 //! replicas for a replicated worker.
 
 mod error;
+mod fast_path;
 mod invoke;
 mod outcome;
 mod replicated;
@@ -34,7 +36,7 @@ use quorate_transport::{
 use quorate_wasm::MODULE_BYTES_MAX;
 use replicated::{Connect, Replicas};
 use state::{Keepers, StatesService};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use tokio::{
     net::TcpListener,
     sync::{Semaphore, watch},
@@ -93,7 +95,7 @@ async fn serve_with(
             if program.function().keeps_state() {
                 Executor::State(Arc::new(Keepers::new(replicas, &spec)?))
             } else {
-                Executor::Replicated(replicas)
+                Executor::Replicated(replicas, Mutex::default())
             }
         }
     };

@@ -1,6 +1,10 @@
 //! A module with its state, for a service that decides by itself which calls happen.
 
-use super::{StateModule, books::Books, calls::apply};
+use super::{
+    StateModule,
+    books::Books,
+    calls::{apply, closes_reads, note_writer},
+};
 use crate::call::Effects;
 use bytes::Bytes;
 use quorate_dag::{Limits, Value};
@@ -123,7 +127,11 @@ impl Bare {
         let executed = self.0.run(&context, &call, &content, &books, state);
         let log = executed.log.clone();
         let answer = if !is_read {
-            let (_, answer) = apply(executed, &content.export, &mut books, state);
+            // Nothing reads this note here, but it is a part of the state that the members have agreed on.
+            if closes_reads(&executed, RULES_OF_ALARMS) {
+                note_writer(&content.export, state);
+            }
+            let (_, answer) = apply(executed, &mut books, state);
             books.write(state);
             Answer::from_bytes(&answer).unwrap_or(Answer::Invalid)
         } else if executed.changes.is_empty() {

@@ -27,7 +27,7 @@ pub(super) const MODULE: &[u8] = b"module";
 pub(super) const VARIABLES: &[u8] = b"variables";
 /// Each [`Code`] that has run, by the beginning of its digest, and each module, with [`Books::migrations`] at that time.
 pub(super) const PAST: SortedMap = SortedMap::new(1 << 29..(1 << 29) + (1 << 20));
-/// The functions of the current module that have changed the state or seen the time.
+/// The kinds of calls of the current module that have to be ordered (`calls::closes_reads`).
 pub(super) const WRITERS: SortedMap = SortedMap::new((1 << 29) + (1 << 20)..(1 << 29) + (2 << 20));
 /// The parts of modules that were uploaded, by digest and place.
 pub(super) const PARTS: SortedMap = SortedMap::new((1 << 29) + (2 << 20)..(1 << 29) + (3 << 20));

@@ -7,8 +7,8 @@
 //! * *upon one that is not, but may have been forgotten*: say so, and execute nothing.
 //! * *upon the last attempt at any other one*: remember that it is cancelled.
 //! * *upon any other one*: execute it, and remember it. If it fails, it changes nothing.
-//! * *upon a call that is tried as a read*: answer only if its function has never changed the state. Otherwise, it could say
-//!   "sold out" while another attempt at the same call books.
+//! * *upon a call that is tried as a read*: answer only if no call of its [kind](kind_of) has changed the state. Otherwise, it
+//!   could say "sold out" while another attempt at the same call books.
 
 use super::{
     StateModule,
@@ -16,15 +16,17 @@ use super::{
 };
 use crate::call::{Executed, execute_as};
 use bytes::Bytes;
+use quorate_dag::{Limits, Value};
 use quorate_formats::{
     encoding::Encoded,
     function::{self, Answer},
-    state::{Answered, Attempt, Call, Code, Content, Fate, Head, Kept, Release, Reply},
+    state::{Answered, Attempt, Call, Code, Content, Fate, Head, Kept, RULES_OF_KINDS, Release, Reply},
 };
 use quorate_pbft::{Context, State};
-use quorate_request::FunctionLimits;
+use quorate_request::{FunctionLimits, InputKind};
 use quorate_wasm::{CallError, Surroundings, World};
 use sha2::{Digest as _, Sha256};
+use std::borrow::Cow;
 use uuid::Uuid;
 
 /// How many expired answers are removed at most when another one is kept.
@@ -55,7 +57,10 @@ impl StateModule {
             let _place = self.room.enter_ordered(&release.code.limits);
             let executed = self.run(context, call, content, books, state);
             log = executed.log.clone();
-            let (fate, answer) = apply(executed, &content.export, books, state);
+            if closes_reads(&executed, context.version) {
+                note_writer(&kind_of(content, context.version), state);
+            }
+            let (fate, answer) = apply(executed, books, state);
             let position = books.position.unwrap_or(0) + 1;
             books.position = Some(position);
             let head = Head { position, content: content.digest(), code: release.code };
@@ -84,15 +89,16 @@ impl StateModule {
         let Some(content) = call.content.as_ref().filter(|_| is_new) else {
             return (Reply::NeedsOrder(false), Bytes::new());
         };
-        if WRITERS.get(state, content.export.as_bytes()).is_none() {
-            let _place = enter(&release.code.limits);
-            let Executed { answer, log, changes, saw_time } = self.run(context, call, content, books, state);
-            // The agreed time is old if nothing was ordered for a while.
-            if changes.is_empty() && !saw_time {
-                return (Reply::Read(answer.to_bytes()), log);
-            }
+        if WRITERS.get(state, kind_of(content, context.version).as_bytes()).is_some() {
+            return (Reply::NeedsOrder(true), Bytes::new());
         }
-        (Reply::NeedsOrder(true), Bytes::new())
+        let _place = enter(&release.code.limits);
+        let executed = self.run(context, call, content, books, state);
+        // The agreed time is old if nothing was ordered for a while.
+        if executed.changes.is_empty() && !executed.saw_time {
+            return (Reply::Read(executed.answer.to_bytes()), executed.log);
+        }
+        (Reply::NeedsOrder(closes_reads(&executed, context.version)), Bytes::new())
     }
 
     /// Executes a call without changing the state.
@@ -143,12 +149,35 @@ fn repeated(call: &Call, kept: Kept, state: &State) -> Reply {
     Reply::Answered(Answered { fate: kept.fate, head, answer })
 }
 
-/// Makes the changes of a call that has a result. Returns its fate and its answer.
-pub(super) fn apply(executed: Executed, export: &str, books: &mut Books, state: &mut State) -> (Fate, Bytes) {
-    let Executed { answer, changes, saw_time, .. } = executed;
-    if (saw_time || !changes.is_empty()) && WRITERS.get(state, export.as_bytes()).is_none() {
-        WRITERS.insert(state, export.as_bytes(), &[]);
+/// The name under which calls count as writers or readers: that of their function. A program has a single function, so its
+/// requests with the methods GET and HEAD are a kind of their own.
+pub(crate) fn kind_of(content: &Content, version: u32) -> Cow<'_, str> {
+    let only_fetches = || {
+        let variables = Value::from_bytes(content.operands.first()?, &Limits::default()).ok()?;
+        let mut lines = variables.as_text()?.split(|byte| *byte == b'\n');
+        Some(lines.any(|line| matches!(line, b"REQUEST_METHOD=GET" | b"REQUEST_METHOD=HEAD")))
+    };
+    if version >= RULES_OF_KINDS && content.input == InputKind::Request && only_fetches() == Some(true) {
+        format!("{} GET", content.export).into()
+    } else {
+        content.export.as_str().into()
     }
+}
+
+/// Whether all later calls of its kind have to be ordered.
+pub(super) fn closes_reads(executed: &Executed, version: u32) -> bool {
+    !executed.changes.is_empty() || executed.saw_time && version < RULES_OF_KINDS
+}
+
+pub(super) fn note_writer(kind: &str, state: &mut State) {
+    if WRITERS.get(state, kind.as_bytes()).is_none() {
+        WRITERS.insert(state, kind.as_bytes(), &[]);
+    }
+}
+
+/// Makes the changes of a call that has a result. Returns its fate and its answer.
+pub(super) fn apply(executed: Executed, books: &mut Books, state: &mut State) -> (Fate, Bytes) {
+    let Executed { answer, changes, .. } = executed;
     if !matches!(answer, Answer::Value(_)) {
         return (Fate::Refused, answer.to_bytes());
     }

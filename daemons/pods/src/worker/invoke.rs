@@ -1,12 +1,14 @@
 //! `Function.Invoke`: receives operations and sends their outcomes in the order of completion.
 
 use super::{
+    fast_path::FastPath,
     outcome::{failure, outcome_of},
-    replicated::Replicas,
+    replicated::{Agreed, Replicas},
     state::Keepers,
 };
 use crate::program::Program;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use quorate_formats::function::Answer;
 use quorate_pbft::Options;
 use quorate_transport::{
     pod::FromPod,
@@ -14,7 +16,7 @@ use quorate_transport::{
 };
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -34,8 +36,8 @@ const RESPONSES: usize = 16;
 pub(super) enum Executor {
     /// This process, with a permit for each operation that may run at once.
     Plain(Semaphore),
-    /// The replicas of its set.
-    Replicated(Replicas),
+    /// The replicas of its set, and what it has learnt about a function that may read the time or draw random numbers.
+    Replicated(Replicas, Mutex<FastPath>),
     /// The replicas of its set, which keep the state of a module.
     State(Arc<Keepers>),
 }
@@ -44,7 +46,7 @@ impl Executor {
     fn replicas(&self) -> Option<&Replicas> {
         match self {
             Self::Plain(_) => None,
-            Self::Replicated(replicas) => Some(replicas),
+            Self::Replicated(replicas, _) => Some(replicas),
             Self::State(keepers) => Some(&keepers.replicas),
         }
     }
@@ -221,7 +223,9 @@ impl Stream {
                     let executed = spawn_blocking(move || execute(&program, &operation)).await;
                     executed.unwrap_or_else(|error| failure(tag, Kind::Unavailable, error.to_string()))
                 }
-                Executor::Replicated(replicas) => invoke(&program, replicas, &operation).await,
+                Executor::Replicated(replicas, path) => invoke(&program, replicas, path, &operation)
+                    .await
+                    .unwrap_or_else(|(kind, detail)| failure(operation.tag, kind, detail)),
                 Executor::State(keepers) => keepers.call(&operation).await,
             }
         })
@@ -236,16 +240,24 @@ impl Stream {
 }
 
 /// Lets the replicas execute an operation of a function without state.
-async fn invoke(program: &Program, replicas: &Replicas, asked: &proto::Operation) -> proto::Outcome {
-    let Some(agreed) = program.agreed(asked) else { return invalid(program, asked) };
+async fn invoke(
+    program: &Program,
+    replicas: &Replicas,
+    path: &Mutex<FastPath>,
+    asked: &proto::Operation,
+) -> Result<proto::Outcome, (Kind, String)> {
+    let Some(operation) = program.agreed(asked) else { return Ok(invalid(program, asked)) };
+    let path = || path.lock().unwrap_or_else(PoisonError::into_inner);
     let is_pure = !program.sees_the_world();
-    let options = Options { receipt: asked.receipt, read_only: is_pure };
-    match replicas.invoke(agreed, options, Duration::from_millis(asked.patience_ms.into())).await {
-        Ok((answer, proof, log)) => {
-            proto::Outcome { repeatable: is_pure, ..outcome_of(asked.tag, answer, proof, log) }
-        }
-        Err((kind, detail)) => failure(asked.tag, kind, detail),
+    let is_try = !is_pure && !asked.receipt && path().admits();
+    let options = Options { receipt: asked.receipt, read_only: is_pure || is_try };
+    let Agreed { answer, proof, log, is_ordered } =
+        replicas.submit(operation, options, Duration::from_millis(asked.patience_ms.into())).await?;
+    if is_try {
+        path().note(!is_ordered);
     }
+    let answer = Answer::from_bytes(&answer).map_err(|error| (Kind::Unavailable, error.to_string()))?;
+    Ok(proto::Outcome { repeatable: is_pure || !is_ordered, ..outcome_of(asked.tag, answer, proof, log) })
 }
 
 /// Executes an operation in this process.

@@ -3,7 +3,7 @@
 use super::error::WorkerError;
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
-use quorate_formats::{function::Answer, hex};
+use quorate_formats::hex;
 use quorate_pbft::{
     ClientId, Group, Incarnation, Options, Sequence, SubmitRefused,
     membership::{Chain, Reconfigure, ReconfigureRefused},
@@ -90,6 +90,17 @@ fn locked(members: &Mutex<Members>) -> MutexGuard<'_, Members> {
     members.lock().expect("nothing panics while it is held")
 }
 
+/// What 2f+1 replicas have answered.
+pub(super) struct Agreed {
+    pub(super) answer: Bytes,
+    /// It is there if a receipt was requested.
+    pub(super) proof: Option<Proof>,
+    /// The function's log, of which f+1 of them have the same text.
+    pub(super) log: Bytes,
+    /// The client orders a read, too, if the replicas refuse it or are late.
+    pub(super) is_ordered: bool,
+}
+
 /// The proof of an answer.
 pub(super) struct Proof {
     /// A `quorate_pbft::Receipt`.
@@ -162,7 +173,7 @@ impl Replicas {
             let is_asked = asked.is_some();
             tokio::select! {
                 Ok(()) = status.changed() => {
-                    // The borrow must end before the members are locked, because `invoke` takes both in the
+                    // The borrow must end before the members are locked, because `submit` takes both in the
                     // opposite order.
                     let status = status.borrow_and_update().clone();
                     let mut members = locked(&self.members);
@@ -202,38 +213,21 @@ impl Replicas {
         }
     }
 
-    /// Returns the answer of 2f+1 replicas, its proof if requested, and the function's log, of which f+1 of them have the
-    /// same text. Otherwise, returns the reason of the failure and whether retrying may help.
-    pub(super) fn invoke(
-        &self,
-        operation: Bytes,
-        options: Options,
-        patience: Duration,
-    ) -> impl Future<Output = Result<(Answer, Option<Proof>, Bytes), (Kind, String)>> + Send + use<> {
-        self.submit(operation, options, patience).map(|submitted| {
-            let (answer, proof, log) = submitted?;
-            Ok((
-                Answer::from_bytes(&answer).map_err(|error| (Kind::Unavailable, error.to_string()))?,
-                proof,
-                log,
-            ))
-        })
-    }
-
-    /// The same without decoding the answer.
+    /// Returns what 2f+1 replicas have answered. Otherwise, returns the reason of the failure and whether retrying may help.
     pub(super) fn submit(
         &self,
         operation: Bytes,
         options: Options,
         patience: Duration,
-    ) -> impl Future<Output = Result<(Bytes, Option<Proof>, Bytes), (Kind, String)>> + Send + use<> {
+    ) -> impl Future<Output = Result<Agreed, (Kind, String)>> + Send + use<> {
         let (client, members) = (self.client.clone(), Arc::clone(&self.members));
         let mut status = self.status.clone();
         async move {
             let invoked = client.call(Call::new(operation).options(options).deadline(patience)).await;
-            let Response { result: answer, receipt, remark: log, .. } =
+            let Response { result: answer, receipt, remark: log, sequence, .. } =
                 invoked.map_err(|error| (kind_of(&error), error.to_string()))?;
-            let Some(receipt) = receipt else { return Ok((answer, None, log)) };
+            let agreed = Agreed { answer, proof: None, log, is_ordered: sequence > Sequence(0) };
+            let Some(receipt) = receipt else { return Ok(agreed) };
             let is_known = |status: &ClientStatus| {
                 let mut members = locked(&members);
                 members.follow(status);
@@ -245,7 +239,7 @@ impl Replicas {
                 return Err((Kind::Unavailable, "the receipt is signed by unknown replicas".into()));
             }
             let chain = locked(&members).bytes.clone();
-            Ok((answer, Some(Proof { receipt: receipt.to_bytes().into(), chain }), log))
+            Ok(Agreed { proof: Some(Proof { receipt: receipt.to_bytes().into(), chain }), ..agreed })
         }
     }
 }

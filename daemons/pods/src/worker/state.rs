@@ -7,10 +7,11 @@ mod service;
 pub(super) use service::StatesService;
 
 use super::{
+    fast_path::FastPath,
     outcome::{failure, outcome_of},
-    replicated::{Proof, Replicas},
+    replicated::{Agreed, Proof, Replicas},
 };
-use crate::{call::reason, program::module_of};
+use crate::{call::reason, program::module_of, state::kind_of};
 use alarms::Bell;
 use bytes::Bytes;
 use quorate_formats::{
@@ -30,9 +31,9 @@ use quorate_transport::{
     proto::{self, failure::Kind},
 };
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -69,8 +70,8 @@ pub(super) struct Keepers {
     bytes_max: Option<u64>,
     /// The newest version of the service that the replicas may use.
     rules: u32,
-    /// The functions whose calls have to be ordered. Lone calls of others are tried without that.
-    writers: Mutex<BTreeSet<String>>,
+    /// Whether lone calls of each kind are tried without an order. A function has at most two kinds.
+    paths: Mutex<BTreeMap<String, FastPath>>,
     /// Shared by the ordered calls in flight, and taken by a backup.
     calls: Arc<RwLock<()>>,
     /// Taken by a restore or the upload of a module, and by what would remove their parts.
@@ -110,14 +111,14 @@ impl Keepers {
             is_forced: settings.switch.is_some_and(|switch| switch.is_forced),
             is_successor: set_number(&spec.set) > 0,
         };
-        let (writers, calls, spare_side, restored, bell, epoch, ordered, proven) = Default::default();
+        let (paths, calls, spare_side, restored, bell, epoch, ordered, proven) = Default::default();
         Ok(Self {
             replicas,
             install,
             switches: settings.switch.is_some(),
             bytes_max: settings.bytes_max,
             rules: spec.rules(),
-            writers,
+            paths,
             calls,
             spare_side,
             restored,
@@ -132,9 +133,9 @@ impl Keepers {
         let submitted = self.replicas.submit(order, options, patience).await;
         let may_write = !options.read_only || self.rules < RULES_OF_LINEAGE;
         self.ordered.fetch_add(may_write.into(), Ordering::SeqCst);
-        let (reply, proof, log) = submitted?;
+        let Agreed { answer, proof, log, .. } = submitted?;
         let former = || (Kind::Unavailable, "the replicas run a former version of their service".to_owned());
-        Ok((Reply::from_bytes(reply).ok_or_else(former)?, proof, log))
+        Ok((Reply::from_bytes(answer).ok_or_else(former)?, proof, log))
     }
 
     async fn order(&self, order: &Order, read_only: bool) -> Result<Reply, Failed> {
@@ -259,24 +260,22 @@ impl Keepers {
         self.answer(asked).await.unwrap_or_else(|(kind, detail)| failure(asked.tag, kind, detail))
     }
 
-    fn writers(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.writers.lock().unwrap_or_else(PoisonError::into_inner)
+    fn on_path<T>(&self, kind: &str, step: impl FnOnce(&mut FastPath) -> T) -> T {
+        step(self.paths.lock().unwrap_or_else(PoisonError::into_inner).entry(kind.into()).or_default())
     }
 
     /// Submits a call as a read; `None` if it has to be ordered.
     async fn try_read(
         &self,
         order: Bytes,
-        export: &str,
+        kind: &str,
         patience: Duration,
     ) -> Result<Option<Replied>, Failed> {
         let replied = self.submit(order, Options { read_only: true, ..Options::default() }, patience).await?;
-        if matches!(
-            replied.0,
-            Reply::NeedsOrder(true) | Reply::Answered(Answered { fate: Fate::Changed, .. })
-        ) {
-            self.writers().insert(export.into());
-        }
+        self.on_path(kind, |path| match replied.0 {
+            Reply::NeedsOrder(true) | Reply::Answered(Answered { fate: Fate::Changed, .. }) => path.close(),
+            _ => path.note(!matches!(replied.0, Reply::NeedsOrder(_))),
+        });
         Ok((!matches!(replied.0, Reply::NeedsOrder(_))).then_some(replied))
     }
 
@@ -287,20 +286,18 @@ impl Keepers {
         };
         let patience = Duration::from_millis(asked.patience_ms.into());
         let is_alone = asked.alone && !asked.receipt && call.attempt == Attempt::First;
-        let content = call.content.as_ref();
-        let mut reader =
-            content.map(|it| &it.export).filter(|export| is_alone && !self.writers().contains(*export));
-        if let Some(export) = reader.take_if(|_| self.rules >= RULES_OF_LINEAGE)
-            && let Some(replied) =
-                self.try_read(Order::Read(call.clone()).to_bytes(), export, patience).await?
+        let kind = call.content.as_ref().filter(|_| is_alone).map(|content| kind_of(content, self.rules));
+        let mut reader = kind.as_deref().filter(|kind| self.on_path(kind, FastPath::admits));
+        if let Some(kind) = reader.take_if(|_| self.rules >= RULES_OF_LINEAGE)
+            && let Some(replied) = self.try_read(Order::Read(call.clone()).to_bytes(), kind, patience).await?
         {
             return outcome(asked.tag, call.attempt, replied);
         }
         let _in_flight = self.calls.read().await;
         let epoch = self.epoch.load(Ordering::Relaxed);
         // Earlier rules have no order that only reads, so their attempt can end as an ordered call.
-        let replied = if let Some(export) = reader
-            && let Some(replied) = self.try_read(asked.state_call.clone(), export, patience).await?
+        let replied = if let Some(kind) = reader
+            && let Some(replied) = self.try_read(asked.state_call.clone(), kind, patience).await?
         {
             replied
         } else {

@@ -22,13 +22,17 @@ use ring::digest::{Context, SHA256};
 
 /// The newest version of the service. Every change of what an order writes or answers, also of fuel and imports, needs
 /// another one.
-pub const RULES: u32 = 3;
+pub const RULES: u32 = 4;
 
 /// The first version of the service that has alarms and the import `previous`.
 pub const RULES_OF_ALARMS: u32 = 2;
 
 /// The first version of the service in which a state has a [`Lineage`], and can have a limit of its own.
 pub const RULES_OF_LINEAGE: u32 = 3;
+
+/// The first version of the service in which only a change of the state keeps later calls off the fast path, and in which
+/// a program's GET and HEAD requests count apart from its others.
+pub const RULES_OF_KINDS: u32 = 4;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.
 pub const MODULE_PART_BYTES_MAX: usize = 8 << 20;
@@ -385,7 +389,7 @@ encoded! {
         Answered(answered: Answered) = 16,
         /// A call that was not ordered has changed nothing. This is its encoded answer, which is not kept.
         Read(answer: Bytes) = 17,
-        /// The order has to be ordered. The value tells whether that holds for all calls of its function.
+        /// The order has to be ordered. The value tells whether that holds for all calls of its kind.
         NeedsOrder(always: bool) = 18,
         /// The call was cancelled, or its answer had to make room.
         Unanswered(fate: Fate) = 19,

@@ -17,6 +17,8 @@ use wasmi::Val;
 /// The number of characters of an operand in an error.
 const SHOWN: usize = 40;
 
+const HAS_WORLD: &str = "only a call without a world is abandoned";
+
 /// The input of a function.
 #[derive(Clone, Copy, Debug)]
 pub enum Input<'a> {
@@ -91,8 +93,20 @@ impl Module {
         around: Surroundings,
     ) -> Call {
         match operands(self, export, input, limits) {
-            Ok(operands) => self.enter(world, export, (input, &operands), limits, around),
+            Ok(operands) => {
+                self.enter(Some(world), export, (input, &operands), limits, around).expect(HAS_WORLD)
+            }
             Err(error) => Call::refused(error),
+        }
+    }
+
+    /// Like [`call`](Self::call), but returns `None` as soon as the function reads a clock or draws a random number. Any
+    /// other result is the same in every [`World`].
+    #[must_use]
+    pub fn call_without_world(&self, export: &str, input: Input<'_>, limits: &CallLimits) -> Option<Call> {
+        match operands(self, export, input, limits) {
+            Ok(operands) => self.enter(None, export, (input, &operands), limits, Surroundings::default()),
+            Err(error) => Some(Call::refused(error)),
         }
     }
 
@@ -102,17 +116,18 @@ impl Module {
         if !self.has_alarm() {
             return Call::refused(CallError::UnknownFunction);
         }
-        self.enter(world, ALARM, (Input::Bytes(name.as_bytes()), &[]), limits, around)
+        self.enter(Some(world), ALARM, (Input::Bytes(name.as_bytes()), &[]), limits, around).expect(HAS_WORLD)
     }
 
     fn enter(
         &self,
-        world: &World,
+        world: Option<&World>,
         export: &str,
         (input, operands): (Input<'_>, &[Val]),
         limits: &CallLimits,
         around: Surroundings,
-    ) -> Call {
+    ) -> Option<Call> {
+        let (lacks_world, world) = (world.is_none(), world.copied().unwrap_or_default());
         let returns_number =
             self.exports().get(export).is_some_and(|signature| *signature != Signature::Bytes);
         let (lines, bytes, output) = match input {
@@ -122,7 +137,7 @@ impl Module {
         };
         // Alarms have milliseconds, so with a finer clock, one that is set to now would be in the future.
         let world =
-            World { time: world.time - if self.sets_alarms { world.time % 1_000_000 } else { 0 }, ..*world };
+            World { time: world.time - if self.sets_alarms { world.time % 1_000_000 } else { 0 }, ..world };
         let host = |around| {
             let mut host = Host::new(self.rule, CallLimits { output, ..*limits }, world);
             for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
@@ -132,10 +147,14 @@ impl Module {
             host.variables.extend_from_slice(&self.variables);
             (host.input, host.is_program, host.state) =
                 (bytes.to_vec(), export == START, Overlay::new(around));
+            host.lacks_world = lacks_world;
             host
         };
         let entry = Entry { initializes: self.initializes, export, operands, returns_number };
         let (outcome, mut host) = self.run(&entry, around, host);
+        if host.has_missed_world() {
+            return None;
+        }
         let outcome = match outcome {
             // The function can end between two checks.
             _ if host.fuel < 0 => Err(reason(Stop::OutOfFuel, &host)),
@@ -152,7 +171,7 @@ impl Module {
         log.drain(..log.len().saturating_sub(LOG_BYTES_MAX));
         let (changes, alarms) =
             if outcome.is_ok() { (state.changes, state.alarms) } else { Default::default() };
-        Call { outcome, fuel, log, changes, alarms, saw_time }
+        Some(Call { outcome, fuel, log, changes, alarms, saw_time })
     }
 
     /// Runs a call as machine code if that is ready and decides it, and otherwise in the interpreter.

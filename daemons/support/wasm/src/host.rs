@@ -42,6 +42,8 @@ pub(crate) struct Host {
     pub(crate) is_program: bool,
     pub(crate) log: Vec<u8>,
     pub(crate) world: World,
+    /// Whether that is only a stand-in, so that the call has to end when it looks at it.
+    pub(crate) lacks_world: bool,
     /// For how many nanoseconds it has slept.
     pub(crate) slept: u64,
     /// Whether it has read a clock.
@@ -101,11 +103,17 @@ impl Host {
             is_program: false,
             log: Vec::new(),
             world,
+            lacks_world: false,
             slept: 0,
             saw_time: false,
             random: Random::new(&world),
             state: Overlay::default(),
         }
+    }
+
+    /// Whether the call has read a clock or drawn a random number that does not exist.
+    pub(crate) const fn has_missed_world(&self) -> bool {
+        self.lacks_world && (self.saw_time || self.random.is_used())
     }
 
     /// The fuel that the call has used.

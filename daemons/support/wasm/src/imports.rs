@@ -81,6 +81,8 @@ impl Import {
         if self.module == wasi::MODULE {
             guest.host.charge(Work::Copy(0))?;
         }
-        self.definition.2(guest, parameters)
+        let result = self.definition.2(guest, parameters)?;
+        // The outcome of such a call is discarded.
+        if guest.host.has_missed_world() { Err(Stop::Exit(1)) } else { Ok(result) }
     }
 }

@@ -23,6 +23,10 @@ impl Random {
         Self { seed: world.seed, next: 0 }
     }
 
+    pub(crate) const fn is_used(&self) -> bool {
+        self.next > 0
+    }
+
     pub(crate) fn fill(&mut self, place: &mut [u8]) {
         for part in place.chunks_mut(32) {
             let digest =

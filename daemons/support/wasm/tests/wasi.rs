@@ -98,6 +98,22 @@ fn the_clock_and_random_numbers_are_those_of_the_call() {
 }
 
 #[test]
+fn a_call_without_a_world_ends_when_it_asks_for_one() {
+    let (input, limits) = (Input::Bytes(b""), CallLimits { fuel: u64::MAX, ..CallLimits::default() });
+    for asks in [
+        "(call $clock_time_get (i32.const 0) (i64.const 1) (i32.const 200))",
+        "(call $clock_time_get (i32.const 1) (i64.const 1) (i32.const 200))",
+        "(call $random_get (i32.const 200) (i32.const 1))",
+    ] {
+        let module = program("", &format!("(drop {asks}) (loop (br 0))"));
+        assert_eq!(module.call_without_world("_start", input, &limits), None, "{asks}");
+    }
+    let module = program("ok", "(call $out (i32.const 100) (i32.const 2))");
+    let somewhere = run(&module, "", &World { time: 9, seed: [7; 32] });
+    assert_eq!(module.call_without_world("_start", input, &limits), Some(somewhere));
+}
+
+#[test]
 fn an_exit_status_other_than_0_is_an_error() {
     let exit = |status| {
         program(
