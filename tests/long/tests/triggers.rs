@@ -292,3 +292,25 @@ async fn a_message_runs_again_only_if_the_restored_state_has_none_of_its_runs() 
     }
     shop.platform.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_that_arrive_while_a_restore_brings_their_effects_back_do_not_run_again() {
+    let shop = Shop::open("work", 3, "function = \"account.deposit\"").await;
+    let data = &shop.platform.data;
+    let [without, with] = ["without", "with"].map(|name| data.place(name));
+    data.answer(&["functions", "save", "account", &without]).await;
+    let keys = Vec::from_iter((0..40).map(|number| number.to_string()));
+    keys.iter().for_each(|key| _ = shop.boto.send("work", "ada 1", Some(key)));
+    shop.replies(keys.len()).await;
+    data.answer(&["functions", "save", "account", &with]).await;
+    data.answer(&["functions", "restore", "account", &without]).await;
+    let mut restore = data.command(&["functions", "restore", "account", &with]).spawn().expect("it starts");
+    // The replicas switch some time before the gateway learns of it. The messages go out from the switch on.
+    eventually("the switch", async || (shop.balance("ada").await == "40").then_some(())).await;
+    keys.iter().for_each(|key| _ = shop.boto.send("work", "ada 1", Some(key)));
+    assert!(restore.wait().await.expect("it ends").success());
+    let replies = shop.replies(keys.len()).await;
+    assert!(replies.iter().all(|reply| reply["status"] == "done"), "{replies:?}");
+    assert_eq!(shop.balance("ada").await, "40");
+    shop.platform.stop().await;
+}

@@ -97,7 +97,16 @@ impl Gateway {
     }
 
     /// Lets a stored request fail if one of its changes was undone.
-    pub(crate) async fn as_of_now(&self, mut record: Record) -> Result<Record, Problem> {
+    pub(crate) async fn as_of_now(&self, record: Record) -> Result<Record, Problem> {
+        self.as_of_epochs(record, &mut BTreeMap::new()).await
+    }
+
+    /// The same, which also notes the epoch in which each state lacks a change, unless an epoch is there already.
+    pub(crate) async fn as_of_epochs(
+        &self,
+        mut record: Record,
+        epochs: &mut BTreeMap<String, u64>,
+    ) -> Result<Record, Problem> {
         let Some(outcome) = record.outcome.as_mut().filter(|outcome| !outcome.changes.is_empty()) else {
             return Ok(record);
         };
@@ -116,6 +125,11 @@ impl Gateway {
         }
         let (undone, kept): (Vec<_>, Vec<_>) =
             outcome.changes.iter().partition(|call| lacks(&states[module_of(&call.effect.function)], call));
+        for name in undone.iter().map(|call| module_of(&call.effect.function)) {
+            epochs
+                .entry(name.into())
+                .or_insert(states[name].lineage.as_ref().map_or(0, |lineage| lineage.epoch));
+        }
         if !undone.is_empty() {
             let functions =
                 Vec::from_iter(BTreeSet::from_iter(undone.iter().map(|call| &*call.effect.function)))

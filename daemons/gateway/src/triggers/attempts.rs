@@ -5,7 +5,8 @@
 //! when none of those before has an effect.
 //!
 //! An attempt that has failed without an effect stays so, but a restore can undo an effect, and another one can bring it
-//! back. So an attempt with an effect ends a *round*, and each delivery looks at the end of every round.
+//! back. So an attempt with an effect ends a *round*, and each delivery looks at the end of every round. The next restore
+//! may come before the new attempt runs, so that names the epochs in which the earlier ones were undone.
 
 use super::{Trigger, message::Work};
 use crate::{
@@ -22,12 +23,14 @@ use quorate_dag::normal_name;
 use quorate_engines::records::Lookup;
 use quorate_records::deployed::module_of;
 use quorate_request::{Outcome, ProblemKind, Record, Request};
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// The request that decides about a message.
-#[derive(Clone, Copy)]
 pub(super) struct Attempt {
     id: Uuid,
+    /// See [`Request::epochs`].
+    epochs: BTreeMap<String, u64>,
     /// Whether it does not exist yet, so that the message has had no effect.
     pub(super) is_new: bool,
 }
@@ -48,7 +51,7 @@ fn check_size(body: &str, (bytes_max, limit): (usize, &str)) -> Result<(), Probl
 
 impl Trigger {
     pub(super) async fn attempt(&self, key: &str) -> Result<Attempt, Problem> {
-        let mut round = 0_u32;
+        let (mut round, mut epochs) = (0_u32, BTreeMap::new());
         loop {
             // No id of an HTTP request begins like this.
             let id = |number: u32| {
@@ -57,15 +60,15 @@ impl Trigger {
             };
             let (used, latest) = self.count_attempts(id).await?;
             let record = match latest {
-                Lookup::Unknown => return Ok(Attempt { id: id(0), is_new: true }),
-                Lookup::Expired => return Ok(Attempt { id: id(used - 1), is_new: false }),
+                Lookup::Unknown => return Ok(Attempt { id: id(0), epochs, is_new: true }),
+                Lookup::Expired => return Ok(Attempt { id: id(used - 1), epochs, is_new: false }),
                 Lookup::Found(record) => record,
             };
             if has_failed_without_effect(&record) {
-                return Ok(Attempt { id: id(used), is_new: true });
+                return Ok(Attempt { id: id(used), epochs, is_new: true });
             }
-            if !has_failed_without_effect(&self.gateway.as_of_now(record).await?) {
-                return Ok(Attempt { id: id(used - 1), is_new: false });
+            if !has_failed_without_effect(&self.gateway.as_of_epochs(record, &mut epochs).await?) {
+                return Ok(Attempt { id: id(used - 1), epochs, is_new: false });
             }
             round += 1;
         }
@@ -85,10 +88,12 @@ impl Trigger {
         Ok((used, latest))
     }
 
-    /// Submits a request unless it exists, and waits for its outcome.
-    pub(super) async fn execute(&self, Attempt { id, .. }: Attempt, work: &Work) -> Result<Answer, Problem> {
+    /// Submits a request unless it exists, and waits for its outcome. `None` means that a restore has come between, so that
+    /// another attempt decides.
+    pub(super) async fn execute(&self, attempt: &Attempt, work: &Work) -> Result<Option<Answer>, Problem> {
+        let (id, epochs) = (attempt.id, attempt.epochs.clone());
         let (gateway, identity) = (&*self.gateway, || Identity { id, key: Some(id.to_string()) });
-        let request = self.request(&identity(), work).await?;
+        let request = Request { epochs, ..self.request(&identity(), work).await? };
         self.note_request(&request);
         let wait = Some(gateway.config.timeouts.request);
         let record = submit_and_keep(gateway, identity(), request, wait, None, self.config.window).await?;
@@ -99,7 +104,9 @@ impl Trigger {
                 "a request has passed its deadline without an outcome; its message waits for that"
             }));
         }
-        Ok(expressions::answer(gateway, &HeaderMap::new(), record, Options::default()))
+        let is_undone = matches!(&record.outcome, Some(Outcome { result: Err(failure), .. }) if failure.kind == ProblemKind::Undone);
+        let decides = !(is_undone && has_failed_without_effect(&record));
+        Ok(decides.then(|| expressions::answer(gateway, &HeaderMap::new(), record, Options::default())))
     }
 
     async fn request(&self, identity: &Identity, work: &Work) -> Result<Request, Problem> {

@@ -131,8 +131,14 @@ impl Held<'_> {
 
     async fn execute(&self, key: &str) -> Result<Answer, Problem> {
         let (trigger, work) = (self.trigger, self.message.work.as_ref().map_err(Problem::clone)?);
-        let attempt = trigger.insist(|| trigger.attempt(key)).await?;
-        trigger.insist(|| trigger.execute(attempt, work)).await
+        loop {
+            let attempt = trigger.insist(|| trigger.attempt(key)).await?;
+            if let Some(answer) = trigger.insist(|| trigger.execute(&attempt, work)).await? {
+                return Ok(answer);
+            }
+            // The store learns of a restore a moment after the replicas.
+            sleep(REFRESH / 2).await;
+        }
     }
 
     async fn reply(&self, answer: Value) -> Result<(), Problem> {

@@ -20,8 +20,8 @@ use quorate_formats::{
     group::set_number,
     hex,
     state::{
-        Answered, Attempt, Code, Fate, Install, MODULE_PART_BYTES_MAX, ModulePart, Order, RULES_OF_LINEAGE,
-        Refusal, Release, Reply, Signed, Status,
+        Answered, Attempt, Call, Code, Fate, Install, MODULE_PART_BYTES_MAX, ModulePart, Order,
+        RULES_OF_LINEAGE, Refusal, Release, Reply, Signed, Status,
     },
 };
 use quorate_pbft::{Options, Sequence, runtime::ClientFailed};
@@ -286,7 +286,8 @@ impl Keepers {
         };
         let patience = Duration::from_millis(asked.patience_ms.into());
         let is_alone = asked.alone && !asked.receipt && call.attempt == Attempt::First;
-        let kind = call.content.as_ref().filter(|_| is_alone).map(|content| kind_of(content, self.rules));
+        let content = call.content.as_ref().filter(|_| is_alone);
+        let kind = content.map(|content| kind_of(content, self.rules));
         let mut reader = kind.as_deref().filter(|kind| self.on_path(kind, FastPath::admits));
         if let Some(kind) = reader.take_if(|_| self.rules >= RULES_OF_LINEAGE)
             && let Some(replied) = self.try_read(Order::Read(call.clone()).to_bytes(), kind, patience).await?
@@ -294,16 +295,31 @@ impl Keepers {
             return outcome(asked.tag, call.attempt, replied);
         }
         let _in_flight = self.calls.read().await;
+        if asked.epoch_max > 0 {
+            // A restore whose command was interrupted may have switched the state without telling this worker.
+            self.order(&Order::Lineage, false).await?;
+        }
         let epoch = self.epoch.load(Ordering::Relaxed);
+        let is_stale = (1..epoch).contains(&asked.epoch_max);
+        let (attempt, order) = if is_stale {
+            let last = Call { attempt: Attempt::Last, content: None, ..call };
+            (last.attempt, Order::Call(last).to_bytes())
+        } else {
+            (call.attempt, asked.state_call.clone())
+        };
         // Earlier rules have no order that only reads, so their attempt can end as an ordered call.
         let replied = if let Some(kind) = reader
-            && let Some(replied) = self.try_read(asked.state_call.clone(), kind, patience).await?
+            && let Some(replied) = self.try_read(order.clone(), kind, patience).await?
         {
             replied
         } else {
             let options = Options { receipt: asked.receipt, ..Options::default() };
-            self.submit(asked.state_call.clone(), options, patience).await?
+            self.submit(order, options, patience).await?
         };
+        if is_stale && replied.0 == Reply::Unanswered(Fate::Cancelled) {
+            let detail = "the state was restored again before this call could repeat an undone one";
+            return Ok(unanswered(asked.tag, proto::Fate::Stopped, ProblemKind::Undone, detail));
+        }
         if matches!(
             replied.0,
             Reply::Answered(Answered { fate: Fate::Changed, .. }) | Reply::Unanswered(Fate::Changed)
@@ -312,7 +328,7 @@ impl Keepers {
         }
         let head = if let Reply::Answered(answered) = &replied.0 { answered.head } else { None };
         let (epoch, position) = head.map_or((0, 0), |head| (epoch, head.position));
-        Ok(proto::Outcome { epoch, position, ..outcome(asked.tag, call.attempt, replied)? })
+        Ok(proto::Outcome { epoch, position, ..outcome(asked.tag, attempt, replied)? })
     }
 }
 
@@ -358,10 +374,14 @@ fn outcome(tag: u64, attempt: Attempt, (reply, proof, log): Replied) -> Result<p
         ),
         _ => return Err((Kind::Unavailable, "the replicas have no module or no state yet".to_owned())),
     };
+    Ok(unanswered(tag, fate, reason, detail))
+}
+
+fn unanswered(tag: u64, fate: proto::Fate, reason: ProblemKind, detail: &str) -> proto::Outcome {
     let failure =
         proto::Failure { kind: Kind::Failed.into(), reason: reason.name().into(), detail: detail.into() };
     let result = Some(proto::outcome::Result::Failure(failure));
-    Ok(proto::Outcome { tag, result, fate: fate.into(), ..proto::Outcome::default() })
+    proto::Outcome { tag, result, fate: fate.into(), ..proto::Outcome::default() }
 }
 
 fn described(refusal: &Refusal, status: &Status) -> String {

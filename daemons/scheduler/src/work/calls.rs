@@ -7,6 +7,7 @@ use quorate_formats::{
     encoding::Encoded,
     state::{Attempt, Call, CallId, Content, Order},
 };
+use quorate_records::deployed::module_of;
 use quorate_request::{CHANGES_MAX, Change, Effect};
 use quorate_transport::proto::{self, Fate};
 use std::{collections::BTreeMap, time::Instant};
@@ -125,6 +126,12 @@ impl Work {
             state_call: Order::Call(call).to_bytes(),
             alone: self.calls.fates.len() == 1,
             receipt: self.wants_receipt(),
+            epoch_max: self
+                .request
+                .epochs
+                .get(module_of(self.graph().function_name(node)))
+                .copied()
+                .unwrap_or(0),
             ..proto::Operation::default()
         }
     }

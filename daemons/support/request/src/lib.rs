@@ -38,6 +38,10 @@ pub struct Request {
     /// For an HTTP request to a program, what stays of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub visit: Option<Visit>,
+    /// If it repeats calls that a restore has undone, the epoch in which each of their states lacked them, by module. A later
+    /// restore may bring those calls back, so it executes none in a later epoch.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub epochs: BTreeMap<String, u64>,
 }
 
 /// An HTTP request to a program. Its headers and its body are its parameters, which are forgotten when it ends.

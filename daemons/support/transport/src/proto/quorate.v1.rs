@@ -48,6 +48,9 @@ pub struct Operation {
     /// Whether this is the only call on state in its request, so that it need not be ordered if it only reads.
     #[prost(bool, tag = "16")]
     pub alone: bool,
+    /// Unless it is 0, the call is cancelled if its state has a later epoch.
+    #[prost(uint64, tag = "17")]
+    pub epoch_max: u64,
 }
 /// It has either outcomes or the log of an alarm.
 #[derive(Clone, PartialEq, ::prost::Message)]
