@@ -22,6 +22,8 @@ class Firewall:
         self.services = services
         # By the uid of their namespace. A deleted pod stays, because its peers still try its address for a while.
         self.pods: dict[str, list[Pod]] = {}
+        # The addresses of pods whose namespace is gone. A forced deletion does not wait for their processes to end.
+        self.former: set[str] = set()
         self.applied: tuple[str, list[Path]] = ("", [])
 
     def admit(self, namespace: str, name: str, address: str) -> None:
@@ -30,6 +32,7 @@ class Firewall:
         ports = (port for container in pod["spec"]["containers"] for port in container.get("ports", []))
         named = {(port["name"], port["protocol"]): port["containerPort"] for port in ports if "name" in port}
         known = Pod(address, namespace, name, pod["metadata"].get("labels", {}), around["labels"], named)
+        self.former.discard(address)
         self.pods.setdefault(around["uid"], []).append(known)
         self.enforce()
 
@@ -38,7 +41,8 @@ class Firewall:
 
     def enforce(self) -> None:
         existing = {namespace["metadata"]["uid"] for namespace in self.api.items("/api/v1/namespaces")}
-        self.pods = {uid: pods for uid, pods in self.pods.items() if uid in existing}
+        gone = {pod.address for uid in self.pods.keys() - existing for pod in self.pods.pop(uid)}
+        self.former |= gone - {pod.address for pod in self.all_pods()}
         script = table(self.api.items("/apis/networking.k8s.io/v1/networkpolicies"), self.all_pods(), self.services)
         running = nodes()
         if (script, running) != self.applied:
@@ -54,5 +58,6 @@ class Firewall:
             found = json.loads(nft(node, "--json", "list set policies denied"))["nftables"][-1]["set"]
             nft(node, "flush set policies denied")
             for source, target, port in (element["concat"] for element in found.get("elem", [])):
-                denied.add(f"{names.get(source, source)} -> {names.get(target, target)}:{port}")
+                if source not in self.former:
+                    denied.add(f"{names.get(source, source)} -> {names.get(target, target)}:{port}")
         return sorted(denied)
