@@ -71,6 +71,7 @@ mod fingerprint;
 mod footprint;
 mod gathering;
 mod health;
+mod kept;
 mod learner;
 mod learning;
 mod leaving;

@@ -79,7 +79,7 @@ pub const REMARK_BYTES_MAX: usize = 16 << 10;
 /// | `migrate` | The writes are undone, and the group keeps its version. |
 /// | `permits` | The order is refused. |
 /// | `is_quick` | The operation counts as slow. |
-/// | `prepare` | The panic is ignored. |
+/// | `prepare`, `wants_checkpoint` | The panic is ignored. |
 /// | `versions` | The panic reaches the driver. The `runtime` stops the replica, and reports `ServeFailed::Panicked`. |
 pub trait Service {
     /// The versions of the service that this code supports. [`Context::version`] tells which one applies to
@@ -176,6 +176,16 @@ pub trait Service {
     fn prepare(&self, operations: &[&[u8]]) {
         let _ = operations;
     }
+
+    /// Whether the primary brings the next checkpoint forward when it orders this operation. Only the state at a checkpoint
+    /// has a proof ([`Replica::backup`](crate::Replica::backup)), so a client can ask for one in this way.
+    ///
+    /// The primary then proposes up to a period of empty batches at once, so say `true` only to clients that you trust. A
+    /// faulty primary may ignore the wish: the checkpoint exists when a later operation has been ordered behind it.
+    fn wants_checkpoint(&self, operation: &[u8]) -> bool {
+        let _ = operation;
+        false
+    }
 }
 
 /// A service that a replica shares with the threads that run its [tasks](crate::Task).
@@ -225,5 +235,9 @@ impl<S: Service + ?Sized> Service for Arc<S> {
 
     fn prepare(&self, operations: &[&[u8]]) {
         S::prepare(self, operations);
+    }
+
+    fn wants_checkpoint(&self, operation: &[u8]) -> bool {
+        S::wants_checkpoint(self, operation)
     }
 }

@@ -10,7 +10,7 @@ use quorate_pbft::{
     journal::encode_record, sim::Setup,
 };
 
-use crate::net::{Journal, Net, SECOND};
+use crate::net::{DELAY, Journal, Net, SECOND};
 
 /// Fills one of 64 pages with each operation.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +26,10 @@ impl Service for Pages {
         let number = context.sequence.0;
         state.write(number % 64, &number.to_be_bytes().repeat(self.words));
         Bytes::new()
+    }
+
+    fn wants_checkpoint(&self, operation: &[u8]) -> bool {
+        operation == b"prove"
     }
 }
 
@@ -115,4 +119,47 @@ fn the_size_of_a_journal_is_limited() {
     }
     assert!(written > 3000, "many times as much was written: {written} records");
     assert!(longest < 4 * ENOUGH, "{longest} bytes");
+}
+
+#[test]
+fn an_operation_that_wants_a_checkpoint_gets_one_in_its_own_round() {
+    let mut net = Net::new(Setup::new(1, 1), [LARGE; 4], None);
+    operate(&mut net);
+    net.run_for(SECOND);
+    assert!(net.replicas.iter().all(|replica| replica.backup().is_none()));
+    net.ask(b"prove", SECOND).expect("the group answers");
+    let period = net.configuration.limits.checkpoint_period;
+    let is_proven = |replica: &Replica<Pages>| replica.stable() == Sequence(period);
+    assert!(net.run_until(2 * DELAY, |net| net.replicas.iter().all(is_proven)));
+    operate(&mut net);
+    assert_eq!(net.replicas[0].executed(), Sequence(period + 1), "no further batch is empty");
+}
+
+/// Replaces each of 64 pages of 1 KiB with each operation.
+#[derive(Clone, Copy, Debug)]
+struct Rewrite;
+
+impl Service for Rewrite {
+    fn execute(&self, context: &Context, _: &[u8], state: &mut State) -> Bytes {
+        (0..64).for_each(|page| state.write(page, &context.sequence.0.to_be_bytes().repeat(128)));
+        Bytes::new()
+    }
+}
+
+#[test]
+fn replaced_pages_are_kept_only_up_to_a_limit() {
+    let mut setup = Setup::new(1, 1);
+    (setup.configuration.limits.checkpoint_period, setup.configuration.limits.window) = (32, 64);
+    for (snapshot_bytes_min, batches, checkpoints) in [(1 << 20, 72, 2), (1 << 10, 192, 1)] {
+        setup.settings = Settings { snapshot_bytes_min, ..Settings::default() };
+        let mut net = Net::new(setup.clone(), [Rewrite; 4], None);
+        for _ in 0..72 {
+            net.ask(b"next", SECOND).expect("the group goes on");
+            net.run_for(Duration::from_millis(2));
+        }
+        for replica in &net.replicas {
+            let kept = replica.footprint().into_iter().find(|held| held.what == "own checkpoints");
+            assert_eq!((replica.executed().0, kept.map(|held| held.held)), (batches, Some(checkpoints)));
+        }
+    }
 }

@@ -297,6 +297,7 @@ impl<S: Service> Replica<S> {
     /// Executes the next batch, unless a task has `done` that, and draws the consequences. `is_news`: the batch was
     /// not in the backlog.
     fn execute(&mut self, batch: &Batch, done: Option<(Stage, Vec<Served>)>, is_news: bool) {
+        let was_task = done.is_some();
         self.keep_stage_for_reads();
         if done.is_none() && !self.checkpoints.is_replaying() {
             self.excuses.execute_inline(self.now);
@@ -323,5 +324,6 @@ impl<S: Service> Replica<S> {
         if sequence.0.is_multiple_of(self.configuration.limits.checkpoint_period) {
             self.take_checkpoint();
         }
+        self.limit_kept_pages(sequence, was_task);
     }
 }

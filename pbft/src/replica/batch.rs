@@ -1,7 +1,8 @@
 //! Creates batches from the primary's queue.
 
-use super::Replica;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::Replica;
 use crate::message::{Batch, PrePrepare, wire};
 use crate::service::Service;
 
@@ -9,6 +10,9 @@ impl<S: Service> Replica<S> {
     /// Proposes batches with all waiting requests, as far as the number of unfinished batches allows. So an
     /// idle group orders requests at once, and a busy one collects them while earlier batches are in
     /// progress.
+    ///
+    /// The empty batches before a checkpoint that was brought forward do not count. They are proposed together, so that
+    /// they share their round trips and their syncs.
     pub(super) fn propose(&mut self) {
         let may_lead = self.is_primary() && !self.is_changing() && !self.transfer.is_active();
         if !may_lead || self.checkpoints.is_lost() || !self.can_compute_next() {
@@ -17,11 +21,17 @@ impl<S: Service> Replica<S> {
         while !self.admission.is_empty() || self.must_fill() {
             let sequence = self.last_proposed.max(self.committed()).next();
             let in_flight = sequence.0 - self.committed().0;
-            if in_flight > self.settings.batches_in_flight || !self.log.has(sequence) || self.awaits_clocks()
-            {
+            let is_filler = self.admission.is_empty() && self.is_hurried(sequence);
+            let is_full = in_flight - self.fillers_in_flight(sequence) > self.settings.batches_in_flight;
+            if is_full && !is_filler || !self.log.has(sequence) || self.awaits_clocks() {
                 return;
             }
             let batch = self.next_batch();
+            if is_filler {
+                self.copies.note_filler(sequence);
+            } else if self.wants_checkpoint(&batch) {
+                self.hurry_to_checkpoint_of(sequence);
+            }
             let digest = self.batch_digest(&batch);
             self.last_proposed = sequence;
             self.retransmission.wake(self.now);
@@ -34,6 +44,13 @@ impl<S: Service> Replica<S> {
     fn must_fill(&self) -> bool {
         let last = self.last_proposed.max(self.committed());
         self.boundary().is_some_and(|end| last < end) || self.is_hurried(last.next())
+    }
+
+    fn wants_checkpoint(&self, batch: &Batch) -> bool {
+        let service = self.execution.service();
+        let mut operations = batch.requests.iter().flat_map(|request| &request.body.operations);
+        catch_unwind(AssertUnwindSafe(|| operations.any(|one| service.wants_checkpoint(one))))
+            .unwrap_or(false)
     }
 
     fn next_batch(&mut self) -> Batch {

@@ -244,6 +244,11 @@ impl Checkpoints {
         self.own.retain(|own| own.image.sequence == before || own.image.sequence >= stable);
         self.move_up(certificate);
     }
+
+    /// Discards the states before a checkpoint.
+    pub(super) fn release_before(&mut self, sequence: Sequence) {
+        self.own.retain(|own| own.image.sequence >= sequence);
+    }
 }
 
 impl<S: Service> Replica<S> {
@@ -521,6 +526,7 @@ impl<S: Service> Replica<S> {
             self.retransmission.hurry(self.now);
             self.tell_status();
         }
+        self.release_former_checkpoint(sequence);
         self.copy_if_due(sequence);
         self.adopt_chosen();
     }

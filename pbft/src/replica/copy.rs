@@ -25,6 +25,7 @@
 //!   transfer that is complete waits until then.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::Replica;
 use super::checkpoint::PAGES_BYTES;
@@ -59,6 +60,8 @@ pub(super) struct Copies {
     store: Option<Store>,
     /// Up to here, this replica orders empty batches if it is the primary.
     hurried: Sequence,
+    /// The latest run of these batches.
+    fillers: Range<u64>,
 }
 
 #[derive(Debug)]
@@ -112,6 +115,12 @@ impl Copies {
             store.is_busy = false;
             store.actions.push_back(PageAction::Release);
         }
+    }
+
+    /// The primary has proposed an empty batch to bring a checkpoint forward.
+    pub(super) fn note_filler(&mut self, sequence: Sequence) {
+        let start = if self.fillers.end == sequence.0 { self.fillers.start } else { sequence.0 };
+        self.fillers = start..sequence.0 + 1;
     }
 
     /// Whether the page store can't take another copy yet.
@@ -198,6 +207,12 @@ impl<S: Service> Replica<S> {
     /// Whether the batch belongs to a checkpoint that was brought forward.
     pub(super) fn is_hurried(&self, sequence: Sequence) -> bool {
         sequence <= self.copies.hurried
+    }
+
+    /// How many of the unfinished batches before this one are empty ones for such a checkpoint.
+    pub(super) fn fillers_in_flight(&self, next: Sequence) -> u64 {
+        let Range { start, end } = self.copies.fillers;
+        end.min(next.0).saturating_sub(start.max(self.committed().next().0))
     }
 
     /// The service's state at the last stable checkpoint, with a proof that it is the group's state; `None`

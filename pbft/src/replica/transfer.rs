@@ -34,6 +34,8 @@
 //! * Any replica can send a partition's children, without a designated replier and witnesses, because the
 //!   digest proves whether an answer is right.
 
+use std::time::Duration;
+
 use super::allowance::{ByteRate, SERVING_BURST};
 use super::checkpoint::PAGES_BYTES;
 use super::execution::Image;
@@ -90,6 +92,11 @@ struct PendingFetch {
 const FETCH_COST_MIN: u64 = 1 << 12;
 
 impl Transfer {
+    /// Whether another replica has fetched something within this time.
+    pub(super) fn has_served_within(&self, now: Instant, time: Duration) -> bool {
+        self.served.values().any(|rate| now.since(rate.ready(Duration::ZERO)) < time)
+    }
+
     pub(super) fn is_active(&self) -> bool {
         self.active.is_some()
     }
