@@ -18,6 +18,12 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+/// A duration in the unit of the clocks.
+#[must_use]
+pub fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// A clock in milliseconds since 1970.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// The time.
@@ -87,12 +93,12 @@ impl Clock for NetworkClock {
 
 /// The system clock's current time in milliseconds since 1970, for times that people read.
 pub fn epoch_ms() -> u64 {
-    saturating_ms(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 /// The machine's monotonic clock, which is the same for all of its processes.
 fn monotonic_ms() -> u64 {
-    saturating_ms(Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default())
+    millis(Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default())
 }
 
 /// A clock that only moves when a test advances it.
@@ -111,7 +117,7 @@ impl ManualClock {
 
     /// Advances the clock.
     pub fn advance(&self, by: Duration) {
-        self.now_ms.fetch_add(saturating_ms(by), Ordering::SeqCst);
+        self.now_ms.fetch_add(millis(by), Ordering::SeqCst);
         for wake in self.wakes.lock().unwrap_or_else(PoisonError::into_inner).iter() {
             wake();
         }
@@ -132,11 +138,6 @@ impl fmt::Debug for ManualClock {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         to.debug_struct("ManualClock").field("now_ms", &self.now_ms()).finish_non_exhaustive()
     }
-}
-
-/// A duration in whole milliseconds.
-fn saturating_ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

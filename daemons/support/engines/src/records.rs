@@ -32,7 +32,15 @@ pub trait Records: Send + Sync + 'static {
     ///
     /// # Errors
     /// When the engine can't be reached or the record is too large.
-    async fn create(&self, record: NewRecord) -> Result<Created, RecordsError>;
+    async fn create(&self, record: NewRecord) -> Result<Created, RecordsError> {
+        self.create_at(record, self.now_ms()).await
+    }
+
+    /// The same for a caller that has to know the record's exact time of acceptance without reading it.
+    ///
+    /// # Errors
+    /// When the engine can't be reached or the record is too large.
+    async fn create_at(&self, record: NewRecord, accepted_ms: u64) -> Result<Created, RecordsError>;
 
     /// The record by its id.
     ///

@@ -56,7 +56,7 @@ use error::Unavailable;
 use message_table::{put_message, remove_message, remove_queue};
 use queue::SqliteQueue;
 use quorate_request::Record;
-use record_table::{create_record, finish_record, unsigned};
+use record_table::{create_record, finish_record};
 use records::SqliteRecords;
 use std::{
     collections::HashMap,
@@ -161,14 +161,14 @@ impl Transactions for Database {
     ) -> Result<Created, StepError> {
         let inbound = self.queue_of(inbound.name()).await?;
         let NewRecord { id, deadline_ms, expires_ms, .. } = record;
-        let (record, request) = self.records.prepare(record)?;
+        let accepted_ms = self.core.options.clock.now_ms();
+        let (record, request) = self.records.prepare(record, accepted_ms)?;
         let mut kept = (record.bytes() <= REQUEST_BYTES_MAX).then_some(request);
         let queue = inbound.id;
         let step = self.core.write(record.bytes() + message.len(), move |tx| {
             let created = create_record(tx, &record)?;
             if created == Created::New {
                 put_message(tx, queue, &message)?;
-                let accepted_ms = unsigned(tx.now_ms);
                 let whole =
                     |request| Record { id, request, accepted_ms, deadline_ms, expires_ms, outcome: None };
                 tx.effects.records.extend(kept.take().map(whole));

@@ -76,8 +76,8 @@ impl Transactions for Traced {
 
 #[async_trait]
 impl Records for Traced {
-    async fn create(&self, record: NewRecord) -> Result<Created, RecordsError> {
-        self.engine.records().create(record).await
+    async fn create_at(&self, record: NewRecord, accepted_ms: u64) -> Result<Created, RecordsError> {
+        self.engine.records().create_at(record, accepted_ms).await
     }
 
     async fn get(&self, id: Uuid) -> Result<Lookup, RecordsError> {

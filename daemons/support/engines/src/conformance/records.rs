@@ -23,6 +23,7 @@ macro_rules! records_conformance {
         $crate::conformance_tests!(records, $subject;
             an_id_without_a_record_is_unknown,
             a_created_record_can_be_read,
+            a_record_keeps_the_time_of_acceptance_that_it_was_given,
             creating_a_record_again_returns_the_existing_one,
             only_the_first_outcome_counts,
             a_failure_is_stored_with_its_position,
@@ -137,6 +138,12 @@ pub async fn a_created_record_can_be_read(subject: &EngineUnderTest) {
     assert_eq!((found.id, found.request), (new.id, new.request));
     assert_eq!((found.deadline_ms, found.expires_ms), (new.deadline_ms, new.expires_ms));
     assert_eq!(found.outcome, None);
+}
+
+pub async fn a_record_keeps_the_time_of_acceptance_that_it_was_given(subject: &EngineUnderTest) {
+    let (new, accepted_ms) = (record(subject), subject.time.now_ms() - 7);
+    records(subject).create_at(new.clone(), accepted_ms).await.expect("created");
+    assert_eq!(found(subject, new.id).await.accepted_ms, accepted_ms);
 }
 
 pub async fn creating_a_record_again_returns_the_existing_one(subject: &EngineUnderTest) {

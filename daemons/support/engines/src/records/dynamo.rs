@@ -130,8 +130,8 @@ impl DynamoRecords {
 
 #[async_trait]
 impl Records for DynamoRecords {
-    async fn create(&self, record: NewRecord) -> Result<Created, RecordsError> {
-        self.inner.create(&record).await
+    async fn create_at(&self, record: NewRecord, accepted_ms: u64) -> Result<Created, RecordsError> {
+        self.inner.create(&record, accepted_ms).await
     }
 
     async fn get(&self, id: Uuid) -> Result<Lookup, RecordsError> {
@@ -175,10 +175,10 @@ impl Records for DynamoRecords {
 }
 
 impl Inner {
-    async fn create(&self, record: &NewRecord) -> Result<Created, RecordsError> {
+    async fn create(&self, record: &NewRecord, accepted_ms: u64) -> Result<Created, RecordsError> {
         let attempt = Attempt::new();
         let retention = self.options.tombstone_retention;
-        let mut item = item::of_record(record, self.now_ms(), attempt, retention);
+        let mut item = item::of_record(record, accepted_ms, attempt, retention);
         index::enter(&mut item, |shards| attempt.pick(shards));
         let bytes = item::seal(&mut item);
         within(bytes, self.options.item_bytes_max.saturating_sub(OUTCOME_ROOM))?;

@@ -18,6 +18,7 @@ pub(super) struct PreparedRecord {
     pub(super) id: Uuid,
     pub(super) request: Encoded,
     pub(super) input: Option<Encoded>,
+    pub(super) accepted_ms: i64,
     pub(super) deadline_ms: i64,
     pub(super) expires_ms: i64,
 }
@@ -62,7 +63,7 @@ pub(super) fn create_record(tx: &mut Tx<'_>, record: &PreparedRecord) -> rusqlit
         )?
         .execute(params![
             record.id.as_bytes(),
-            tx.now_ms,
+            record.accepted_ms,
             record.deadline_ms,
             record.expires_ms,
             record.request,

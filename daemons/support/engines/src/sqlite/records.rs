@@ -27,10 +27,15 @@ pub(super) struct SqliteRecords {
 
 impl SqliteRecords {
     /// Checks a record's size. Its request is returned, too.
-    pub(super) fn prepare(&self, record: NewRecord) -> Result<(PreparedRecord, Request), RecordsError> {
+    pub(super) fn prepare(
+        &self,
+        record: NewRecord,
+        accepted_ms: u64,
+    ) -> Result<(PreparedRecord, Request), RecordsError> {
         let (request, input) = split(&record.request);
-        let (deadline_ms, expires_ms) = (saturating(record.deadline_ms), saturating(record.expires_ms));
-        let prepared = PreparedRecord { id: record.id, request, input, deadline_ms, expires_ms };
+        let [accepted_ms, deadline_ms, expires_ms] =
+            [accepted_ms, record.deadline_ms, record.expires_ms].map(saturating);
+        let prepared = PreparedRecord { id: record.id, request, input, accepted_ms, deadline_ms, expires_ms };
         within(prepared.bytes(), self.core.options.record_bytes_max)?;
         Ok((prepared, record.request))
     }
@@ -51,8 +56,8 @@ impl SqliteRecords {
 
 #[async_trait]
 impl Records for SqliteRecords {
-    async fn create(&self, record: NewRecord) -> Result<Created, RecordsError> {
-        let (record, _) = self.prepare(record)?;
+    async fn create_at(&self, record: NewRecord, accepted_ms: u64) -> Result<Created, RecordsError> {
+        let (record, _) = self.prepare(record, accepted_ms)?;
         let created = self.core.write(record.bytes(), move |tx| create_record(tx, &record));
         created.await.map_err(Unavailable::of_records)
     }

@@ -89,8 +89,8 @@ impl Queues for Flaky {
 
 #[async_trait]
 impl Records for Flaky {
-    async fn create(&self, record: NewRecord) -> Result<Created, RecordsError> {
-        self.records_are_there()?.create(record).await
+    async fn create_at(&self, record: NewRecord, accepted_ms: u64) -> Result<Created, RecordsError> {
+        self.records_are_there()?.create_at(record, accepted_ms).await
     }
     async fn get(&self, id: Uuid) -> Result<Lookup, RecordsError> {
         let records =
