@@ -1,5 +1,5 @@
 //! A function's first real call is an endless loop, which ends when the default fuel is used up. It begins in the interpreter,
-//! and later calls run as machine code.
+//! waits for the compiler and starts again, whereas later calls run as machine code from their start.
 
 use crate::{cases::medians, http::CONFIG};
 use quorate_tests::{Platform, process};

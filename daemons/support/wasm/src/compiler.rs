@@ -53,7 +53,7 @@ pub(crate) struct Compiler {
     /// The fuel that has been interpreted, and at how much the module is compiled.
     interpreted: AtomicU64,
     pays_at: u64,
-    code: OnceLock<Option<Code>>,
+    code: OnceLock<Result<Code, &'static str>>,
     calls: AtomicU64,
 }
 
@@ -64,24 +64,32 @@ impl fmt::Debug for Compiler {
 }
 
 impl Compiler {
-    /// `None` if compiling the module could take too long.
-    pub(crate) fn new(Metered { bytes, facts }: Metered) -> Option<Arc<Self>> {
+    /// Fails with the reason if compiling the module could take too long.
+    pub(crate) fn new(Metered { bytes, facts }: Metered) -> Result<Arc<Self>, &'static str> {
         let Facts { code_bytes, function_bytes_max, loops_max, blocks_by_blocks, blocks_by_values, .. } =
             facts;
-        let is_bounded = code_bytes <= CODE_BYTES_MAX
-            && function_bytes_max <= FUNCTION_BYTES_MAX
-            && loops_max <= LOOPS_MAX
-            && blocks_by_blocks + 10 * blocks_by_values
-                <= PAIRS_OF_BYTE_MAX * code_bytes as u64 + PAIRS_ALLOWANCE;
-        is_bounded.then(|| {
-            Arc::new(Self {
-                module: Mutex::new(bytes),
-                interpreted: AtomicU64::new(0),
-                pays_at: FUEL_OF_START + FUEL_OF_BYTE * code_bytes as u64,
-                code: OnceLock::new(),
-                calls: AtomicU64::new(0),
-            })
-        })
+        let pairs_max = PAIRS_OF_BYTE_MAX * code_bytes as u64 + PAIRS_ALLOWANCE;
+        let excesses = [
+            (code_bytes > CODE_BYTES_MAX, "it has more than 16 MiB of code"),
+            (function_bytes_max > FUNCTION_BYTES_MAX, "one of its functions has more than 256 KiB of code"),
+            (loops_max > LOOPS_MAX, "it has loops that are nested more than 32 deep"),
+            (blocks_by_blocks + 10 * blocks_by_values > pairs_max, "its functions have too many branches"),
+        ];
+        if let Some((_, why)) = excesses.into_iter().find(|(is_exceeded, _)| *is_exceeded) {
+            return Err(why);
+        }
+        Ok(Arc::new(Self {
+            module: Mutex::new(bytes),
+            interpreted: AtomicU64::new(0),
+            pays_at: FUEL_OF_START + FUEL_OF_BYTE * code_bytes as u64,
+            code: OnceLock::new(),
+            calls: AtomicU64::new(0),
+        }))
+    }
+
+    /// Why compiling has failed, if it has.
+    pub(crate) fn failure(&self) -> Option<&'static str> {
+        self.code.get()?.as_ref().err().copied()
     }
 
     /// Compiles the module, or waits for the thread that does. Returns whether there is machine code.
@@ -90,7 +98,7 @@ impl Compiler {
             let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
             Code::new(&std::mem::take(&mut *self.module.lock().unwrap_or_else(PoisonError::into_inner)))
         };
-        self.code.get_or_init(compile).is_some()
+        self.code.get_or_init(compile).is_ok()
     }
 
     /// The fuel after which an interpreted call is better off waiting for machine code; `None` if the compiler is done.
@@ -125,7 +133,7 @@ impl Compiler {
         entry: &Entry<'_>,
         renew: impl FnOnce(&mut Host),
     ) -> Option<Outcome> {
-        let outcome = self.code.get()?.as_ref()?.run(host, entry);
+        let outcome = self.code.get()?.as_ref().ok()?.run(host, entry);
         if outcome.is_none() {
             renew(host);
         } else if self.calls.fetch_add(1, Relaxed) == 0 {

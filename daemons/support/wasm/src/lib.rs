@@ -60,8 +60,8 @@
 //! the initialised instance.
 //!
 //! An interpreter executes the first calls. With the feature `compiler`, the runtime compiles a heavily used module to
-//! machine code, which then takes over, and to which a long call switches. The module [counts its own fuel](Rule::Second), so both engines produce the
-//! same outcomes.
+//! machine code, which then takes over, and to which a long call switches. The module
+//! [counts its own fuel](Rule::Second), so both engines produce the same outcomes.
 //!
 //! # Building
 //!

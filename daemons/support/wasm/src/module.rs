@@ -29,7 +29,7 @@ pub struct Module {
     pub(crate) rule: Rule,
     pub(crate) interpreter: Interpreter,
     #[cfg(feature = "compiler")]
-    pub(crate) compiler: Option<std::sync::Arc<Compiler>>,
+    pub(crate) compiler: Result<std::sync::Arc<Compiler>, &'static str>,
     /// Whether a call could change its instance.
     pub(crate) has_state: bool,
     /// Whether each call begins with `_initialize`.
@@ -88,7 +88,9 @@ impl Module {
             rule,
             interpreter,
             #[cfg(feature = "compiler")]
-            compiler: metered.and_then(Compiler::new),
+            compiler: metered
+                .ok_or("its version counts fuel by the first rule, which only the interpreter knows")
+                .and_then(Compiler::new),
             has_state: has_state(bytes),
             initializes,
             has_alarm,
@@ -104,6 +106,16 @@ impl Module {
     #[must_use]
     pub const fn rule(&self) -> Rule {
         self.rule
+    }
+
+    /// Why its calls will never run as machine code; `None` if they do, or may later. Some reasons appear only when the
+    /// compiler has tried.
+    #[must_use]
+    pub fn why_interpreted(&self) -> Option<&'static str> {
+        #[cfg(feature = "compiler")]
+        return self.compiler.as_ref().map_or_else(|why| Some(*why), |compiler| compiler.failure());
+        #[cfg(not(feature = "compiler"))]
+        Some("the program was built without the cargo feature `compiler`")
     }
 
     /// The module with environment variables for all calls: `NAME=value` and a zero for each. Only modules that import
@@ -183,13 +195,13 @@ impl Module {
     /// Compiles the module to machine code now, and returns whether that has worked. Without this, a thread in the background
     /// does it as soon as it pays. Modules with the first rule, and those with outsized functions, are only interpreted.
     pub fn compile(&self) -> bool {
-        self.compiler.as_ref().is_some_and(|compiler| compiler.compile())
+        self.compiler.as_ref().is_ok_and(|compiler| compiler.compile())
     }
 
     /// The module without its compiler, so that all calls are interpreted.
     #[must_use]
     pub fn interpreted(self) -> Self {
-        Self { compiler: None, ..self }
+        Self { compiler: Err("its compiler was switched off"), ..self }
     }
 
     /// How many calls its machine code has answered.

@@ -68,9 +68,16 @@ struct Data {
 }
 
 impl Code {
-    /// Compiles a metered module; `None` if it exceeds a limit of this engine.
-    pub(super) fn new(metered: &[u8]) -> Option<Self> {
-        let engine = ENGINE.as_ref()?;
+    /// Compiles a metered module, or says why that is impossible.
+    pub(super) fn new(metered: &[u8]) -> Result<Self, &'static str> {
+        let engine = ENGINE.as_ref().ok_or(
+            "the compiler can't reserve its virtual memory (`ulimit -v`), or does not support this processor",
+        )?;
+        Self::compile(engine, metered)
+            .ok_or("it has several tables, a very large one, `externref`, or something else that the compiler refuses")
+    }
+
+    fn compile(engine: &Engine, metered: &[u8]) -> Option<Self> {
         let module = Module::from_binary(engine, metered).ok()?;
         let mut linker = Linker::new(engine);
         linker.allow_shadowing(true);
