@@ -128,9 +128,15 @@ pub enum KubernetesError {
 pub type PodNetwork = (Network, Option<Arc<Authority>>);
 
 async fn client() -> Result<Client, KubernetesError> {
+    Ok(client_and_server().await?.0)
+}
+
+/// A client, and the address of its API server.
+async fn client_and_server() -> Result<(Client, String), KubernetesError> {
     let mut config = Config::infer().await.map_err(|error| KubernetesError::Config(error.to_string()))?;
     config.connect_timeout = Some(PATIENCE);
-    Client::try_from(config).map_err(|error| KubernetesError::Client(error.to_string()))
+    let server = config.cluster_url.to_string();
+    Ok((Client::try_from(config).map_err(|error| KubernetesError::Client(error.to_string()))?, server))
 }
 
 fn namespace(settings: &Kubernetes, client: &Client) -> String {

@@ -10,7 +10,7 @@ mod permissions;
 pub use permissions::check_permissions;
 
 use super::{
-    client,
+    client_and_server,
     labels::COMPONENT,
     manifest,
     status::{Condition, condition},
@@ -65,8 +65,7 @@ impl Inspection {
     /// # Errors
     /// When there is none.
     pub async fn new(namespace: &str, patience: Duration) -> Result<Self, Failure> {
-        let (client, id) = (client().await?, hex::encode(&identity::seed()?[..4]));
-        let server = kube::Config::infer().await?.cluster_url.to_string();
+        let ((client, server), id) = (client_and_server().await?, hex::encode(&identity::seed()?[..4]));
         Ok(Self {
             pods: Api::namespaced(client.clone(), namespace),
             client,
