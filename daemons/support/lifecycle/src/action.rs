@@ -48,6 +48,12 @@ pub enum Action {
     },
     /// Stores that later workers of a group start with this version, and ask for no switch.
     Pin(GroupId, u32),
+    /// Asks the worker to execute no more calls, if its state is idle.
+    Close(GroupId),
+    /// Stores that a group sleeps, with what its closed worker has said. All its members are due then.
+    Sleep(GroupId),
+    /// Stores that it sleeps no longer.
+    Wake(GroupId, Cause),
     /// Stores which version is current.
     Settle {
         /// That version.
@@ -55,6 +61,15 @@ pub enum Action {
         /// The desired version about which the replicas have decided.
         decided: Option<u32>,
     },
+}
+
+/// Why a group wakes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Somebody waits for it.
+    Need,
+    /// Its journals have to be checked, or its members changed. It may sleep again soon after that.
+    Upkeep,
 }
 
 /// A reconfiguration.

@@ -26,6 +26,12 @@ pub struct Facts {
     pub has_snapshot: bool,
     /// Whether the service can read and stamp journals. Otherwise, only running replicas can hand over their state.
     pub reads_journals: bool,
+    /// Whether a request, a command, an alarm or a setting needs a group that would otherwise sleep.
+    pub is_needed: bool,
+    /// Whether few enough groups are awake only for their upkeep, so that another one may wake for it.
+    pub has_room: bool,
+    /// Whether a backup fixes its moment just now.
+    pub is_paused: bool,
     /// A number that changes when the service starts, and when it stops.
     pub run: u64,
     /// The time in milliseconds. It renews stamps, and keeps two copies of a platform from choosing the same one.
@@ -101,10 +107,28 @@ pub struct Group {
     pub epoch: Option<u64>,
     /// The number of its worker's starts. The replicas ignore a worker with a lower one than they have seen.
     pub incarnation: u64,
+    /// How near it is to sleep.
+    pub rest: Rest,
+    /// Whether it has slept for so long that its replicas should read their journals.
+    pub is_check_due: bool,
     /// Its worker.
     pub worker: Pod,
     /// Its replicas.
     pub replicas: Vec<Replica>,
+}
+
+/// How near a group is to sleep.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Rest {
+    /// It was in use a short time ago, or [`Action::Close`](crate::Action::Close) is under way.
+    #[default]
+    Awake,
+    /// It may have been idle for long enough.
+    Quiet,
+    /// Its present worker executes no more calls.
+    Closed,
+    /// The store says that it sleeps.
+    Asleep,
 }
 
 /// Which version a group runs.
@@ -251,6 +275,12 @@ impl Group {
     pub(crate) fn pods(&self) -> impl Iterator<Item = (Option<usize>, Pod)> {
         let replicas = self.replicas.iter().enumerate().map(|(index, replica)| (Some(index), replica.pod));
         std::iter::once((None, self.worker)).chain(replicas)
+    }
+
+    /// Whether it sleeps, and all its processes have ended.
+    #[must_use]
+    pub fn is_at_rest(&self) -> bool {
+        self.rest == Rest::Asleep && self.has_ended()
     }
 
     pub(crate) fn has_ended(&self) -> bool {

@@ -13,7 +13,9 @@
 //! 5. Journals are deleted only when their successors have the state, or when their function was removed.
 //! 6. The current version is one that the replicas have reported.
 //! 7. New rules of execution begin only when no member with older ones runs.
-//! 8. Once faults end, the function reaches its size and version, or names why it has stopped. A recovery then works.
+//! 8. A group sleeps only if no call can have changed its state since its worker has described it.
+//! 9. Once faults end, the function reaches its size and version, or names why it has stopped, even if it sleeps. A recovery
+//!    then works. An idle group ends all its processes, and one that is needed wakes.
 
 mod action;
 mod check;
@@ -21,12 +23,15 @@ mod facts;
 mod groups;
 mod members;
 mod record;
+mod sleep;
 mod stamps;
 mod upgrades;
 mod versions;
 
-pub use action::{Action, Change};
-pub use facts::{Backup, Deployed, Disk, Facts, Found, Group, Journal, Pod, Process, Replica, Report, Wish};
+pub use action::{Action, Cause, Change};
+pub use facts::{
+    Backup, Deployed, Disk, Facts, Found, Group, Journal, Pod, Process, Replica, Report, Rest, Wish,
+};
 pub use record::{GroupId, Occasion, Record, Stop};
 
 /// What has to happen now; `None` until the facts change.
@@ -36,19 +41,22 @@ pub fn next(facts: &Facts) -> Option<Action> {
         return check::report(facts);
     }
     // Each rule relies on those before it having nothing to do.
-    let rules: [fn(&Facts) -> Option<Action>; 12] = [
+    type Rule = fn(&Facts) -> Option<Action>;
+    let always: [Rule; 9] = [
         groups::note,
         groups::retire,
+        sleep::wake,
         groups::wind_up,
         check::note_journals,
         check::note_reports,
         check::report,
         groups::begin,
         stamps::advance,
-        members::run,
-        versions::follow,
-        members::change,
-        upgrades::roll,
     ];
-    rules.iter().find_map(|rule| rule(facts))
+    let then: &[Rule] = match facts.keeper().map(|keeper| keeper.rest) {
+        Some(Rest::Asleep) => &[sleep::end_members],
+        Some(Rest::Closed) => &[sleep::begin],
+        _ => &[members::run, versions::follow, members::change, upgrades::roll, sleep::close],
+    };
+    always.iter().chain(then).find_map(|rule| rule(facts))
 }

@@ -2,7 +2,7 @@
 //!
 //! A new stamp takes three steps, so that a crash between them leaves no false disagreement. The record allows it, each
 //! journal gets it, and then the record demands it. The journals of a stopped function are not stamped, so it continues when
-//! the right files are back.
+//! the right files are back. Those of a sleeping group do not change, so they get one stamp when its members have ended.
 
 use crate::{
     action::Action,
@@ -13,20 +13,24 @@ use crate::{
 /// A crash leaves no time for a last stamp, so only a copy that is older than this is sure to be recognised then.
 const STAMP_EVERY_MS: u64 = 60_000;
 
+/// What stands for every run of the service while a group sleeps.
+const AT_REST: u64 = u64::MAX;
+
 pub(crate) fn advance(facts: &Facts) -> Option<Action> {
     let (group, record) = (facts.keeper()?, &facts.record);
     if !facts.reads_journals || !matches!(record.stop, None | Some(Stop::NoState)) {
         return None;
     }
     let stamped = Some(Occasion {
-        run: facts.run,
+        run: if group.is_at_rest() { AT_REST } else { facts.run },
         group: group.id,
         configuration: group.configuration,
         version: group.version,
         incarnation: group.incarnation,
         epoch: record.epoch,
     });
-    if stamped != record.stamped || facts.now_ms.saturating_sub(record.stamp_max) >= STAMP_EVERY_MS {
+    let is_old = facts.now_ms.saturating_sub(record.stamp_max) >= STAMP_EVERY_MS && !group.is_at_rest();
+    if stamped != record.stamped || is_old {
         let stamp_max = facts.now_ms.max(record.stamp_max + 1);
         return Some(Action::Store(Record { stamped, stamp_max, ..record.clone() }));
     }

@@ -8,7 +8,7 @@ mod pods;
 mod service;
 mod world;
 
-use quorate_lifecycle::{Deployed, Facts, Process, Stop};
+use quorate_lifecycle::{Deployed, Facts, Group, Process, Rest, Stop};
 use world::{Checked, Invariant, World, ensure};
 
 const STEPS: usize = 1000;
@@ -35,6 +35,18 @@ fn run(seed: u64, mistake: Mistake, is_shown: bool) -> Checked<World> {
         world.restore();
         come_to_rest(&mut world)?;
     }
+    // A sleep restarts all members, which would hide some mistakes.
+    check_call(&mut world)?;
+    check_sleep(&mut world)?;
+    check_call(&mut world)?;
+    Ok(world)
+}
+
+/// Makes a call, after which the keeper has to be whole.
+fn check_call(world: &mut World) -> Checked {
+    world.is_called = true;
+    come_to_rest(world)?;
+    ensure(!world.is_called, Invariant::Progress)?;
     let facts = world.facts();
     let (Some(group), Deployed::Stateful(wish)) = (facts.keeper(), facts.deployed) else {
         return Err(Invariant::Progress);
@@ -49,8 +61,19 @@ fn run(seed: u64, mistake: Mistake, is_shown: bool) -> Checked<World> {
     let is_outdated =
         group.worker.is_outdated || group.replicas.iter().any(|replica| replica.pod.is_outdated);
     ensure(!group.has_other_rules && !is_outdated, Invariant::Progress)?;
-    ensure(world.agreed[&group.id].version == wish.current, Invariant::ReportedVersion)?;
-    Ok(world)
+    ensure(world.agreed[&group.id].version == wish.current, Invariant::ReportedVersion)
+}
+
+/// Lets the keeper fall asleep.
+fn check_sleep(world: &mut World) -> Checked {
+    let is_at_rest = |world: &World| world.facts().keeper().is_some_and(Group::is_at_rest);
+    for _ in 0..20 {
+        if !is_at_rest(world) {
+            world.fall_silent();
+            come_to_rest(world)?;
+        }
+    }
+    ensure(is_at_rest(world), Invariant::Progress)
 }
 
 fn come_to_rest(world: &mut World) -> Checked {
@@ -70,7 +93,7 @@ fn check_seeds(count: u64) {
             .unwrap_or_else(|broken| panic!("SEED={seed} breaks {broken:?}"));
         seen.extend(world.actions);
     }
-    assert!(chosen.is_some() || seen.len() == 17, "the runs have needed only {} kinds of action", seen.len());
+    assert!(chosen.is_some() || seen.len() == 20, "the runs have needed only {} kinds of action", seen.len());
 }
 
 #[test]
@@ -96,6 +119,38 @@ fn a_copy_of_running_journals_is_old_after_a_minute() {
     assert_eq!(world.store.record.stop, Some(Stop::OldJournals));
 }
 
+/// A world with folders whose group has fallen asleep.
+fn sleeping_world() -> World {
+    let mut worlds = (0..100).filter_map(|seed| run(seed, |_| (), false).ok());
+    let mut world = worlds.find(|world| world.facts().reads_journals).expect("one has folders");
+    while !world.facts().keeper().is_some_and(Group::is_at_rest) {
+        world.fall_silent();
+        come_to_rest(&mut world).expect("it falls asleep");
+    }
+    world
+}
+
+#[test]
+fn a_sleeper_needs_no_write_when_time_passes_or_the_platform_restarts() {
+    let mut world = sleeping_world();
+    world.now_ms += 3_600_000;
+    world.power_off();
+    assert_eq!(world.act(), Ok(false));
+}
+
+#[test]
+fn a_disk_that_is_lost_during_sleep_is_replaced_when_there_is_room() {
+    let mut world = sleeping_world();
+    let group = world.facts().keeper().expect("it sleeps").clone();
+    world.disks.retain(|(id, index, _), _| (*id, *index) != (group.id, 0));
+    let mut configuration_with = |is_crowded| {
+        world.is_crowded = is_crowded;
+        come_to_rest(&mut world).expect("one disk may be lost");
+        world.store.group(group.id).configuration
+    };
+    assert_eq!([true, false].map(&mut configuration_with), [group.configuration, group.configuration + 1]);
+}
+
 #[test]
 fn a_mistake_is_noticed_for_each_invariant() {
     use Invariant::*;
@@ -106,7 +161,7 @@ fn a_mistake_is_noticed_for_each_invariant() {
         let starting = replicas(facts).filter(|replica| replica.pod.process == Process::Starting);
         starting.for_each(|replica| replica.pod.process = Process::CaughtUp);
     }
-    let mistakes: [(&str, Invariant, Mistake); 17] = [
+    let mistakes: [(&str, Invariant, Mistake); 21] = [
         ("a retired worker is left running", OneGroup, |facts| {
             facts.groups.retain(|group| !group.is_retired)
         }),
@@ -155,6 +210,14 @@ fn a_mistake_is_noticed_for_each_invariant() {
         ("an upgrade ignores readiness", SafeChange, |facts| {
             replicas(facts).for_each(|it| it.is_unready = false)
         }),
+        ("a group sleeps with an open worker", TrueSleep, |facts| {
+            facts.groups.iter_mut().filter(|it| it.rest == Rest::Quiet).for_each(|it| it.rest = Rest::Closed)
+        }),
+        ("a sleeper's members start", TrueSleep, |facts| {
+            facts.groups.iter_mut().filter(|it| it.rest == Rest::Asleep).for_each(|it| it.rest = Rest::Awake)
+        }),
+        ("a call wakes nobody", Progress, |facts| facts.is_needed = false),
+        ("a backup's pause never ends", Progress, |facts| facts.is_paused = true),
         ("a liar stays", Progress, |facts| replicas(facts).for_each(|it| it.has_lied = false)),
     ];
     for (what, invariant, mistake) in mistakes {

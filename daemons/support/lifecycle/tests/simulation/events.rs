@@ -2,14 +2,14 @@
 
 use super::{
     pods::DUE,
-    service::pod,
+    service::{forget_closing, pod},
     world::{Accidents, Store, World},
 };
-use quorate_lifecycle::{Backup, Deployed, Journal, Process, Stop, Wish};
+use quorate_lifecycle::{Backup, Deployed, Journal, Process, Rest, Stop, Wish};
 
 impl World {
     pub(super) fn disturb(&mut self) {
-        let events: [(&str, u32, fn(&mut Self)); 14] = [
+        let events: [(&str, u32, fn(&mut Self)); 19] = [
             ("deploy", 6, Self::deploy),
             ("remove", 1, Self::remove),
             ("resize", 1, Self::resize),
@@ -31,18 +31,30 @@ impl World {
             }),
             ("wait a minute", 2, |world| world.now_ms += 60_000),
             ("mix up files", 3, Self::mix_up),
+            ("fall silent", 8, Self::fall_silent),
+            ("call", 3, |world| world.is_called = true),
+            ("sleep for a day", 1, |world| {
+                world.store.groups.iter_mut().for_each(|group| group.is_check_due = true)
+            }),
+            ("pause for a backup", 1, |world| world.is_paused = true),
+            ("crowd", 1, |world| world.is_crowded = true),
         ];
         let drawn = self.random.u32(..events.iter().map(|(_, weight, _)| weight).sum::<u32>());
         let mut lots = events.iter().flat_map(|event| (0..event.1).map(move |_| event));
         let (name, _, event) = lots.nth(drawn as usize).expect("it is below the sum");
         self.show((name, self.accidents));
-        self.is_unreadable = false;
+        (self.is_unreadable, self.is_paused, self.is_crowded) = Default::default();
         event(self);
+    }
+
+    pub(super) fn fall_silent(&mut self) {
+        let awake = self.store.groups.iter_mut().filter(|group| group.rest == Rest::Awake);
+        awake.for_each(|group| group.rest = Rest::Quiet);
     }
 
     /// Deploys a version, or rolls back.
     pub(super) fn deploy(&mut self) {
-        self.is_unreadable = false;
+        (self.is_unreadable, self.is_paused, self.is_crowded) = Default::default();
         self.store.latest += 1;
         let latest = self.store.latest;
         let Deployed::Stateful(wish) = &mut self.store.deployed else {
@@ -119,6 +131,7 @@ impl World {
         }
         for group in &mut self.store.groups {
             (group.epoch, group.has_leftovers) = (None, group.configuration > 0);
+            forget_closing(group);
         }
     }
 

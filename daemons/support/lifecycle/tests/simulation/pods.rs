@@ -1,10 +1,10 @@
 //! What happens without the state machine: pods start, vote and end, and background work finishes.
 
 use super::{
-    service::pod,
+    service::{forget_closing, pod},
     world::{Agreed, Checked, Invariant, World, ensure},
 };
-use quorate_lifecycle::{Backup, Change, Deployed, Group, Journal, Pod, Process, Replica, Report};
+use quorate_lifecycle::{Backup, Change, Deployed, Group, Journal, Pod, Process, Replica, Report, Rest};
 
 pub(super) const DUE: Pod = Pod { process: Process::Ended, is_due: true, is_outdated: false };
 
@@ -77,11 +77,19 @@ impl World {
             (Pod { process: Process::Ended, is_due: true, .. }, _) => Ok(false),
             (Pod { process: Process::Ended | Process::Ending, .. }, _) => {
                 *pod(group, member) = DUE;
-                group.report.take_if(|_| member.is_none());
+                if member.is_none() {
+                    group.report = None;
+                    forget_closing(group);
+                }
                 self.outdated.remove(&(group.id, member));
                 Ok(true)
             }
             (Pod { is_due: true, .. }, _) => Ok(false),
+            // A closed worker ends by itself after a while.
+            (_, None) if self.closed.contains(&group.id) && group.rest != Rest::Closed => {
+                group.worker.process = Process::Ended;
+                Ok(true)
+            }
             (_, Some(index)) => Ok(self.step_replica(place, index)),
             (_, None) if has_quorum(group) => self.step_worker(place),
             (_, None) => Ok(false),
@@ -136,6 +144,8 @@ impl World {
             group.epoch = agreed.epoch;
         } else if let Some(change) = self.store.orders.remove(&id) {
             reconfigure(group, change);
+        } else if self.is_called && group.worker.process == Process::CaughtUp && !self.closed.contains(&id) {
+            (self.is_called, group.rest) = (false, Rest::Awake);
         } else {
             return Ok(false);
         }

@@ -2,7 +2,7 @@
 
 use super::world::{Accidents, Checked, Invariant, World, ensure, keys};
 use quorate_lifecycle::{
-    Action, Backup, Change, Deployed, Group, GroupId, Journal, Pod, Process, Replica, next,
+    Action, Backup, Change, Deployed, Group, GroupId, Journal, Pod, Process, Replica, Rest, next,
 };
 
 pub(super) fn pod(group: &mut Group, member: Option<usize>) -> &mut Pod {
@@ -13,6 +13,13 @@ pub(super) fn pod(group: &mut Group, member: Option<usize>) -> &mut Pod {
 pub(super) fn outdate(group: &mut Group) {
     group.worker.is_outdated = group.can_roll;
     group.replicas.iter_mut().for_each(|replica| replica.pod.is_outdated = group.can_roll);
+}
+
+/// The service forgets that a worker was closed, when either of them ends.
+pub(super) fn forget_closing(group: &mut Group) {
+    if group.rest == Rest::Closed {
+        group.rest = Rest::Awake;
+    }
 }
 
 impl World {
@@ -30,6 +37,9 @@ impl World {
     }
 
     fn check(&mut self, action: &Action) -> Checked {
+        if let Action::Start(id, _) = *action {
+            ensure(self.store.group(id).rest != Rest::Asleep, Invariant::TrueSleep)?;
+        }
         match *action {
             Action::Create(0) => {
                 let has_disks = self.disks.keys().any(|(id, ..)| self.used.contains(id));
@@ -67,6 +77,7 @@ impl World {
                 let replicas = &self.store.group(id).replicas;
                 ensure(!works(&replicas[index]) || replicas.iter().all(works), Invariant::SafeChange)
             }
+            Action::Sleep(id) => ensure(self.closed.contains(&id), Invariant::TrueSleep),
             Action::Settle { current, .. } => {
                 let runs = self.facts().keeper().map(|keeper| self.agreed[&keeper.id].version);
                 ensure(runs.is_none_or(|runs| runs == current), Invariant::ReportedVersion)
@@ -113,7 +124,10 @@ impl World {
                 *pod(group, member) = Pod { process: Process::Starting, is_due: false, is_outdated: false };
                 self.outdated.remove(&(id, member));
                 match member.map(|index| (index, group.replicas[index])) {
-                    None => (group.report, group.incarnation) = (None, group.incarnation + 1),
+                    None => {
+                        (group.report, group.incarnation) = (None, group.incarnation + 1);
+                        self.closed.remove(&id);
+                    }
                     Some((index, replica)) if replica.journal == Journal::None => {
                         self.disks.entry((id, index, replica.joined)).or_default().votes.get_or_insert(0);
                     }
@@ -123,6 +137,24 @@ impl World {
             Action::Halt(id, member) | Action::Restart(id, member) => {
                 let pod = pod(store.group(id), member);
                 (pod.process, pod.is_due) = (Process::Ending, true);
+                if member.is_none() {
+                    forget_closing(store.group(id));
+                }
+            }
+            Action::Close(id) => {
+                // The state may have been in use, and the worker's response may get lost.
+                let closes = self.random.u8(..8) > 0;
+                self.closed.extend(closes.then_some(id));
+                let is_heard = closes && self.random.u8(..8) > 0;
+                store.group(id).rest = if is_heard { Rest::Closed } else { Rest::Awake };
+            }
+            Action::Sleep(id) => {
+                let group = store.group(id);
+                (group.rest, group.report, group.worker.is_due) = (Rest::Asleep, None, true);
+                group.replicas.iter_mut().for_each(|replica| replica.pod.is_due = true);
+            }
+            Action::Wake(id, _) => {
+                (store.group(id).rest, store.group(id).is_check_due) = (Rest::Awake, false)
             }
             Action::Upgrade(id) => {
                 store.group(id).has_other_rules = false;

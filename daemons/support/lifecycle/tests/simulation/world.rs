@@ -18,6 +18,7 @@ pub(super) enum Invariant {
     NoLostCopy,
     ReportedVersion,
     SameRules,
+    TrueSleep,
     Progress,
 }
 
@@ -109,6 +110,13 @@ pub(super) struct World {
     pub(super) copies: Vec<(Store, BTreeMap<Key, Folder>)>,
     pub(super) detached: Option<(Key, Folder)>,
     pub(super) is_unreadable: bool,
+    /// Whether a call waits for a worker that executes it.
+    pub(super) is_called: bool,
+    /// Whether a backup fixes its moment, and whether other groups have taken all the room for upkeep.
+    pub(super) is_paused: bool,
+    pub(super) is_crowded: bool,
+    /// The running workers that execute no more calls.
+    pub(super) closed: BTreeSet<GroupId>,
 
     // The service forgets these in a crash.
     pub(super) run: u64,
@@ -144,6 +152,10 @@ impl World {
             copies,
             detached: None,
             is_unreadable: false,
+            is_called: false,
+            is_paused: false,
+            is_crowded: false,
+            closed: BTreeSet::new(),
             run: 0,
             creating: None,
             votes,
@@ -191,6 +203,9 @@ impl World {
             has_snapshot: false,
             backup: self.backup,
             reads_journals: self.accidents != Accidents::Volumes,
+            is_needed: self.is_called,
+            has_room: !self.is_crowded,
+            is_paused: self.is_paused,
             run: self.run,
             now_ms: self.now_ms,
         }
