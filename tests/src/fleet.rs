@@ -71,6 +71,15 @@ impl Fleet {
         self.daemons.insert(name, child);
     }
 
+    /// The id of a daemon's process.
+    ///
+    /// # Panics
+    /// When it is not running.
+    #[must_use]
+    pub fn process(&self, name: &str) -> u32 {
+        self.daemons[name].id().expect("was not waited for")
+    }
+
     /// Kills a daemon (SIGKILL).
     ///
     /// # Panics

@@ -3,6 +3,7 @@
 
 mod clock;
 mod commands;
+mod direct;
 mod environment;
 mod expressions;
 mod functions;

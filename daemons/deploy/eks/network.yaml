@@ -55,8 +55,8 @@ spec:
         - protocol: TCP
           port: 2379
 ---
-# The gateway accepts connections from everywhere, including Prometheus. It calls the cluster service to
-# scale, and workers and replicas for their status and their state.
+# The gateway accepts connections from everywhere, including Prometheus. It hands requests to schedulers,
+# and calls the cluster service to scale, and workers and replicas for their status and their state.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -73,8 +73,10 @@ spec:
   egress:
     - to:
         - podSelector:
-            matchLabels:
-              app.kubernetes.io/component: cluster
+            matchExpressions:
+              - key: app.kubernetes.io/component
+                operator: In
+                values: [scheduler, cluster]
     - to:
         - podSelector:
             matchExpressions:
@@ -102,7 +104,7 @@ spec:
             matchExpressions:
               - key: app.kubernetes.io/component
                 operator: In
-                values: [scheduler, autoscaler]
+                values: [gateway, scheduler, autoscaler]
   egress:
     - to:
         - podSelector:

@@ -7,6 +7,7 @@ use crate::{
     bodies::Bodies,
     builds::Builds,
     callees::Callees,
+    direct::DirectPath,
     history::ScalingHistory,
     metrics::Metrics,
     problem,
@@ -28,7 +29,7 @@ use quorate_request::Failure;
 use quorate_transport::network::Network;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicBool},
     time::Instant,
 };
 use tower_http::cors::CorsLayer;
@@ -44,6 +45,7 @@ pub(crate) struct Gateway {
     pub(crate) inbound: Arc<dyn Queue>,
     /// The queue to which schedulers send this gateway's notifications.
     pub(crate) outbound: QueueName,
+    pub(crate) direct: Arc<DirectPath>,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) access: Access,
     pub(crate) scopes: RouteScopes,
@@ -63,6 +65,8 @@ pub(crate) struct Gateway {
     pub(crate) injector: Option<Injector>,
     /// The replicas that were told to lie, each with its process at that time. Only those of existing sets stay.
     pub(crate) liars: Mutex<BTreeMap<String, Option<u32>>>,
+    /// Whether the store is known to have the records of the backup in `backup.restore`.
+    pub(crate) is_restored: AtomicBool,
     /// True from when load balancers have to stop sending requests.
     pub(crate) leaving: Shutdown,
     pub(crate) shutdown: Shutdown,

@@ -1,5 +1,5 @@
 //! The gateway: serves the HTTP API, and the queues of triggers. It stores each request as a record and sends a message to the
-//! schedulers.
+//! schedulers, or hands it to one of them directly (`direct`).
 //!
 //! A request is stored before it is answered, so a gateway may crash at any time. When a request finishes,
 //! its scheduler sends a notification to this gateway's outbound queue. A waiting request also reads its
@@ -14,6 +14,7 @@ mod bodies;
 mod builds;
 mod callees;
 pub mod client;
+mod direct;
 mod extract;
 mod forwarded;
 mod gateway;
@@ -43,6 +44,7 @@ use admission::Admission;
 use bodies::Bodies;
 use builds::Builds;
 use callees::Callees;
+use direct::DirectPath;
 use gateway::Gateway;
 use history::ScalingHistory;
 use metrics::Metrics;
@@ -56,7 +58,7 @@ use quorate_records::states::States;
 use quorate_transport::{network::Network, tls::TlsError};
 use recent::Recent;
 use replicas::Replicas;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, atomic::AtomicBool};
 use storage::Storage;
 use tokio::net::TcpListener;
 use waiters::Waiters;
@@ -151,11 +153,18 @@ async fn prepare(
         callees: Callees::default(),
         cors: origins::cors(&config.gateway.origins),
         metrics: Metrics::new(),
+        direct: Arc::new(DirectPath::new(
+            Arc::clone(&inbound),
+            outbound.clone(),
+            Arc::clone(&waiters),
+            shutdown.clone(),
+        )),
         waiters: Arc::clone(&waiters),
         scaling_history: Arc::clone(&scaling_history),
         recent,
         injector,
         liars: Mutex::default(),
+        is_restored: AtomicBool::new(false),
         leaving,
         shutdown: shutdown.clone(),
         config,
@@ -167,10 +176,14 @@ async fn prepare(
     Ok(Box::pin(async move {
         let hints = tokio::spawn(waiters::hand_on(waiters, hints, shutdown.clone()));
         let scaling = tokio::spawn(scaling_history.follow(Arc::clone(&gateway.engine), shutdown.clone()));
+        let direct = tokio::spawn(
+            Arc::clone(&gateway.direct).follow(Arc::clone(&gateway.engine), gateway.network.clone()),
+        );
         let _triggers = triggers::start(&gateway);
         serve::serve(listener, tls, routes::router(routes, gateway), shutdown).await;
         hints.abort();
         scaling.abort();
+        direct.abort();
     }))
 }
 

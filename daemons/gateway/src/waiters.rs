@@ -1,5 +1,5 @@
 //! Wakes HTTP requests that wait for a result: by the notifications on this gateway's outbound queue, or directly with
-//! the outcome, if the scheduler is in the same process.
+//! the outcome, if the scheduler is in the same process or has responded on the direct path.
 
 use crate::{admission::Admission, recent::Recent};
 use quorate_engines::{Listener, queue::Queue};
@@ -81,6 +81,13 @@ impl Waiter {
         // This can't fail, because the sender stays in the map as long as this waiter exists.
         let _ = self.hints.changed().await;
         self.hints.borrow_and_update().clone()
+    }
+
+    /// Waits until the outcome itself has arrived. This uses up no hint.
+    pub(super) async fn outcome(&self) -> Outcome {
+        let mut hints = self.hints.clone();
+        let told = hints.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
+        told.expect("the sender stays as long as this waiter")
     }
 }
 

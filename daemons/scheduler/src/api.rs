@@ -1,8 +1,8 @@
-//! The scheduler's API on a single port: `Scheduler.Report`, `Scheduler.Samples` and health over gRPC, and
-//! `POST /v1/parse` over REST.
+//! The scheduler's API on a single port: the service `Scheduler` and health over gRPC, and `POST /v1/parse` over REST.
 
 use super::{
     event::Event,
+    inbound::Inbound,
     meters::Meters,
     work::{Origin, Work},
 };
@@ -19,7 +19,7 @@ use quorate_request::{Failure, ProblemKind, Request};
 use quorate_transport::{
     network::Incoming,
     proto::{
-        ReportRequest, ReportResponse, SamplesRequest, SamplesResponse,
+        ReportRequest, ReportResponse, RunRequest, RunResponse, SamplesRequest, SamplesResponse,
         scheduler_server::{Scheduler, SchedulerServer},
     },
 };
@@ -32,6 +32,7 @@ use tonic::{Status, async_trait, service::Routes};
 const LISTED: usize = 10_000;
 
 struct Api {
+    inbound: Arc<Inbound>,
     meters: Arc<Meters>,
     events: mpsc::Sender<Event>,
 }
@@ -50,6 +51,10 @@ impl Scheduler for Api {
         Ok(tonic::Response::new(ReportResponse {}))
     }
 
+    async fn run(&self, request: tonic::Request<RunRequest>) -> Result<tonic::Response<RunResponse>, Status> {
+        self.inbound.run_directly(request.get_ref()).await.map(tonic::Response::new)
+    }
+
     async fn samples(
         &self,
         _: tonic::Request<SamplesRequest>,
@@ -61,12 +66,13 @@ impl Scheduler for Api {
 /// Serves until the future is dropped.
 pub(super) async fn serve(
     config: Arc<Config>,
+    inbound: Arc<Inbound>,
     meters: Arc<Meters>,
     events: mpsc::Sender<Event>,
     incoming: Incoming,
 ) -> Result<(), tonic::transport::Error> {
     let (_, health) = tonic_health::server::health_reporter();
-    let api = SchedulerServer::new(Api { meters, events })
+    let api = SchedulerServer::new(Api { inbound, meters, events })
         .max_decoding_message_size(quorate_transport::proto::MESSAGE_BYTES_MAX);
     let rest = Router::new()
         .route("/v1/parse", post(parse))

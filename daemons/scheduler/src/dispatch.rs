@@ -218,6 +218,13 @@ impl<T> Dispatch<T> {
         self.arrivals += 1;
     }
 
+    /// Whether a further operation of a function would not have to wait.
+    pub(crate) fn has_free_slot(&self, now: Instant, function: Function) -> bool {
+        self.lanes.get(&function).is_some_and(|lane| {
+            lane.workers.iter().map(|id| self.workers[id].free(now)).sum::<usize>() > lane.waiting.len()
+        })
+    }
+
     /// A worker is connected.
     pub(crate) fn worker_up(&mut self, id: WorkerId, function: Function, slots: usize) {
         let (in_flight, bytes, draining, failures) = Default::default();

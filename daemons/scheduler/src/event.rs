@@ -12,9 +12,14 @@ use quorate_dag::NodeId;
 use quorate_engines::queue::{Handle, QueueName};
 use quorate_formats::function::Function;
 use quorate_records::set::SetRecord;
+use quorate_request::Outcome;
 use quorate_transport::proto::{self, NodeOutcome};
 use serde::{Deserialize, Serialize};
-use std::{borrow::Cow, sync::Arc, time::Instant};
+use std::{
+    borrow::Cow,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use uuid::Uuid;
 
@@ -23,6 +28,8 @@ use uuid::Uuid;
 pub(super) enum Event {
     /// Planned requests are ready to run.
     Start(Vec<PlannedRun>),
+    /// A planned request without a message runs if its functions have free workers, and is declined otherwise.
+    Offer(Box<PlannedRun>),
     /// A worker is connected.
     Up { set: Arc<str>, generation: u64, worker: WorkerId, operations: Operations },
     /// A worker's connection has ended.
@@ -68,13 +75,28 @@ pub(super) struct PlannedRun {
 pub(super) struct Ticket {
     pub(super) id: Uuid,
     pub(super) reply_to: Option<QueueName>,
-    pub(super) handle: Handle,
+    /// `None` while a request on the direct path has no message.
+    pub(super) handle: Option<Handle>,
+    /// For how long after its acceptance a first run is the only one.
+    pub(super) alone: Duration,
+    /// On the direct path, this receives the stored outcome, or `None` if the request was declined.
+    pub(super) gateway: Option<mpsc::Sender<Option<Outcome>>>,
+}
+
+impl Ticket {
+    /// Responds to a gateway on the direct path.
+    pub(super) fn respond(&self, outcome: Option<&Outcome>) {
+        if let Some(gateway) = &self.gateway {
+            // It may have stopped waiting.
+            let _ = gateway.try_send(outcome.cloned());
+        }
+    }
 }
 
 /// The capacity that a run occupies, which is released when this is dropped.
 #[derive(Debug)]
 pub(super) struct Capacity {
-    pub(super) _message: OwnedSemaphorePermit,
+    pub(super) _message: Option<OwnedSemaphorePermit>,
     pub(super) _seat: Seat,
 }
 

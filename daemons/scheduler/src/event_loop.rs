@@ -187,6 +187,7 @@ impl EventLoop {
     fn on_event(&mut self, now: Instant, event: Event) {
         match event {
             Event::Start(started) => started.into_iter().for_each(|started| self.on_start(now, started)),
+            Event::Offer(offered) => self.on_offer(now, *offered),
             Event::Up { set, generation, worker, operations } => {
                 self.on_up(&set, generation, worker, operations);
             }
@@ -212,6 +213,16 @@ impl EventLoop {
         }
     }
 
+    /// Bursts and cold starts belong in the queue, where they survive this scheduler and count as a backlog.
+    fn on_offer(&mut self, now: Instant, offered: PlannedRun) {
+        let is_free = |function: &Function| self.dispatch.has_free_slot(now, *function);
+        if offered.work.functions().iter().all(is_free) && !self.runs.contains_key(&offered.ticket.id) {
+            self.on_start(now, offered);
+        } else {
+            offered.ticket.respond(None);
+        }
+    }
+
     fn on_start(&mut self, now: Instant, started: PlannedRun) {
         let id = started.ticket.id;
         if let Some(running) = self.runs.get_mut(&id) {
@@ -223,7 +234,7 @@ impl EventLoop {
             if started.ticket.reply_to.is_some() {
                 running.ticket.reply_to = started.ticket.reply_to;
             }
-            if old != running.ticket.handle {
+            if let Some(old) = old.filter(|old| Some(old) != running.ticket.handle.as_ref()) {
                 let inbound = Arc::clone(&self.context.inbound);
                 self.tasks.spawn(async move { inbound.discard(&old).await });
             }

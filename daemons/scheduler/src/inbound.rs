@@ -5,6 +5,7 @@
 //! have to be created, polled and removed.
 
 mod conclusion;
+mod direct;
 mod settlement;
 
 use super::{
@@ -183,14 +184,15 @@ impl Inbound {
         let reply_to = inbound.reply_to.as_deref().map(QueueName::named);
         // Another scheduler may have worked on it before: the message was redelivered, or it replaces a lost one.
         let is_again = message.receives > 1 || reply_to.is_none();
-        let ticket = Ticket { id: inbound.id, reply_to, handle: message.handle };
-        self.leases.hold(ticket.handle.clone());
+        self.leases.hold(message.handle.clone());
+        let (handle, alone) = (Some(message.handle), self.config.timeouts.stuck());
+        let ticket = Ticket { id: inbound.id, reply_to, handle, alone, gateway: None };
         let reading = self.reading.acquire().await;
         let record = self.unfinished(&ticket, is_again).await?;
         match self.room.enter(&record.request) {
             Ok(seat) => {
                 drop(reading);
-                self.start(&ticket, is_again, record, Capacity { _message: held, _seat: seat }).await
+                self.start(&ticket, is_again, record, Capacity { _message: Some(held), _seat: seat }).await
             }
             Err(turn) => {
                 tokio::spawn(Arc::clone(self).start_in_turn(ticket, is_again, held, turn));
@@ -207,16 +209,16 @@ impl Inbound {
         held: OwnedSemaphorePermit,
         turn: oneshot::Receiver<Seat>,
     ) {
-        self.leases.hold_long(ticket.handle.clone());
+        ticket.handle.iter().for_each(|handle| self.leases.hold_long(handle.clone()));
         let seat = tokio::select! {
             biased;
             () = self.events.closed() => return,
             Ok(seat) = turn => seat,
         };
-        self.leases.hold(ticket.handle.clone());
+        ticket.handle.iter().for_each(|handle| self.leases.hold(handle.clone()));
         if let Some(record) = self.unfinished(&ticket, is_again).await
             && let Some(run) =
-                self.start(&ticket, is_again, record, Capacity { _message: held, _seat: seat }).await
+                self.start(&ticket, is_again, record, Capacity { _message: Some(held), _seat: seat }).await
         {
             // See `admit`.
             let _ = self.events.send(Event::Start(vec![run])).await;
@@ -241,7 +243,7 @@ impl Inbound {
         };
         if let Err(error) = done {
             tracing::warn!(request = %ticket.id, %error, "can't start a request; retrying when its message returns");
-            self.leases.release(&ticket.handle);
+            self.release(ticket);
         } else if is_again {
             progress::forget(self.engine.store(), ticket.id).await;
         }
@@ -292,7 +294,7 @@ impl Inbound {
             None
         };
         let is_stored = progress.is_some();
-        let alone_until = (!is_again).then(|| accepted + self.config.timeouts.stuck());
+        let alone_until = (!is_again).then(|| accepted + ticket.alone);
         let origin = Origin { id: ticket.id, accepted_ms: record.accepted_ms, alone_until };
         match (self.plan(origin, &record.request, progress).await, failure) {
             (Ok(work), None) => {
@@ -388,9 +390,16 @@ impl Inbound {
     }
 
     async fn delete(&self, ticket: &Ticket) -> Result<(), StepError> {
-        self.leases.queue().delete(std::slice::from_ref(&ticket.handle)).await?;
-        self.leases.release(&ticket.handle);
+        if let Some(handle) = &ticket.handle {
+            self.leases.queue().delete(std::slice::from_ref(handle)).await?;
+        }
+        self.release(ticket);
         Ok(())
+    }
+
+    /// Stops renewing the lease of a request's message.
+    fn release(&self, ticket: &Ticket) {
+        ticket.handle.iter().for_each(|handle| self.leases.release(handle));
     }
 }
 

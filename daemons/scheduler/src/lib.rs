@@ -7,6 +7,8 @@
 //!    └─conclude──┴──────────ended runs──────┘ └─◀──▶ Layers ◀──▶ layer queues, other schedulers
 //! ```
 //!
+//! A gateway can also hand a request to `Inbound` without a message, which is the direct path.
+//!
 //! A single task, the event loop, owns the mutable state: the runs and the dispatcher. All other tasks wait
 //! for a queue, a connection or the store and send events to the event loop. Executing an operation therefore
 //! needs neither locks nor polling.
@@ -131,7 +133,8 @@ async fn work(
     tasks.spawn(sweep::run(Arc::clone(&inbound), config.timeouts.clone(), events.clone()));
 
     let incoming = network.listen(listener, "scheduler", &[Role::Control])?;
-    let server = api::serve(Arc::clone(&config), Arc::clone(&meters), events.clone(), incoming);
+    let server =
+        api::serve(Arc::clone(&config), Arc::clone(&inbound), Arc::clone(&meters), events.clone(), incoming);
     let around = Context {
         config,
         network,

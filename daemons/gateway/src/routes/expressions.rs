@@ -1,7 +1,7 @@
 //! The routes for expressions: submit, read, follow, and fetch receipts.
 
 use super::requests::{
-    Identity, LOOK_EVERY, accepted, existing, finished, identity, meant, millis, seconds, submit, text_of,
+    Identity, LOOK_EVERY, accepted, existing, finished, identity, meant, seconds, submit, text_of,
     unfinished, waiting,
 };
 use crate::api::{Answer, Problem, Status, VerifiedReceipt};
@@ -25,6 +25,7 @@ use axum::{
 use futures::{FutureExt, StreamExt, stream};
 use quorate_config::expression;
 use quorate_dag::Expression;
+use quorate_engines::clock::millis;
 use quorate_formats::hex;
 use quorate_records::{
     deployed, progress,

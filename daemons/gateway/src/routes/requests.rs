@@ -3,18 +3,20 @@
 use super::repeats::difference;
 use crate::api::{Answer, FunctionVersion, Problem};
 use crate::{
-    access::bearer, admission::Place, forwarded, gateway::Gateway, problem::WithDetail, storage::Priority,
-    waiters::Waiter,
+    access::bearer, admission::Place, direct::inbound_message, forwarded, gateway::Gateway,
+    problem::WithDetail, storage::Priority, waiters::Waiter,
 };
 use axum::{
     Json,
-    body::Bytes,
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use quorate_config::{nearest, parse_time};
 use quorate_dag::{Limits, Value};
-use quorate_engines::records::{Created, Lookup, NewRecord};
+use quorate_engines::{
+    clock::millis,
+    records::{Created, Lookup, NewRecord},
+};
 use quorate_formats::function::is_free_name;
 use quorate_records::deployed::{self, FunctionRecord};
 use quorate_request::{Callee, ProblemKind, Record, Request};
@@ -152,9 +154,17 @@ pub(crate) async fn submit_and_keep(
     let input = request.visit.is_some().then(|| std::mem::take(&mut request.parameters));
     let mut new = NewRecord { id, request: request.clone(), deadline_ms, expires_ms };
     new.request.parameters.extend(input.into_iter().flatten());
-    let message = inbound_message(id, Some(gateway.outbound.as_str()));
-    let created = gateway.engine.accept(new, &*gateway.inbound, message).await;
+    let offer = wait.and_then(|wait| gateway.direct.offer(&new, accepted_ms, wait, timeouts.stuck()));
+    let created = if offer.is_some() {
+        records.create_at(new, accepted_ms).await.map_err(Into::into)
+    } else {
+        gateway
+            .engine
+            .accept(new, &*gateway.inbound, inbound_message(id, Some(gateway.outbound.as_str())))
+            .await
+    };
     let is_new = matches!(created, Ok(Created::New));
+    let handed_over = offer.filter(|_| is_new).map(|offer| gateway.direct.hand_over(offer));
     if is_kept && !is_new {
         gateway.admission.ended(id);
     }
@@ -177,6 +187,9 @@ pub(crate) async fn submit_and_keep(
     tracing::debug!(request = %id, repeated = !is_new, "accepted");
     let Some((waiter, until)) = waiter else { return Ok(record) };
     let record = finished(gateway, waiter, record, until).await?;
+    if let Some(is_queued) = handed_over.filter(|_| record.outcome.is_none()) {
+        let _ = is_queued.await;
+    }
     gateway.recent.read(&record, records);
     Ok(record)
 }
@@ -239,7 +252,12 @@ pub(super) async fn finished(
             () = tokio::time::sleep_until(until.min(look)) => {}
             _ = ending.wait_for(|ending| *ending) => break,
         }
-        match gateway.engine.records().ended(id).await {
+        // An outcome does not wait for a slow read.
+        let looked = tokio::select! {
+            looked = gateway.engine.records().ended(id) => looked,
+            outcome = waiter.outcome() => return Ok(Record { outcome: Some(outcome), ..record }),
+        };
+        match looked {
             Err(error) => tracing::debug!(request = %id, %error, "record lookup failed; retrying"),
             Ok(None) => {}
             Ok(Some(found)) => {
@@ -332,21 +350,6 @@ pub(crate) async fn meant(gateway: &Gateway, name: &str) -> Option<String> {
         Some(near) => Some(format!("did you mean `{}`?", names.iter().find(|name| export(name) == near)?)),
         None => own.is_some().then(|| format!("`{module}` has {}", names.join(", "))),
     }
-}
-
-pub(crate) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// The message to the schedulers. Only a request's first one has `reply_to`, by which they tell it from the others.
-fn inbound_message(id: Uuid, reply_to: Option<&str>) -> Bytes {
-    #[derive(serde::Serialize)]
-    struct Message<'a> {
-        id: Uuid,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        reply_to: Option<&'a str>,
-    }
-    serde_json::to_vec(&Message { id, reply_to }).expect("plain strings serialise").into()
 }
 
 impl Gateway {

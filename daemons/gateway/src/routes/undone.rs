@@ -21,7 +21,7 @@ use quorate_request::{CHANGES_MAX, Change, Failure, ProblemKind, Record};
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 use uuid::Uuid;
 
@@ -84,10 +84,14 @@ impl Gateway {
         let (store, Some(backup)) = (self.engine.store(), &self.config.backup.restore) else {
             return Ok(None);
         };
+        if self.is_restored.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
         let is_pending = match Restore::of(store).await? {
             Some(restore) => !restore.is_imported,
             None => deployed::ever(store).await?.is_empty(),
         };
+        self.is_restored.store(!is_pending, Ordering::Relaxed);
         Ok(is_pending.then(|| {
             format!(
                 "the backup `{backup}` is not restored yet; the log of the cluster service says why. \

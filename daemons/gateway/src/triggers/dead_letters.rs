@@ -6,8 +6,8 @@
 //! together they run at most twice.
 
 use super::Trigger;
-use crate::{api::Problem, problem::WithDetail, routes::requests::millis};
-use quorate_engines::queue::external::Delivery;
+use crate::{api::Problem, problem::WithDetail};
+use quorate_engines::{clock::millis, queue::external::Delivery};
 use quorate_records::{deployed::sha256, triggers::Note};
 use quorate_request::ProblemKind;
 

@@ -11,9 +11,8 @@ use super::{
 use crate::{
     api::{Answer, Problem},
     problem::WithDetail,
-    routes::requests::millis,
 };
-use quorate_engines::{queue::external::Delivery, registry::Failure};
+use quorate_engines::{clock::millis, queue::external::Delivery, registry::Failure};
 use quorate_records::triggers::REFRESH;
 use quorate_request::{Consequence, ProblemKind};
 use serde_json::{Value, json};

@@ -1,11 +1,12 @@
 //! Tells operators and the autoscaler about a trigger: its backlog, what holds it up, and why messages have failed.
 
 use super::Trigger;
-use crate::{api::Problem, routes::requests::millis};
+use crate::api::Problem;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use quorate_config::expression;
 use quorate_dag::Expression;
 use quorate_engines::{
+    clock::millis,
     queue::external::{Delivery, Description},
     store::StoreError,
 };

@@ -83,6 +83,10 @@ impl EventLoop {
 
     /// Updates a set from its record. Only ready workers receive operations.
     pub(super) fn on_set(&mut self, record: SetRecord) {
+        if record.sleep.is_some() {
+            // Each round of the event loop costs time for each function that it knows.
+            return self.on_no_set(&record.name);
+        }
         let is_wanted = matches!(record.state, SetState::Ready | SetState::Draining)
             && record.worker.state == MemberState::Ready;
         let incarnation = record.worker.incarnation;

@@ -116,7 +116,7 @@ impl Inbound {
     async fn conclude_or_leave(&self, ticket: &Ticket, outcome: &Outcome) {
         if let Err(failure) = self.conclude(ticket, outcome, None, false).await {
             tracing::error!(request = %ticket.id, error = failure.detail, "can't save the failure of a request");
-            self.leases.release(&ticket.handle);
+            self.release(ticket);
         }
     }
 
@@ -134,6 +134,11 @@ impl Inbound {
         for _ in 0..16 {
             match self.try_conclude(ticket, outcome, receipt.as_ref(), is_repeatable).await {
                 Ok(finished) => {
+                    match &finished {
+                        Finished::First => ticket.respond(Some(outcome)),
+                        Finished::Before(stored) => ticket.respond(Some(stored)),
+                        Finished::Unknown => {}
+                    }
                     self.judge(ticket, outcome, finished);
                     break;
                 }
@@ -150,7 +155,7 @@ impl Inbound {
             }
         }
         self.meters.ended(outcome.result.is_ok(), Duration::from_secs_f64(outcome.elapsed_ms.max(0.0) / 1e3));
-        self.leases.release(&ticket.handle);
+        self.release(ticket);
         Ok(())
     }
 
@@ -163,9 +168,9 @@ impl Inbound {
     ) -> Result<Finished, StepError> {
         let is_repeatable = is_repeatable && outcome.result.is_ok() && receipt.is_none();
         let (id, receipt) = (ticket.id, receipt.cloned());
-        let Some(reply_to) = &ticket.reply_to else {
+        let (Some(reply_to), Some(handle)) = (&ticket.reply_to, &ticket.handle) else {
             let finished = self.engine.records().finish(id, outcome.clone(), receipt).await?;
-            self.leases.queue().delete(std::slice::from_ref(&ticket.handle)).await?;
+            self.delete(ticket).await?;
             return Ok(finished);
         };
         let outbound = self.engine.queue(reply_to).await?;
@@ -177,7 +182,7 @@ impl Inbound {
             outbound: &*outbound,
             announcement: announcement(id),
             inbound: &**self.leases.queue(),
-            handle: &ticket.handle,
+            handle,
         };
         self.engine.conclude(end).await
     }

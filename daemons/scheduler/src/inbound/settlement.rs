@@ -161,7 +161,9 @@ impl Inbound {
             tracing::warn!(%function, why = status.message(), "the outcome of calls is unknown until their replicas answer");
         }
         // If this scheduler ends, the sweep of another one finds the request.
-        self.discard(&ticket.handle).await;
+        if let Some(handle) = &ticket.handle {
+            self.discard(handle).await;
+        }
     }
 
     /// The requests that wait for replicas.

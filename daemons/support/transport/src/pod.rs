@@ -450,6 +450,11 @@ pub enum FromPod {
         #[serde(default)]
         is_waiting: bool,
     },
+    /// A pod that executes a module has learnt whether that stays in the interpreter.
+    Interprets {
+        /// Why it does; `None` if it does not.
+        why: Option<String>,
+    },
     /// A replica can't use its journal, so it has to be replaced.
     Damaged {
         /// Why.

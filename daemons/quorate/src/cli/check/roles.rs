@@ -76,7 +76,7 @@ impl Role {
     /// The daemons to which it connects, and the ports of workers and of replicas.
     fn connections(self) -> (&'static [&'static str], &'static [u16], &'static [u16]) {
         match self {
-            Self::Gateway => (&["cluster"], &[GRPC], &[GRPC]),
+            Self::Gateway => (&["cluster", "scheduler"], &[GRPC], &[GRPC]),
             Self::Scheduler => (&["cluster", "scheduler"], &[GRPC], &[]),
             Self::Cluster => (&[], &[GRPC, CONTROL], &[GRPC, CONTROL]),
             Self::Admin => (&[], &[GRPC], &[GRPC]),

@@ -219,6 +219,44 @@ pub struct ReplicaStatusResponse {
     pub answer_bytes: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "13")]
     pub answer_bytes_max: ::core::option::Option<u64>,
+    /// Whether the replica is sending its state to somebody.
+    #[prost(bool, tag = "14")]
+    pub sends_backup: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseRequest {
+    /// For how long nothing may have used the state.
+    #[prost(uint64, tag = "1")]
+    pub idle_ms: u64,
+    /// Whether the worker was started only for upkeep, so that its start does not count as a use.
+    #[prost(bool, tag = "2")]
+    pub was_not_wanted: bool,
+    /// No alarm may be due up to this time, in milliseconds since 1970.
+    #[prost(uint64, tag = "3")]
+    pub alarms_after_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseResponse {
+    /// If the worker stays open, the time after which another attempt can succeed.
+    #[prost(uint64, tag = "1")]
+    pub again_ms: u64,
+    #[prost(message, optional, tag = "2")]
+    pub closed: ::core::option::Option<ClosedState>,
+}
+/// A state that no call changes any more.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClosedState {
+    /// The checkpoint that proves it.
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    /// The encoded `quorate_formats::state::Status` and `Lineage`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub status: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub lineage: ::prost::bytes::Bytes,
+    /// The time of its earliest alarm, if one can ring.
+    #[prost(uint64, optional, tag = "4")]
+    pub alarm_ms: ::core::option::Option<u64>,
 }
 /// An encoded `quorate_formats::state::Order`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -316,6 +354,30 @@ pub struct Accusation {
     /// The number of the PBFT configuration to which the index refers.
     #[prost(uint64, tag = "5")]
     pub configuration: u64,
+}
+/// The record of a new request. One without an id only asks whether the scheduler responds.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    /// The JSON of a `quorate_request::Request`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub request: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub accepted_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub deadline_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub expires_ms: u64,
+    /// For how long after its acceptance the caller sends no message about the request, unless this call fails.
+    #[prost(uint64, tag = "6")]
+    pub alone_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunResponse {
+    /// The JSON of the stored `quorate_request::Outcome`. It is empty if the scheduler has not begun, and never will.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub outcome: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportRequest {
@@ -1357,6 +1419,25 @@ pub mod states_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Restore"));
             self.inner.client_streaming(req, path, codec).await
         }
+        /// If the state is idle, makes the replicas prove it, and makes the worker execute no call ever again.
+        pub async fn close(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CloseRequest>,
+        ) -> std::result::Result<tonic::Response<super::CloseResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.States/Close");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Close"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1398,6 +1479,11 @@ pub mod states_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::RestorePart>>,
         ) -> std::result::Result<tonic::Response<super::StateReply>, tonic::Status>;
+        /// If the state is idle, makes the replicas prove it, and makes the worker execute no call ever again.
+        async fn close(
+            &self,
+            request: tonic::Request<super::CloseRequest>,
+        ) -> std::result::Result<tonic::Response<super::CloseResponse>, tonic::Status>;
     }
     /// The worker of a module that keeps state.
     #[derive(Debug)]
@@ -1649,6 +1735,49 @@ pub mod states_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.States/Close" => {
+                    #[allow(non_camel_case_types)]
+                    struct CloseSvc<T: States>(pub Arc<T>);
+                    impl<T: States> tonic::server::UnaryService<super::CloseRequest>
+                    for CloseSvc<T> {
+                        type Response = super::CloseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CloseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as States>::close(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CloseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2952,6 +3081,26 @@ pub mod scheduler_client {
                 .insert(GrpcMethod::new("quorate.v1.Scheduler", "Samples"));
             self.inner.unary(req, path, codec).await
         }
+        /// Runs a request that has a record but no message, if it can start at once. It goes on if the caller leaves. The error
+        /// ABORTED means that it has begun and has no outcome yet.
+        pub async fn run(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.Scheduler/Run");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Scheduler", "Run"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2977,6 +3126,12 @@ pub mod scheduler_server {
             &self,
             request: tonic::Request<super::SamplesRequest>,
         ) -> std::result::Result<tonic::Response<super::SamplesResponse>, tonic::Status>;
+        /// Runs a request that has a record but no message, if it can start at once. It goes on if the caller leaves. The error
+        /// ABORTED means that it has begun and has no outcome yet.
+        async fn run(
+            &self,
+            request: tonic::Request<super::RunRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunResponse>, tonic::Status>;
     }
     /// A scheduler, which runs expressions.
     #[derive(Debug)]
@@ -3126,6 +3281,49 @@ pub mod scheduler_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SamplesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.Scheduler/Run" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunSvc<T: Scheduler>(pub Arc<T>);
+                    impl<T: Scheduler> tonic::server::UnaryService<super::RunRequest>
+                    for RunSvc<T> {
+                        type Response = super::RunResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RunRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Scheduler>::run(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
