@@ -102,9 +102,10 @@ fn no_source_file_is_too_long_to_read() {
 /// another one (`Records::now_ms`, `Instant`).
 #[test]
 fn daemons_read_the_system_clock_only_for_dates() {
-    const DATES: [&str; 12] = [
+    const DATES: [&str; 13] = [
         "daemons/cluster/src/backup/schedule.rs",
         "daemons/cluster/src/backup/take.rs",
+        "daemons/cluster/src/service/states/sleep.rs", // alarms have its times
         "daemons/gateway/src/recent.rs",
         "daemons/group/src/text.rs",               // the agreed time follows it
         "daemons/pods/src/worker/state/alarms.rs", // the agreed time follows it

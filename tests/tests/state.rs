@@ -11,6 +11,7 @@ mod recovery;
 mod runbook;
 mod saved;
 mod sizes;
+mod sleep;
 mod unreadable;
 mod versions;
 

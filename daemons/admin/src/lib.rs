@@ -70,6 +70,7 @@ async fn work(config: Arc<Config>, engine: Arc<Engine>, network: Network, mut sh
         engine,
         network: network.clone(),
         sets: BTreeMap::new(),
+        sleepers: BTreeMap::new(),
         revisions: HashMap::new(),
         probes: probe::Probes::new(&config.timeouts, network.clone(), missed),
         witnesses: witnesses::Witnesses::new(network, report),
@@ -91,6 +92,8 @@ struct Admin {
     engine: Arc<Engine>,
     network: Network,
     sets: BTreeMap<String, SetRecord>,
+    /// The sets that sleep. They have nothing to probe, and only their cases stay.
+    sleepers: BTreeMap<String, SetRecord>,
     /// The revisions of this admin's own changes of these records, because the watch may still deliver older ones.
     revisions: HashMap<String, Revision>,
     probes: probe::Probes,
@@ -124,7 +127,7 @@ impl Admin {
             self.cases = Some(Cases::load(engine.store()).await?);
         }
         let (listing, mut changes) = SetRecord::table(engine.store()).watch().await?;
-        self.sets = listing.readable;
+        (self.sleepers, self.sets) = listing.readable.into_iter().partition(|(_, set)| set.sleep.is_some());
         self.revisions.clear();
         let mut again = tokio::time::interval(REPEAT);
         loop {
@@ -148,10 +151,11 @@ impl Admin {
             return;
         }
         self.revisions.remove(&name);
-        match record {
-            Some(set) => self.sets.insert(name, set),
-            None => self.sets.remove(&name),
-        };
+        self.sets.remove(&name);
+        self.sleepers.remove(&name);
+        if let Some(set) = record {
+            if set.sleep.is_some() { &mut self.sleepers } else { &mut self.sets }.insert(name, set);
+        }
     }
 
     /// Updates the probes and publishes the faults of pods that are down.
@@ -185,8 +189,9 @@ impl Admin {
         if let Some(cases) = &mut self.cases {
             // A set that keeps state replaces the liar alone.
             cases.retain(|group, pod, configuration| {
-                groups
-                    .get(group)
+                let is_its =
+                    |set: &&SetRecord| set.member(pod).is_some() && set.group().as_deref() == Some(group);
+                (groups.get(group).copied().or_else(|| self.sleepers.values().find(is_its)))
                     .is_some_and(|set| !set.function.keeps_state() || set.still_has(pod, configuration))
             });
         }
@@ -271,7 +276,7 @@ impl Admin {
 
     /// What has become of a faulty pod; `None` while its repair goes on, or the store can't tell.
     async fn repair(&self, OpenFault { fault, configuration, .. }: &OpenFault) -> Option<Repair> {
-        let set = self.set(&fault.set);
+        let set = self.set(&fault.set).or(self.sleepers.get(&fault.set));
         if let Some(lie) = fault.lie.as_ref().filter(|_| set.is_none_or(|set| !set.function.keeps_state())) {
             let function = fault.set.rsplit_once('-').map(|(function, _)| function);
             let is_successor = |set: &SetRecord| {

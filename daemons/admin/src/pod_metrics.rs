@@ -15,6 +15,10 @@ pub(super) fn describe() {
         "quorate_pod_build_info",
         "Always 1; the labels describe the build of the worker or replica"
     );
+    describe_gauge!(
+        "quorate_pod_interprets",
+        "1 if the pod will never compile its function to machine code, 0 otherwise; the status says why"
+    );
     describe_gauge!("quorate_replica_ready", "1 if the replica takes part in its group, 0 otherwise");
     describe_gauge!(
         "quorate_replica_learns",
@@ -66,6 +70,10 @@ pub(super) struct PodMetrics(String);
 impl PodMetrics {
     pub(super) fn probed(&self, is_alive: bool) {
         self.set("quorate_pod_alive", flag(is_alive));
+    }
+
+    pub(super) fn interprets(&self, only: bool) {
+        self.set("quorate_pod_interprets", flag(only));
     }
 
     pub(super) fn build(&self, build: &BuildInfo) {

@@ -100,9 +100,9 @@ impl Probes {
     /// From now on, probes exactly the ready members of these sets.
     pub(super) fn follow<'a>(&mut self, sets: impl Iterator<Item = &'a SetRecord> + Clone) {
         self.leaders.pods().retain(|pod| sets.clone().any(|set| set.member(pod).is_some()));
-        let members = sets.flat_map(|set| set.members().map(move |member| (set, member)));
+        let members: Vec<_> = sets.flat_map(|set| set.members().map(move |member| (set, member))).collect();
         let mut wanted = HashMap::new();
-        for (set, member) in members {
+        for (set, member) in &members {
             let address = member.address.clone().filter(|_| member.state == MemberState::Ready);
             if address.is_some() || set.state != SetState::Draining {
                 let ready = address.map(|address| (member.incarnation, address));
@@ -114,6 +114,11 @@ impl Probes {
         for (pod, target) in wanted {
             if !self.members.contains_key(pod) {
                 self.members.insert(pod.into(), self.watch(pod, target));
+            }
+        }
+        for (_, member) in members.iter().filter(|(set, _)| set.deployed.is_some()) {
+            if let Some(watched) = self.members.get(&member.pod) {
+                watched.metrics.update(|metrics| metrics.interprets(member.interprets.is_some()));
             }
         }
     }

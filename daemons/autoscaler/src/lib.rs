@@ -10,7 +10,7 @@ mod totals;
 
 pub use scaled::AutoscalerError;
 
-use quorate_config::Config;
+use quorate_config::{Config, FunctionConfig};
 use quorate_engines::{
     Engine,
     queue::{Depth, QueueName},
@@ -88,6 +88,7 @@ async fn work(
         }
         match autoscaler.look().await {
             Ok(mut seen) => {
+                autoscaler.withdraw(&functions, &seen).await;
                 autoscaler.follow_deployed(&config, &mut functions, &seen.desired).await?;
                 for scaled in functions.values_mut() {
                     autoscaler.scale(scaled, &mut seen).await;
@@ -109,7 +110,7 @@ struct Seen {
     samples: Option<HashMap<String, Sample>>,
     /// All worker sets, by function.
     sets: HashMap<Function, Vec<SetRecord>>,
-    /// The last ordered number of worker sets.
+    /// The last ordered number of worker sets, of all functions that do not sleep.
     desired: HashMap<Function, u32>,
     /// The triggers that gateways serve.
     triggers: Vec<TriggerStatus>,
@@ -133,8 +134,12 @@ impl Autoscaler {
             sets.entry(set.function).or_default().push(set);
         }
         let desired = desired_sets(self.engine.store()).list().await?.readable.into_iter();
-        let desired =
+        let mut desired: HashMap<_, _> =
             desired.filter_map(|(name, count)| Some((Function::from_name(&name)?, count))).collect();
+        // A sleeper has no load, and its first request wakes it.
+        desired.retain(|function, _| {
+            sets.get(function).is_none_or(|all| all.iter().any(|set| set.sleep.is_none()))
+        });
         let mut triggers =
             Vec::from_iter(TriggerStatus::table(self.engine.store()).list().await?.readable.into_values());
         triggers.retain(|trigger| trigger.is_fresh(self.engine.records().now_ms()));
@@ -177,6 +182,16 @@ impl Autoscaler {
         }
     }
 
+    /// Removes the published decisions about the functions that have fallen asleep.
+    async fn withdraw(&self, functions: &BTreeMap<Function, ScaledFunction>, seen: &Seen) {
+        let sleeps = |function: &&Function| function.keeps_state() && !seen.desired.contains_key(function);
+        for function in functions.keys().filter(sleeps) {
+            if let Err(error) = ScalingStatus::table(self.engine.store()).delete(function.name()).await {
+                tracing::debug!(%function, %error, "can't withdraw the scaling decision");
+            }
+        }
+    }
+
     /// Adds each deployed function that has a desired number of worker sets, and removes the
     /// others.
     async fn follow_deployed(
@@ -188,7 +203,9 @@ impl Autoscaler {
         functions.retain(|function, _| function.is_built_in() || wanted.contains_key(function));
         for &function in wanted.keys() {
             if let btree_map::Entry::Vacant(place) = functions.entry(function) {
-                let mut scaled = ScaledFunction::new(function, config.functions.of(function))?;
+                let (sets_min, sets_max) = config.functions.sets(function);
+                let settings = FunctionConfig { sets_min, sets_max, ..config.functions.of(function).clone() };
+                let mut scaled = ScaledFunction::new(function, &settings)?;
                 self.recall([&mut scaled]).await;
                 place.insert(scaled);
             }

@@ -204,6 +204,7 @@ fn pod(set: &SetRecord, member: &Member) -> proto::Pod {
         pid: member.pid,
         address: member.address.clone().unwrap_or_default(),
         state: match member.state {
+            _ if set.sleep.is_some() => "asleep",
             MemberState::Starting => "starting",
             MemberState::Ready => "ready",
             MemberState::Down => "down",

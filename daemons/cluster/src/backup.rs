@@ -12,6 +12,7 @@ mod manifest;
 mod metadata;
 mod restore;
 mod schedule;
+mod sleepers;
 mod start;
 mod survey;
 mod take;

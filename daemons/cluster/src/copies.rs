@@ -97,6 +97,13 @@ impl Source {
         to.flush()
     }
 
+    /// Writes it to a file, and reads that again. This blocks.
+    pub(crate) fn write_checked(&self, path: &Path) -> io::Result<Heritage> {
+        let file = File::create(path)?;
+        self.write(&file).and_then(|()| file.sync_all())?;
+        inspect(File::open(path)?)?.ok_or_else(backup::damaged)
+    }
+
     /// Its bytes. If they can't be read, they end early, which their reader notices.
     pub(crate) fn into_parts(self) -> impl Stream<Item = Bytes> + Send {
         let (to, mut parts) = mpsc::channel(1);

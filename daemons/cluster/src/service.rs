@@ -56,7 +56,7 @@ use std::{
 };
 use tokio::{
     net::TcpListener,
-    sync::{Notify, mpsc, watch},
+    sync::{mpsc, watch},
     task::JoinSet,
 };
 
@@ -223,6 +223,7 @@ async fn work(mut setup: Setup) -> Result<(), ClusterError> {
         whole: HashMap::new(),
         sized: HashMap::new(),
         delays: HashMap::new(),
+        interpreted: BTreeSet::new(),
         states: states::Observations::new(copies)?,
         stock_after: Some(Instant::now()),
         shutdown: setup.shutdown,
@@ -305,6 +306,8 @@ struct Cluster {
     sized: HashMap<String, u64>,
     /// The sets whose change of size or renewal has to wait.
     delays: HashMap<String, upkeep::Delay>,
+    /// The functions that stay in the interpreter, each with its version, of which the log has told.
+    interpreted: BTreeSet<(Function, u32)>,
     states: states::Observations,
 }
 
@@ -391,7 +394,7 @@ impl Cluster {
         self.on_listed(&running);
         let mut events = Vec::new();
         let mut missing = Vec::new();
-        for member in self.sets.values().flat_map(SetRecord::members) {
+        for member in self.sets.values().filter(|set| set.sleep.is_none()).flat_map(SetRecord::members) {
             match running.iter().find(|r| r.pod == member.pod && r.incarnation == member.incarnation) {
                 Some(there) => {
                     let (pod, incarnation) = (there.pod.clone(), there.incarnation);
@@ -442,8 +445,8 @@ impl Cluster {
         // These tasks end when the set is dropped.
         let mut tasks = JoinSet::new();
         tasks.spawn(receive_faults(bus.clone(), faults, self.config.timeouts.lease));
-        let functions_changed = Arc::new(Notify::new());
-        tasks.spawn(leftovers::watch_functions(self.engine.clone(), functions_changed.clone()));
+        let (changes, mut changed_functions) = mpsc::channel(REQUESTS_MAX);
+        tasks.spawn(leftovers::watch_functions(self.engine.clone(), changes));
         let mut ticked = Instant::now();
         let mut retries = Retries::of("cluster");
         let mut shutdown = self.shutdown.clone();
@@ -473,9 +476,11 @@ impl Cluster {
                         Ok(())
                     }
                     Some(message) = fault_messages.recv() => self.on_fault_message(&bus, message).await,
-                    () = functions_changed.notified() => {
+                    Some(name) = changed_functions.recv() => {
                         self.clean_soon();
-                        self.touch_states().await
+                        let Some(name) = name else { return self.touch_states().await };
+                        self.states.touch_name(name);
+                        Ok(())
                     }
                     () = tokio::time::sleep_until(wake_at.into()) => {
                         ticked = Instant::now();
@@ -514,6 +519,9 @@ impl Cluster {
                 if wanted != now {
                     tracing::info!(%function, from = now, to = wanted, %reason, "scaling a function");
                     self.set_desired(function, wanted).await?;
+                }
+                if desired > 0 {
+                    self.want(function);
                 }
                 let _ = answer.send(wanted);
             }
@@ -570,8 +578,7 @@ impl Cluster {
         if function.keeps_state() {
             return (u32::from(self.sets.values().any(|set| set.function == function)), 1);
         }
-        let function = self.config.functions.of(function);
-        (function.sets_min, function.sets_max.max(function.sets_min))
+        self.config.functions.sets(function)
     }
 
     async fn set_desired(&mut self, function: Function, count: u32) -> Result<(), ClusterError> {
@@ -624,6 +631,7 @@ impl Cluster {
             .chain(self.stock_after.map(|made| made + QUIET))
             .chain(self.clean_at)
             .chain(self.next_renewal(now))
+            .chain(self.states.next_look(now))
             .chain(self.resized().map(|_| now))
             .chain([self.gateways_at])
             .chain([self.compared.map_or(now, |compared| compared + COMPARE)])
@@ -664,6 +672,7 @@ impl Cluster {
         }
         self.end_successions().await?;
         self.touch_renewals();
+        self.states.touch_quiet(now);
         self.stock_identities();
         if self.clean_at.is_some_and(|at| at <= now) {
             self.clean().await?;

@@ -45,7 +45,8 @@ export function showSets(processes, faults, told) {
     sets.set(process.set, set);
     set.pods.push({ ...process, state: stateOf(process, lies, told) });
   }
-  shown = [...sets.values()].sort((a, b) => VERSION.test(b.function) - VERSION.test(a.function));
+  const sleeps = (set) => set.pods[0].state === "asleep";
+  shown = [...sets.values()].sort((a, b) => sleeps(a) - sleeps(b) || VERSION.test(b.function) - VERSION.test(a.function));
   byId("play-hint").hidden = shown.length === 0;
   draw();
 }
@@ -103,7 +104,8 @@ function updatePod(element, pod) {
 
 function newDetail(pod) {
   const status = el("p", { role: "status" });
-  const buttons = FAULTS.filter(([how]) => how !== "lie" || pod.daemon === "replica").map(([how, label, title]) =>
+  const faults = pod.state === "asleep" ? [] : FAULTS;
+  const buttons = faults.filter(([how]) => how !== "lie" || pod.daemon === "replica").map(([how, label, title]) =>
     el("button", { type: "button", class: "danger", title: `${label}: ${title}`, onclick: () => inject(how, pod.pod, status) }, label),
   );
   return el("div", {}, el("p"), el("div", { class: "row", "data-needs": "play" }, buttons), status);

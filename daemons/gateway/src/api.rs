@@ -214,7 +214,7 @@ pub struct ProcessStatus {
     /// The address at which it listens.
     pub address: Option<String>,
     /// `starting`, `ready`, `paused`, `draining` or `down`; `learning` for a replica that does not vote, because its
-    /// set is changing its size.
+    /// set is changing its size; `asleep` for the only entry of a set that sleeps, which has the last sizes of its state.
     pub state: String,
     /// The number of times it was started, from 1.
     pub incarnation: Option<u64>,
@@ -240,6 +240,9 @@ pub struct ProcessStatus {
     /// For the worker of a state, why its replicas can't answer until an operator acts, and what to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
+    /// Why it will never compile its function to machine code, if that is so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interprets: Option<String>,
     /// The build that it runs. Absent if it has not responded yet, or has a version before 0.1.4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<BuildInfo>,

@@ -168,7 +168,7 @@ impl Recent {
         self.kept().latest.add(id);
     }
 
-    /// Counts a request whose end a scheduler has reported. Only one in the same process tells the outcome.
+    /// Counts a request whose end a scheduler has reported. A notification on a queue does not tell the outcome.
     pub(crate) fn ended(&self, id: Uuid, outcome: Option<&Outcome>) {
         let mut kept = self.kept();
         kept.ended += 1;

@@ -82,4 +82,8 @@ impl<S: Service> Service for Liar<S> {
     fn is_quick(&self, operation: &[u8]) -> bool {
         self.service.is_quick(operation)
     }
+
+    fn wants_checkpoint(&self, operation: &[u8]) -> bool {
+        self.service.wants_checkpoint(operation)
+    }
 }

@@ -16,15 +16,25 @@ use quorate_formats::{
 use quorate_pbft::{Context, NotReadOnly, Service, State, crypto::SeedRng};
 use quorate_request::{FunctionLimits, code};
 use quorate_transport::{
-    pod::{ModuleFile, PodSpec, SpecError},
+    pod::{FromPod, ModuleFile, PodSpec, SpecError},
     proto,
 };
 use quorate_wasm::{Module, Rule, Surroundings, World};
 use sha2::{Digest as _, Sha256};
-use std::{ops::RangeInclusive, sync::Arc, time::SystemTime};
+use std::{
+    ops::RangeInclusive,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 /// The longest operation of a built-in function that is certainly quick, in bytes.
 const QUICK_BYTES: usize = 256;
+
+/// An operation on a state that has no effect, because it is no order. A worker asks for a checkpoint with it.
+pub(crate) const CHECKPOINT_WANTED: &[u8] = &[0, 1];
+
+/// How often a pod looks whether its module stays in the interpreter.
+const ENGINE_EVERY: Duration = Duration::from_secs(2);
 
 /// A function as its pods execute it.
 #[derive(Clone)]
@@ -109,6 +119,22 @@ impl Program {
         match &self.code {
             Code::State(module) => Some(module.size()),
             _ => None,
+        }
+    }
+
+    /// Reports why its module stays in the interpreter, whenever that changes. Never returns.
+    pub(crate) async fn report_engine(&self, send: impl Fn(&FromPod)) {
+        let mut said = None;
+        loop {
+            let why = match &self.code {
+                Code::BuiltIn(_) => return std::future::pending().await,
+                Code::Deployed(deployed) => deployed.module.why_interpreted(),
+                Code::State(state) => state.loaded().map_or(said, |module| module.why_interpreted()),
+            };
+            if std::mem::replace(&mut said, why) != why {
+                send(&FromPod::Interprets { why: why.map(str::to_owned) });
+            }
+            tokio::time::sleep(ENGINE_EVERY).await;
         }
     }
 
@@ -310,6 +336,10 @@ impl Service for Program {
 
     fn is_quick(&self, operation: &[u8]) -> bool {
         self.is_quick_with(operation.len())
+    }
+
+    fn wants_checkpoint(&self, operation: &[u8]) -> bool {
+        operation == CHECKPOINT_WANTED && matches!(self.code, Code::State(_))
     }
 }
 

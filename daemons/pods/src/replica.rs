@@ -6,6 +6,7 @@
 
 use crate::{liar::Liar, program::Program, state::StateSize};
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use quorate_formats::backup;
 use quorate_pbft::{
     Backup, Readiness, RecoveryFailed, ReplicaId, Sequence, Service, State,
@@ -32,7 +33,7 @@ use std::{
     io::{self, Write},
     path::Path,
     pin::pin,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 use tokio::{
@@ -73,9 +74,8 @@ async fn run_program<S: Service + Send + Sync + 'static>(
     wrap: impl FnOnce(Program) -> io::Result<S>,
 ) -> Result<(), ReplicaError> {
     let program = Program::of(&spec)?;
-    let size = program.state_size();
     let ports = ports(&spec, attachment.peers, attachment.ended).await?;
-    serve_as(spec, ports, attachment.send, (wrap(program)?, size), |_| ()).await
+    serve_as(spec, ports, attachment.send, (wrap(program.clone())?, Some(program)), |_| ()).await
 }
 
 /// Runs a replica with another service and a setup that `adjust` has changed. Tests use this for replicas
@@ -126,9 +126,8 @@ pub async fn serve(
     ended: watch::Receiver<bool>,
     send: impl Fn(&FromPod),
 ) -> Result<(), ReplicaError> {
-    let service = Program::of(&spec)?;
-    let size = service.state_size();
-    serve_as(spec, (listener, transport, peers, ended), send, (service, size), |_| ()).await
+    let program = Program::of(&spec)?;
+    serve_as(spec, (listener, transport, peers, ended), send, (program.clone(), Some(program)), |_| ()).await
 }
 
 /// The gRPC listener, the PBFT listener, the addresses of the peers, and the signal to shut down.
@@ -138,7 +137,7 @@ async fn serve_as(
     spec: PodSpec,
     (listener, transport, mut peers, mut ended): Ports,
     send: impl Fn(&FromPod),
-    (service, size): (impl Service + Send + Sync + 'static, Option<Arc<StateSize>>),
+    (service, program): (impl Service + Send + Sync + 'static, Option<Program>),
     adjust: impl FnOnce(&mut ReplicaSetup),
 ) -> Result<(), ReplicaError> {
     let index =
@@ -201,11 +200,12 @@ async fn serve_as(
     // The replica takes part in consensus from here on. Whether enough replicas do is the worker's readiness.
     send(&FromPod::Ready);
     let (status, details) = (handle.status(), handle.details());
+    let (size, sending) = (program.as_ref().and_then(Program::state_size), Arc::new(()));
     let (backups, mut asked) = mpsc::channel(1);
-    let backups =
-        size.is_some().then(|| BackupsServer::new(SendsBackups { status: status.clone(), backups }));
+    let backups = SendsBackups { status: status.clone(), backups, sending: Arc::downgrade(&sending) };
+    let backups = size.is_some().then(|| BackupsServer::new(backups));
     let mut catching_up = size.is_some().then(|| status.clone());
-    let status = ReplicaServer::new(StatusOf { index: ReplicaId(index), status, details, size });
+    let status = ReplicaServer::new(StatusOf { index: ReplicaId(index), status, details, size, sending });
     let mut routes = Routes::new(status)
         .add_service(build_info::server())
         .add_service(witness::server(witness::of_replica(handle.status())))
@@ -216,8 +216,10 @@ async fn serve_as(
     let server = network.listen(listener, "replica", &[Role::Control])?.serve(routes, None);
     let (mut server, mut reporting) =
         (pin!(server), pin!(report(reporter, spec.probe.as_deref(), handle.status())));
+    let mut engine = pin!(OptionFuture::from(program.as_ref().map(|program| program.report_engine(&send))));
     loop {
         let answer = tokio::select! {
+            Some(()) = &mut engine, if program.is_some() => break Ok(()),
             served = &mut server => break served.map_err(ReplicaError::Server),
             stopped = handle.stopped() => break stopped.map_err(ReplicaError::Served),
             () = &mut reporting => break Ok(()),
@@ -294,6 +296,8 @@ struct StatusOf {
     details: watch::Receiver<ReplicaDetails>,
     /// The size of the state, if it is that of a module.
     size: Option<Arc<StateSize>>,
+    /// Each backup that is being sent has a clone of this.
+    sending: Arc<()>,
 }
 
 /// The gRPC service that sends the state.
@@ -301,6 +305,8 @@ struct SendsBackups {
     status: watch::Receiver<ReplicaStatus>,
     /// Requests to the replica.
     backups: mpsc::Sender<oneshot::Sender<Option<Backup>>>,
+    /// See [`StatusOf::sending`].
+    sending: Weak<()>,
 }
 
 /// Sends what is written to it as parts of a backup.
@@ -323,7 +329,7 @@ impl Backups for SendsBackups {
     type ReadStream = ReceiverStream<Result<BackupPart, Status>>;
 
     async fn read(&self, request: Request<BackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let from = Sequence(request.get_ref().sequence);
+        let (from, sending) = (Sequence(request.get_ref().sequence), self.sending.upgrade());
         let gone = |_| Status::unavailable("the replica is shutting down");
         let mut status = self.status.clone();
         let reached = status.wait_for(|status| status.stable >= from);
@@ -337,7 +343,7 @@ impl Backups for SendsBackups {
         let backup = backup.ok_or_else(|| Status::not_found("there is no checkpoint yet"))?;
         let (parts, stream) = mpsc::channel(1);
         // If the receiver goes away, the rest is not needed.
-        tokio::task::spawn_blocking(move || drop(backup.write_to(Parts(parts))));
+        tokio::task::spawn_blocking(move || drop((backup.write_to(Parts(parts)), sending)));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 }
@@ -366,6 +372,7 @@ impl Replica for StatusOf {
             answer_bytes: size.map(|size| size.answer_bytes),
             answer_bytes_max: size.and_then(|size| Some(size.release?.answer_bytes_max)),
             time_ahead_s: details.time_ahead_s,
+            sends_backup: Arc::strong_count(&self.sending) > 1,
         }))
     }
 }

@@ -103,7 +103,7 @@ async fn serve_with(
     let (health, health_server) = tonic_health::server::health_reporter();
     let service = <FunctionServer<Invoke> as NamedService>::NAME;
     health.set_service_status(service, ServingStatus::NotServing).await;
-    let invoke = Invoke::new(program, Arc::clone(&executor), spec.slots, ended.clone());
+    let invoke = Invoke::new(program.clone(), Arc::clone(&executor), spec.slots, ended.clone());
     send(&FromPod::Listening { address: address.to_string(), transport: None });
     let mut routes = Routes::new(FunctionServer::new(invoke).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(build_info::server())
@@ -135,9 +135,13 @@ async fn serve_with(
         keepers.open(&send).await;
         send(&FromPod::Ready);
         send(&FromPod::CaughtUp);
-        tokio::join!(reporting, keepers.keep_up(), keepers.ring_alarms());
+        tokio::select! {
+            _ = async { tokio::join!(reporting, keepers.keep_up(), keepers.ring_alarms()) } => {}
+            () = keepers.abandoned() => {}
+        }
     };
     tokio::select! {
+        () = program.report_engine(&send), if spec.replication == Replication::None => Ok(()),
         served = server => served.map_err(WorkerError::Server),
         () = serving => Ok(()),
         () = executor.succeed(orders, &send) => Ok(()),

@@ -100,3 +100,25 @@ async fn a_call_that_lacks_one_unit_of_fuel_fails_as_machine_code_too() {
     until_compiled(&platform, &platform.replicas("stir-s1").await, check).await;
     platform.stop().await;
 }
+
+#[tokio::test]
+async fn status_metrics_and_log_say_why_a_function_stays_in_the_interpreter() {
+    const WHY: &str = "it has loops that are nested more than 32 deep";
+    let platform = up(0).await;
+    let loops = format!("{}{}", "(loop ".repeat(33), ")".repeat(33));
+    let text = format!(r#"(module (func (export "one") (result i64) {loops} (i64.const 1)))"#);
+    fs::write(platform.data.place("deep.wasm"), wat::parse_str(text).expect("it is a module"))
+        .expect("written");
+    platform.data.answer(&["deploy", "deep.wasm"]).await;
+    assert_eq!(platform.post("/v1/functions/deep.one?wait=45", "").await.text, "1");
+    let said = format!("The interpreter runs all calls of deep-v1: {WHY}.");
+    eventually(&said, async || platform.data.answer(&["status"]).await.contains(&said).then_some(())).await;
+    for (pod, value) in [("deep-v1-0-replica-0", 1), ("stir-s1-0-replica-0", 0)] {
+        let series = format!(r#"quorate_pod_interprets{{pod="{pod}"}} {value}"#);
+        eventually(&series, async || platform.get("/metrics").await.text.contains(&series).then_some(()))
+            .await;
+    }
+    platform.replicas("deep-v1").await;
+    assert_eq!(platform.log().iter().filter(|line| line.contains(WHY)).count(), 1, "{:?}", platform.log());
+    platform.stop().await;
+}

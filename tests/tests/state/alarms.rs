@@ -6,7 +6,7 @@ use std::fs;
 
 /// Writes a module whose `soon` and `late` set the alarm with the name in their input, to one second and to a century from now.
 /// An alarm adds 1 to the digit in the entry with its name, and then fails if that name has two bytes.
-fn module(data: &Data) -> String {
+pub(super) fn module(data: &Data) -> String {
     let text = r#"(module
         (import "quorate" "input" (func $input (param i32 i32) (result i32)))
         (import "quorate" "get" (func $get (param i32 i32 i32 i32) (result i32)))

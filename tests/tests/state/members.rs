@@ -30,7 +30,7 @@ async fn stopped(platform: &Platform) -> String {
 }
 
 /// Waits until `quorate faults` lists this repair for one of the counter's replicas.
-async fn repaired(platform: &Platform, index: usize, repair: &str) {
+pub(super) async fn repaired(platform: &Platform, index: usize, repair: &str) {
     let is_it = |line: &str| line.contains(&format!("counter-s1-0-replica-{index}")) && line.contains(repair);
     eventually(repair, async || platform.data.answer(&["faults"]).await.lines().any(is_it).then_some(()))
         .await;

@@ -7,7 +7,7 @@ use super::{
 use quorate_tests::{Data, NONE, Platform};
 
 /// Replaces a record, and returns what it was.
-fn replace(data: &Data, key: &str, value: &[u8]) -> Vec<u8> {
+pub(super) fn replace(data: &Data, key: &str, value: &[u8]) -> Vec<u8> {
     let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
     let read = "SELECT value FROM entries WHERE CAST(key AS TEXT) = ?1";
     let former = database.query_row(read, [key], |row| row.get(0)).expect("the record exists");

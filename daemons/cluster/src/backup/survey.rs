@@ -30,6 +30,8 @@ pub(super) struct State {
 /// Where a state is.
 pub(super) enum Holder {
     Group(Box<SetRecord>),
+    /// In the journals of a set that sleeps.
+    Sleeper(Box<SetRecord>, Option<Journals>),
     /// In the backup on which the platform has started. No call has changed it yet.
     Backup,
     /// At best in journals, for this reason.
@@ -66,6 +68,11 @@ impl Survey {
                 .max_by_key(|set| set_number(&set.name));
             let holder = match (deployed.stopped, set.filter(|set| !set.is_waiting)) {
                 (Some(why), _) => Holder::Nobody(why),
+                (None, Some(set)) if set.sleep.is_some() => {
+                    let its_life = life(set.genesis.as_deref());
+                    let own = journals.iter().find(|group| group.set == set.name && group.life == its_life);
+                    Holder::Sleeper(set.clone().into(), own.cloned())
+                }
                 (None, Some(set)) => Holder::Group(set.clone().into()),
                 (None, None) if has_backup => Holder::Backup,
                 (None, None) if set.is_some() || record.life.next_number > 0 => {
@@ -98,10 +105,16 @@ impl State {
         if let Holder::Group(set) = &self.holder { Some(set) } else { None }
     }
 
-    /// Whether nothing has replaced the state or its group between two surveys.
+    /// Whether nothing has replaced the state or its group between two surveys, and it has neither woken nor fallen asleep.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        let facts =
-            |state: &Self| (state.function, state.record.life.epoch, state.set().map(|set| set.name.clone()));
+        let facts = |state: &Self| {
+            let set = match &state.holder {
+                Holder::Group(set) => Some((set.name.clone(), None)),
+                Holder::Sleeper(set, _) => Some((set.name.clone(), Some(set.worker.incarnation))),
+                Holder::Backup | Holder::Nobody(_) => None,
+            };
+            (state.function, state.record.life.epoch, set)
+        };
         facts(self) == facts(other)
     }
 }

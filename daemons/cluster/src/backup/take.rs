@@ -2,12 +2,14 @@
 //!
 //! All workers hold back their ordered calls while the copy of the database begins. Each group then takes a checkpoint, and goes on
 //! without waiting for the others. So that nobody waits for a group that hangs, each one first has to answer a question.
+//! Sets that sleep are read before all that (`sleepers`), and stay asleep until the copy has begun.
 
 use super::{
     error::{BackupError, refused, writing},
     files::{COPIED, DATABASE, Draft, NO_PLACE, PLACE, copy, state_folder},
     manifest::{Manifest, SavedState},
     metadata::Metadata,
+    sleepers::Sleepers,
     survey::{Holder, State, Survey},
     verify::verify,
 };
@@ -15,7 +17,7 @@ use crate::copies::{Source, receive};
 use bytes::Bytes;
 use futures::{
     StreamExt,
-    future::{LocalBoxFuture, join_all},
+    future::{LocalBoxFuture, OptionFuture, join_all},
     stream::BoxStream,
 };
 use quorate_config::Config;
@@ -25,18 +27,16 @@ use quorate_formats::{
     environment::EnvironmentKey,
     state::{Heritage, Order, Reply},
 };
-use quorate_pods::state::inspect;
 use quorate_process::retry::until;
 use quorate_records::{
     deployed::sha256,
     set::SetRecord,
-    states::{CHECKPOINT, COMPLETE, Hold, States, backup_times, newest_set, within},
+    states::{CHECKPOINT, COMPLETE, Hold, Pause, States, backup_times, newest_set, within},
 };
 use quorate_transport::{identity::Identities, network::Network, tls::ControlTls, write_durably};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
-    io,
+    fs, io,
     path::Path,
     sync::Arc,
     time::{Duration, Instant},
@@ -66,6 +66,8 @@ struct Taking<'a> {
     to: &'a Path,
     engine: Arc<Engine>,
     states: States,
+    sleepers: Sleepers,
+    pause: Option<Pause>,
     /// For each function, the number of replicas that have sent something useless.
     skipped: BTreeMap<String, usize>,
     /// The functions whose groups do not work, and why.
@@ -132,15 +134,19 @@ pub(super) async fn fill(
     let tls = if is_running { ControlTls::of(config)? } else { None };
     let (states, (skipped, broken, slow)) =
         (States::new(Network::of_daemon(tls.as_ref())), Default::default());
-    let mut taking =
-        Taking { key, data: &config.data, to: draft.path(), engine, states, skipped, broken, slow };
+    let (data, to, pause) = (&config.data, draft.path(), None);
+    let sleepers = Sleepers::new(state_folder(data), to)?;
+    let mut taking = Taking { key, data, to, engine, states, sleepers, pause, skipped, broken, slow };
     let mut attempts = ATTEMPTS.map(Duration::from_secs).into_iter().peekable();
     let mut manifest = loop {
         let hold = attempts.next().expect("the last attempt takes what it gets");
-        if let Some(manifest) = taking.attempt(hold, attempts.peek().is_none()).await? {
+        let taken = taking.attempt(hold, attempts.peek().is_none()).await;
+        taking.end_pause().await;
+        if let Some(manifest) = taken? {
             break manifest;
         }
     };
+    drop(taking);
     manifest.write(draft.path())?;
     draft.finish().map(|()| manifest)
 }
@@ -159,6 +165,36 @@ impl Taking<'_> {
         Survey::of(self.engine.store(), &state_folder(self.data)).await
     }
 
+    /// A survey after which no set wakes or falls asleep, and whose sleepers are read.
+    async fn pause_and_survey(&mut self) -> Result<Survey, BackupError> {
+        let first = self.survey().await?;
+        self.read_sleepers(&first);
+        if !first.states.values().any(|state| matches!(state.holder, Holder::Group(_) | Holder::Sleeper(..)))
+        {
+            return Ok(first);
+        }
+        // A backup is needed most when the platform's disk is full, and it notices what a pause would have prevented.
+        self.pause = Pause::begin(self.engine.store()).await.ok();
+        let second = self.survey().await?;
+        self.read_sleepers(&second);
+        Ok(second)
+    }
+
+    fn read_sleepers(&mut self, survey: &Survey) {
+        self.sleepers.read(survey, || match &self.key {
+            Some(key) => Ok(EnvironmentKey::new(key)),
+            None => {
+                Ok(EnvironmentKey::new(&Identities::at(self.data).private_key().map_err(io::Error::other)?))
+            }
+        });
+    }
+
+    async fn end_pause(&mut self) {
+        if let Some(pause) = self.pause.take() {
+            pause.end(self.engine.store()).await;
+        }
+    }
+
     /// Returns `None` if something has changed or failed meanwhile.
     async fn attempt(&mut self, hold: Duration, is_last: bool) -> Result<Option<Manifest>, BackupError> {
         let (folder, unwritten) = (state_folder(self.to), writing(self.to));
@@ -166,7 +202,7 @@ impl Taking<'_> {
             fs::remove_dir_all(&folder).map_err(unwritten)?;
         }
         fs::create_dir_all(folder.join("states")).map_err(unwritten)?;
-        let before = self.survey().await?;
+        let before = self.pause_and_survey().await?;
         let working = self.working_groups(&before).await;
         let (slow, others) = working.iter().partition(|(name, _)| self.slow.contains(*name));
         let mut held = self.hold(slow, CHECKPOINT).await;
@@ -178,9 +214,11 @@ impl Taking<'_> {
         let taken_ms = clock::epoch_ms();
         let copied = self.begin_copy().await?;
         let after = self.survey().await;
+        let pause = self.pause.take();
         let saving =
             held.into_iter().map(|(name, hold)| timed(name.clone(), self.save(&working[&name], name, hold)));
-        let saved = join_all(saving).await;
+        let resume = OptionFuture::from(pause.map(|pause| pause.end(self.engine.store())));
+        let (saved, _) = tokio::join!(join_all(saving), resume);
         let mut streams = self.note_failures(saved);
         let uncopied = copied.await?;
         let Survey { states, mut lacks } = after?;
@@ -213,13 +251,14 @@ impl Taking<'_> {
                 (Some(Ok(parts)), _) => (receive(parts, &file).await.transpose(), None),
                 (_, Holder::Nobody(why)) => (None, Some(why.clone())),
                 (Some(Err(why)), _) => (None, Some(why.message().to_owned())),
-                (None, Holder::Backup) => (
-                    Some(write(
-                        &Source::File(backup::file(&state_folder(self.data), state.function.name())),
-                        &file,
-                    )),
-                    None,
-                ),
+                (None, Holder::Backup) => {
+                    let source = Source::File(backup::file(&state_folder(self.data), state.function.name()));
+                    (Some(source.write_checked(&file)), None)
+                }
+                (None, Holder::Sleeper(set, _)) => match self.sleepers.take(set, &file) {
+                    Some(Err(why)) => (None, Some(why.to_string())),
+                    saved => (saved, None),
+                },
                 (None, Holder::Group(_)) => (None, None),
             };
             if saved.is_none() && doubt.is_none() && !is_last {
@@ -284,11 +323,15 @@ impl Taking<'_> {
     async fn working_groups(&mut self, survey: &Survey) -> BTreeMap<String, SetRecord> {
         let probe = async |state: &State| {
             let set = || newest_set(self.engine.store(), state.function);
-            match within(PROBE, self.states.ask(&set().await?, &Order::Status)).await? {
+            let asked = set().await?;
+            if asked.sleep.is_some() {
+                return Ok(None); // the survey after the moment notices that
+            }
+            match within(PROBE, self.states.ask(&asked, &Order::Status)).await? {
                 (Reply::Done(status), _) if status.release.is_some() && !status.is_waiting => {}
                 _ => return Err(Status::unavailable("its replicas are starting")),
             }
-            Ok(self.states.responding(set().await?).await)
+            Ok(Some(self.states.responding(set().await?).await))
         };
         let asked = survey
             .states
@@ -301,7 +344,7 @@ impl Taking<'_> {
         let mut working = BTreeMap::new();
         for (name, probed) in probed {
             match probed {
-                Ok(set) => _ = working.insert(name, set),
+                Ok(set) => working.extend(set.map(|set| (name, set))),
                 Err(why) => _ = self.broken.insert(name, why),
             }
         }
@@ -345,17 +388,11 @@ impl Taking<'_> {
     /// Saves what the journals of a function prove.
     fn replay(&self, name: &str, state: &State, file: &Path) -> io::Result<Heritage> {
         let key = EnvironmentKey::new(&Identities::at(self.to).private_key().map_err(io::Error::other)?);
-        write(&Source::newest(&state_folder(self.data), name, &state.record, &key)?, file)
+        Source::newest(&state_folder(self.data), name, &state.record, &key)?.write_checked(file)
     }
 }
 
 async fn timed<T>(name: String, step: impl Future<Output = T>) -> (String, T, Duration) {
     let began = Instant::now();
     (name, step.await, began.elapsed())
-}
-
-fn write(source: &Source, path: &Path) -> io::Result<Heritage> {
-    let file = File::create(path)?;
-    source.write(&file).and_then(|()| file.sync_all())?;
-    inspect(File::open(path)?)?.ok_or_else(backup::damaged)
 }

@@ -68,6 +68,9 @@ impl Cluster {
         let (identities, made) = (self.identities.clone(), self.made.clone());
         let backend = Arc::clone(&self.backend);
         tracing::info!(set = %name, replicas, "created a worker set");
+        if self.config.functions.ignores_sets_min(function) {
+            tracing::warn!(%function, "`sets_min` has no effect on a deployed function without state");
+        }
         let refused = self.refused.get(&function).cloned().unwrap_or_default();
         tokio::spawn(async move {
             let keys = match replicas {

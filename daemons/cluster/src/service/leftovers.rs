@@ -17,7 +17,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::sync::Notify;
+use tokio::sync::mpsc;
 
 /// How long changes are collected before leftovers are searched. Other daemons have noticed by then, too, that a
 /// function has no worker sets, and write nothing more about it.
@@ -30,17 +30,17 @@ const AWAY: u32 = 60;
 /// The pause after the store could not be reached.
 const REST: Duration = Duration::from_secs(1);
 
-/// Notifies the cluster service of changed functions. Never returns.
-pub(super) async fn watch_functions(engine: Arc<Engine>, changed: Arc<Notify>) {
-    loop {
+/// Sends the cluster service the names of changed functions, and `None` if any may have changed. Ends with the service.
+pub(super) async fn watch_functions(engine: Arc<Engine>, changed: mpsc::Sender<Option<String>>) {
+    while !changed.is_closed() {
         if let Ok(mut changes) = deployed::watch(engine.store()).await {
-            while let Some(Ok(_)) = changes.recv().await {
-                changed.notify_one();
+            // A change before the watch began would wake no sleeper.
+            let _ = changed.send(None).await;
+            while let Some(Ok(change)) = changes.recv().await {
+                let _ = changed.send(change.key().split_once('/').map(|(_, name)| name.to_owned())).await;
             }
         }
-        // Changes may have been missed.
         tokio::time::sleep(REST).await;
-        changed.notify_one();
     }
 }
 

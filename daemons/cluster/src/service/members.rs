@@ -16,6 +16,9 @@ use std::{
 /// limit. It is reset after the member has run without a fault for as long as the upper limit.
 const RESTART_PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
 
+/// The most characters of a pod's explanation.
+const WHY_MAX: usize = 200;
+
 impl Cluster {
     /// Finds the member with this pod.
     pub(super) fn member(&self, pod: &str) -> Option<&Member> {
@@ -78,6 +81,7 @@ impl Cluster {
                 }
             }
             self.start_newcomers(&before).await?;
+            self.report_interpreter(after);
             for event in &events {
                 if let PodEvent::Message {
                     pod,
@@ -93,6 +97,16 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Logs once for each version that it stays in the interpreter.
+    fn report_interpreter(&mut self, set: &SetRecord) {
+        let why = set.members().find_map(|member| member.interprets.as_deref());
+        if let Some((why, code)) = why.zip(set.deployed.as_ref())
+            && self.interpreted.insert((set.function, code.version.version))
+        {
+            tracing::warn!(function = %set.function, why, "a function stays in the interpreter, which is much slower");
+        }
     }
 
     /// Handles a fault from the event bus: restarts the member, unless this has already happened.
@@ -209,7 +223,7 @@ impl Cluster {
 pub(super) fn reincarnate(set: &mut SetRecord, pod: &str, incarnation: u64) {
     let Some(member) = set.member_mut(pod).filter(|member| member.incarnation == incarnation) else { return };
     (member.state, member.incarnation) = (MemberState::Starting, incarnation + 1);
-    (member.pid, member.has_caught_up) = (None, false);
+    (member.pid, member.has_caught_up, member.interprets) = (None, false, None);
     if set.worker.pod == pod && set.state == SetState::Ready {
         set.state = SetState::Paused;
     }
@@ -284,6 +298,12 @@ fn apply_message(set: &mut SetRecord, pod: &str, message: &FromPod, now_ms: u64)
             }
         }
         FromPod::CaughtUp => member.has_caught_up = true,
+        // A faulty replica can send any text.
+        FromPod::Interprets { why } => {
+            let plain =
+                |why: &String| why.chars().filter(|letter| !letter.is_control()).take(WHY_MAX).collect();
+            member.interprets = why.as_ref().map(plain);
+        }
         FromPod::Succeeded { succession } => apply_succession(set, succession, now_ms),
         // The record of the function has the version that is current.
         FromPod::Installed { is_waiting, .. } => set.is_waiting = *is_waiting,

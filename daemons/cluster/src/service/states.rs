@@ -1,11 +1,12 @@
 //! Drives the life cycle of each state (`quorate_lifecycle`), which makes all decisions about stateful sets.
 //!
-//! `facts` collects its inputs, `effects` carries out its actions, and `advice` tells operators what it has found. Events only
-//! note what has happened, and mark their function as changed.
+//! `facts` collects its inputs, `effects` carries out its actions, `sleep` does both for idle sets, and `advice` tells operators
+//! what it has found. Events only note what has happened, and mark their function as changed.
 
 mod advice;
 mod effects;
 mod facts;
+mod sleep;
 
 use super::{Cluster, ClusterError};
 use crate::{
@@ -25,6 +26,7 @@ use quorate_records::{
     table::catch_unreadable,
 };
 use quorate_transport::identity;
+use sleep::{Closing, Slumber};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -61,6 +63,8 @@ pub(super) struct Observations {
     pub(super) liars: BTreeMap<String, u64>,
     /// The replicas whose labels could not be written since the last comparison.
     unwritable: BTreeSet<String>,
+    /// The sleeping function that was looked at last.
+    last_sleeper: String,
 }
 
 /// The background work for one function.
@@ -75,9 +79,11 @@ struct Background {
     is_restoring: bool,
     /// Why a group has refused the backup's snapshot.
     refusal: Option<String>,
+    slumber: Slumber,
 }
 
 pub(super) enum Finished {
+    Closing(Closing),
     Asked(Option<(GroupId, Lineage)>),
     Unanswered(String),
     Restored { refusal: Option<String> },
@@ -112,12 +118,18 @@ impl Observations {
             reports,
             liars,
             unwritable,
+            last_sleeper: String::new(),
         })
     }
 
     /// Lets the life cycle of a function look at its facts again, if it keeps state.
     pub(super) fn touch(&mut self, function: Function) {
         self.changed.extend(function.version().filter(|_| function.keeps_state()).map(|(name, _)| name));
+    }
+
+    /// The same for a deployed name whose record has changed.
+    pub(super) fn touch_name(&mut self, name: String) {
+        self.changed.insert(name);
     }
 
     pub(super) fn on_pod_event(&mut self, event: &PodEvent) {
@@ -131,6 +143,7 @@ impl Observations {
     pub(super) fn on_finished(&mut self, name: String, finished: Finished) {
         let background = self.functions.entry(name.clone()).or_default();
         match finished {
+            Finished::Closing(closing) => background.on_closing(closing),
             Finished::Asked(lineage) => {
                 (background.is_asking, background.unanswered) = (false, 0);
                 if lineage == background.lineage && background.has_asked {
@@ -196,7 +209,8 @@ impl Cluster {
         liars.retain(|pod, _| members.contains(pod));
         unwritable.clear();
         functions.values_mut().for_each(|background| background.has_asked = false);
-        changed.extend(functions.keys().cloned());
+        changed.extend(functions.iter().filter(|(_, of)| !of.is_resting()).map(|(name, _)| name.clone()));
+        self.touch_sleepers();
     }
 
     /// Searches the disks, and asks the replicas of a function for their lineage.
@@ -218,7 +232,8 @@ impl Cluster {
     /// Gives all journals a last stamp, so that a copy from the time when they ran counts as old.
     pub(super) async fn stamp_states(&mut self) -> Result<(), ClusterError> {
         self.states.run = !self.states.run;
-        for name in Vec::from_iter(self.states.functions.keys().cloned()) {
+        let awake = self.states.functions.iter().filter(|(_, of)| !of.is_resting());
+        for name in Vec::from_iter(awake.map(|(name, _)| name.clone())) {
             self.advance(name, |action| matches!(action, Action::Store(_) | Action::Stamp(..))).await?;
         }
         Ok(())
@@ -227,16 +242,17 @@ impl Cluster {
     async fn search_disks(&mut self) -> Result<(), ClusterError> {
         if self.states.journals.is_none() {
             let all = self.states.copies.journals().await.map_err(ClusterError::Disks)?;
-            self.states
-                .changed
-                .extend(all.iter().map(|group| group.function.clone()).chain(saved_functions(&self.state)));
+            let Observations { changed, functions, .. } = &mut self.states;
+            let names = all.iter().map(|group| group.function.clone()).chain(saved_functions(&self.state));
+            changed.extend(names.filter(|name| !functions.get(name).is_some_and(Background::is_resting)));
             self.states.journals = Some(all);
         }
         Ok(())
     }
 
     async fn advance(&mut self, name: String, is_allowed: fn(&Action) -> bool) -> Result<(), ClusterError> {
-        self.states.functions.entry(name.clone()).or_default();
+        // After an error, the next comparison has to come back to it.
+        self.states.functions.entry(name.clone()).or_default().stir();
         let mut stored = self.stored(name).await?;
         for _ in 0..ACTIONS_MAX {
             self.search_disks().await?;
@@ -246,6 +262,7 @@ impl Cluster {
                 None => {
                     self.ask_for_lineage(&stored, &facts);
                     self.publish(&mut stored, &facts).await?;
+                    self.note_rest(&stored, &facts);
                     if facts.groups.is_empty() && facts.record.since.is_none() && facts.record.stop.is_none()
                     {
                         self.states.functions.remove(&stored.name);

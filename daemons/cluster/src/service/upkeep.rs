@@ -29,7 +29,7 @@ impl Cluster {
                 && !self.succeeding.contains_key(&set.name)
         };
         let delays = self
-            .keepers()
+            .awake_keepers()
             .filter(is_delayed)
             .map(|set| (set.name.clone(), self.delay_of(set, former.remove(&set.name))));
         self.delays = delays.collect();
@@ -43,7 +43,7 @@ impl Cluster {
     /// Tells the life cycles whose time for a renewal has come.
     pub(super) fn touch_renewals(&mut self) {
         let due: Vec<_> =
-            self.keepers().filter(|set| self.is_renewal_due(set)).map(|set| set.function).collect();
+            self.awake_keepers().filter(|set| self.is_renewal_due(set)).map(|set| set.function).collect();
         due.into_iter().for_each(|function| self.states.touch(function));
     }
 
@@ -67,8 +67,9 @@ impl Cluster {
     /// When the next renewal becomes due. One that is overdue waits for an event of a pod.
     pub(super) fn next_renewal(&self, now: Instant) -> Option<Instant> {
         let now_ms = self.engine.records().now_ms();
-        let times =
-            self.keepers().filter_map(|set| renewal_ms(set, self.config.functions.of(set.function).renew));
+        let times = self
+            .awake_keepers()
+            .filter_map(|set| renewal_ms(set, self.config.functions.of(set.function).renew));
         times.filter(|at| *at > now_ms).min().map(|at| now + Duration::from_millis(at - now_ms))
     }
 
@@ -76,6 +77,11 @@ impl Cluster {
     pub(super) fn keepers(&self) -> impl Iterator<Item = &SetRecord> {
         let stays = |set: &&SetRecord| set.state != SetState::Draining && !self.replaced.contains(&set.name);
         self.sets.values().filter(|set| set.function.keeps_state()).filter(stays)
+    }
+
+    /// Those that do not sleep. The others get their upkeep in turn.
+    fn awake_keepers(&self) -> impl Iterator<Item = &SetRecord> {
+        self.keepers().filter(|set| set.sleep.is_none())
     }
 
     /// A set whose members have changed since the backend was told its size.

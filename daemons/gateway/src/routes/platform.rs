@@ -43,7 +43,7 @@ pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
     let (daemons, sets) = (AnnouncedDaemon::table(store), SetRecord::table(store));
     let (daemons, sets) = tokio::try_join!(daemons.list(), sets.list())?;
     let mut all: Vec<_> = daemons.readable.into_values().map(of_daemon).collect();
-    let sets: Vec<_> = sets.readable.into_values().collect();
+    let (sleepers, sets): (Vec<_>, Vec<_>) = sets.readable.into_values().partition(|set| set.sleep.is_some());
     let gateway = &*gateway;
     gateway.replicas.retain(&sets);
     // Asks all replicas at the same time, so that several silent ones cost only one time-out.
@@ -62,6 +62,7 @@ pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
             all.push(ProcessStatus { build: pod.pod.as_ref().and_then(|name| builds.remove(name)), ..pod });
         }
     }
+    all.extend(sleepers.iter().map(of_sleeper));
     Ok(Json(all))
 }
 
@@ -96,6 +97,7 @@ fn of_member(daemon: &str, set: &SetRecord, member: &Member) -> ProcessStatus {
         }
         .into(),
         incarnation: Some(member.incarnation),
+        interprets: member.interprets.clone(),
         ..ProcessStatus::default()
     }
 }
@@ -113,6 +115,17 @@ fn of_worker(set: &SetRecord) -> ProcessStatus {
         .into();
     }
     status
+}
+
+fn of_sleeper(set: &SetRecord) -> ProcessStatus {
+    ProcessStatus {
+        state: "asleep".into(),
+        incarnation: None,
+        state_bytes: set.sleep.map(|sleep| sleep.bytes),
+        answer_bytes: set.sleep.map(|sleep| sleep.answer_bytes),
+        answer_bytes_max: set.deployed.as_ref().map(|code| code.version.settings.answer_bytes_max()),
+        ..of_member("worker", set, &set.worker)
+    }
 }
 
 fn of_replica(

@@ -63,6 +63,11 @@ impl StateModule {
         Some(module)
     }
 
+    /// The module that was used last; `None` while another one is being loaded.
+    pub(crate) fn loaded(&self) -> Option<Arc<Module>> {
+        self.compiled.try_lock().ok()?.as_ref().map(|(_, module)| Arc::clone(module))
+    }
+
     pub(super) fn compile(
         &self,
         module: &[u8],

@@ -18,7 +18,7 @@ use std::{
     fs, io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::PathBuf,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, OnceLock, atomic::Ordering},
 };
 
 /// The journal of one replica.
@@ -59,7 +59,15 @@ pub fn replay(
     key: &StateKey,
     journals: &[JournalFolder],
 ) -> io::Result<Saved> {
-    let identity = Identity::generate(&mut SeedRng::from_os()).map_err(io::Error::other)?;
+    // A backup reads the journals of many sets, and generating a key takes longer than reading small ones.
+    static IDENTITY: OnceLock<Identity> = OnceLock::new();
+    let identity = match IDENTITY.get() {
+        Some(known) => known.clone(),
+        None => {
+            let new = Identity::generate(&mut SeedRng::from_os()).map_err(io::Error::other)?;
+            IDENTITY.get_or_init(|| new).clone()
+        }
+    };
     let (replay, mut reaches) = (Replay { function, set, key, identity }, Vec::new());
     let mut why = "there are too few journals, and none has a checkpoint".to_owned();
     for journal in journals {

@@ -1,6 +1,7 @@
 //! The PBFT client of a replicated worker.
 
 use super::error::WorkerError;
+use crate::program::CHECKPOINT_WANTED;
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
 use quorate_formats::hex;
@@ -132,10 +133,11 @@ impl Replicas {
         Ok(Self { status, client, checkpoint_period, members, wrong })
     }
 
-    /// Submits operations without an effect until there is a checkpoint after all earlier ones, and returns its batch.
+    /// Asks for a checkpoint after all earlier operations, and returns its batch. A faulty primary, or one of an earlier
+    /// release, does not bring it forward, so this submits operations without an effect until one of them has reached it.
     pub(super) async fn checkpoint(&self) -> Result<Sequence, ClientFailed> {
         let nothing = || self.client.call(Bytes::from_static(&[0]));
-        let first = nothing().await?.sequence;
+        let first = self.client.call(Bytes::from_static(CHECKPOINT_WANTED)).await?.sequence;
         let checkpoint = Sequence(first.0.next_multiple_of(self.checkpoint_period));
         while nothing().await?.sequence < checkpoint {}
         Ok(checkpoint)

@@ -1,6 +1,7 @@
 //! The worker of a module with state. It passes orders on to its replicas, and decides nothing.
 
 mod alarms;
+mod idle;
 mod restore;
 mod service;
 
@@ -14,6 +15,7 @@ use super::{
 use crate::{call::reason, program::module_of, state::kind_of};
 use alarms::Bell;
 use bytes::Bytes;
+use idle::Activity;
 use quorate_formats::{
     encoding::Encoded,
     function::Answer,
@@ -78,6 +80,7 @@ pub(super) struct Keepers {
     spare_side: tokio::sync::Mutex<()>,
     restored: Notify,
     bell: Bell,
+    activity: Activity,
     /// The latest epoch that the replicas have named.
     epoch: AtomicU64,
     /// The number of operations that have ended and may have changed the state.
@@ -123,6 +126,7 @@ impl Keepers {
             spare_side,
             restored,
             bell,
+            activity: Activity::default(),
             epoch,
             ordered,
             proven,
@@ -238,8 +242,7 @@ impl Keepers {
         }
     }
 
-    /// A checkpoint with all calls that were answered. A new one takes up to a whole period of batches, so the last one serves
-    /// again if nothing was ordered since.
+    /// A checkpoint with all calls that were answered. The last one serves again if nothing was ordered since.
     async fn checkpoint(&self) -> Result<Sequence, ClientFailed> {
         let needed = self.ordered.load(Ordering::SeqCst);
         let mut proven = self.proven.lock().await;
@@ -257,6 +260,7 @@ impl Keepers {
 
     /// The outcome of a call.
     pub(super) async fn call(&self, asked: &proto::Operation) -> proto::Outcome {
+        let _visit = self.activity.enter_to_call().await;
         self.answer(asked).await.unwrap_or_else(|(kind, detail)| failure(asked.tag, kind, detail))
     }
 

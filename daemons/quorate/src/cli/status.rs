@@ -35,12 +35,13 @@ impl Status {
             processes.iter().map(|process| &process.stopped).chain(states.iter().map(|state| &state.stopped));
         let stops: BTreeSet<_> = stops.chain([&unready]).flatten().map(|why| format!("\n{why}.\n")).collect();
         print(&format!(
-            "platform at {}\n\n{}\n{}\n{}{}{}{}",
+            "platform at {}\n\n{}\n{}\n{}{}{}{}{}",
             client.url(),
             of_processes(&processes),
             of_queues(&queues),
             of_builds(&processes),
             of_times(&processes),
+            of_interpreters(&processes),
             of_copies(&states),
             String::from_iter(stops)
         ))
@@ -90,7 +91,7 @@ fn of_processes(processes: &[ProcessStatus]) -> String {
 /// A line for each build. During an upgrade there are several, and each names its processes.
 fn of_builds(processes: &[ProcessStatus]) -> String {
     let mut builds = BTreeMap::<_, Vec<_>>::new();
-    for process in processes {
+    for process in processes.iter().filter(|process| process.state != "asleep") {
         builds.entry(process.build.as_ref()).or_default().push(process);
     }
     let name = |process: &&ProcessStatus| match (&process.pod, &process.address) {
@@ -128,6 +129,20 @@ fn of_times(processes: &[ProcessStatus]) -> String {
         format!("\nThe time of {set} stands still for up to {rest}, because it is ahead of the clocks.\n")
     };
     ahead.collect::<BTreeMap<_, _>>().into_iter().map(line).collect()
+}
+
+/// A line for each reason why functions stay in the interpreter.
+fn of_interpreters(processes: &[ProcessStatus]) -> String {
+    let mut functions = BTreeMap::<_, BTreeSet<_>>::new();
+    for (why, function) in
+        processes.iter().filter_map(|one| one.interprets.as_ref().zip(one.function.as_deref()))
+    {
+        functions.entry(why).or_default().insert(function);
+    }
+    let line = |(why, names)| {
+        format!("\nThe interpreter runs all calls of {}: {why}.\n", Vec::from_iter(names).join(", "))
+    };
+    functions.into_iter().map(line).collect()
 }
 
 fn of_queues(queues: &[QueueStatus]) -> String {

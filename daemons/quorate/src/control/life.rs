@@ -11,7 +11,10 @@ use super::daemon::Failure;
 use quorate_cluster::backup::{self, PLACE};
 use quorate_config::Config;
 use quorate_engines::{Engine, registry::EMBEDDED, sqlite, store::election::LEADERS};
-use quorate_records::set::{CONDEMNED, DAEMONS, Journal, SetRecord, SetState, keeps_state};
+use quorate_records::{
+    set::{CONDEMNED, DAEMONS, Journal, SetRecord, SetState, keeps_state},
+    states::PAUSES,
+};
 use quorate_transport::{tls::Authority, write_durably};
 use std::{
     io,
@@ -19,11 +22,11 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-/// Removes the announcements and leaderships of the former run. Otherwise daemons would wait until
+/// Removes the announcements, leaderships and pauses of the former run. Otherwise daemons would wait until
 /// their leases expire. The former gateway's notifications are removed, too: nobody waits for them any more, and the
 /// new gateway may have another name.
 pub(super) async fn forget_daemons(engine: &Engine) -> Result<(), Failure> {
-    for prefix in [DAEMONS, LEADERS] {
+    for prefix in [DAEMONS, LEADERS, PAUSES] {
         let (entries, _) = engine.store().list(prefix).await?;
         for entry in entries {
             engine.store().delete(&entry.key).await?;
@@ -61,7 +64,8 @@ pub(super) async fn forget_members(engine: &Engine, config: &Config, state: &Pat
             continue;
         }
         // The cluster service reports invalid records.
-        let Some(mut set) = set.cloned() else { continue };
+        let Some(before) = set else { continue };
+        let mut set = before.clone();
         for member in std::iter::once(&mut set.worker).chain(&mut set.replicas) {
             (member.address, member.transport, member.pid) = (None, None, None);
             // An operator may have brought the journal back.
@@ -72,7 +76,9 @@ pub(super) async fn forget_members(engine: &Engine, config: &Config, state: &Pat
         if set.state == SetState::Ready {
             set.state = SetState::Paused;
         }
-        sets.put(name, &set).await?;
+        if set != *before {
+            sets.put(name, &set).await?;
+        }
     }
     if is_copy {
         tracing::warn!(data = %state.display(), "the data folder is a copy; replacing its worker sets without state");

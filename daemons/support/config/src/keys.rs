@@ -121,7 +121,7 @@ keys! {
     FUNCTION_KEYS in FunctionConfig {
         "replication" => Replication(replication), "`{ f = N }`: 3N + 1 replicas agree on every result, and N of them may be faulty. `\"none\"`: the worker computes alone";
         "renew" => Time(renew, seconds(0, 365 * DAY)), "proactive recovery: within this period, each replica of a stateful function is [replaced by one with a new key](fault-tolerance.md#renew-the-replicas); `0s` turns it off";
-        "sets_min" => Count(sets_min, 0..=1000), "smallest number of worker sets; with 0, the first one starts when a request needs it";
+        "sets_min" => Count(sets_min, 0..=1000), "smallest number of worker sets; with 0, the first one starts when a request needs it. 1 keeps a stateful function awake, and other deployed functions ignore it";
         "sets_max" => Count(sets_max, 1..=1000), "largest number of worker sets";
         "slots" => Count(slots, 1..=65_536), "concurrency of one worker: how many operations it processes at the same time";
         "policy" => Choice(policy), "the [scaling policy](scaling.md#choose-a-policy), such as `balanced`, `lean` or `strict`; `quorate simulate` compares them";
@@ -130,7 +130,7 @@ keys! {
         "step_down" => Count(step_down, 0..=1000), "largest number of worker sets that one scaling decision removes; 0 means no limit";
         "changes_per_minute" => Count(changes_per_minute, 0..=600), "largest number of scaling changes per minute; 0 means no limit";
         "threshold" => Count(threshold, 1..=1_000_000), "for the policy `threshold>4` only: add a worker set when more operations than this wait";
-        "keep_alive" => Time(keep_alive, seconds(0, 7 * DAY)), "how long the last worker set may be idle before the function scales to zero, if `sets_min` is 0";
+        "keep_alive" => Time(keep_alive, seconds(0, 7 * DAY)), "how long the last worker set may be idle before the function scales to zero or [sleeps](state.md#sleep), if `sets_min` is 0";
         "fallback" => Count(fallback, 0..=1000), "smallest number of worker sets while the load cannot be measured; 0 keeps the present number";
         "scaling" => Choice(scaling), "`paused` keeps the number of worker sets until `quorate scale` changes it";
     }
@@ -158,7 +158,7 @@ pub(super) fn top_sections() -> BTreeSet<&'static str> {
 }
 
 /// These keys of a deployed function are always 0: the sets of a version start when it is called.
-const ZERO_KEYS: [&str; 2] = ["sets_min", "fallback"];
+const ZERO_KEYS: [&str; 1] = ["fallback"];
 
 /// The built-in functions, which always have a section.
 pub(super) fn functions() -> impl Iterator<Item = &'static str> {

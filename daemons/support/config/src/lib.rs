@@ -287,12 +287,31 @@ impl Functions {
         self.built_in.get_mut(function.name()).expect("every function has a configuration")
     }
 
-    /// Removes the minimum numbers of worker sets for deployed functions. The sets of a version start with
-    /// its first call, and end some time after its last one.
-    fn remove_minimums(&mut self) {
+    /// The fewest and the most worker sets of a function. Those of a stateless version start with its first call and end
+    /// some time after its last one, and a state has one set, which may sleep.
+    #[must_use]
+    pub fn sets(&self, function: Function) -> (u32, u32) {
+        let FunctionConfig { sets_min, sets_max, .. } = *self.of(function);
+        match (function.is_built_in(), function.keeps_state()) {
+            (true, _) => (sets_min, sets_max.max(sets_min)),
+            (_, true) => (1, 1),
+            _ => (0, sets_max),
+        }
+    }
+
+    /// Whether the section of a deployed function asks for a `sets_min` that has no effect, because it keeps no state.
+    #[must_use]
+    pub fn ignores_sets_min(&self, function: Function) -> bool {
+        !function.is_built_in()
+            && !function.keeps_state()
+            && self.of(function).sets_min > self.deployed.sets_min
+    }
+
+    /// Removes the fallback of deployed functions, because old versions would get sets, too.
+    fn remove_fallbacks(&mut self) {
         let own = self.by_name.values_mut().map(|own| &mut own.function);
         for function in own.chain([&mut self.deployed]) {
-            (function.sets_min, function.fallback) = (0, 0);
+            function.fallback = 0;
         }
     }
 }

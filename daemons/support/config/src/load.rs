@@ -302,7 +302,7 @@ impl Loader {
             self.check_over(&low, &high);
             self.check_over(&fallback, &high);
         }
-        self.loaded.config.functions.remove_minimums();
+        self.loaded.config.functions.remove_fallbacks();
         self.check_thresholds();
         self.check_over("limits.expression_bytes", "limits.body_bytes");
         self.check_digits();

@@ -439,7 +439,9 @@ fn a_deployed_function_can_have_its_own_section() {
     );
     let loaded = loaded.expect("loads");
     let (function, limits) = unit_price(&loaded);
-    assert_eq!((function.slots, function.sets_max, function.sets_min), (5, 9, 0));
+    assert_eq!((function.slots, function.sets_min), (5, 1));
+    let kinds = [Function::of_version("unit_price", 3), Function::of_state("unit_price", 3)];
+    assert_eq!(kinds.map(|kind| loaded.config.functions.sets(kind.expect("a name"))), [(0, 9), (1, 1)]);
     assert_eq!(function.replication, Replication::None);
     assert_eq!(limits, FunctionLimits { fuel: 7, output: 10, ..FunctionLimits::default() });
     // Other deployed functions have the values for all of them.
@@ -499,7 +501,7 @@ fn wrong_settings_of_a_deployed_function_are_refused() {
         ("memory_bytes = \"1Mi\"", "`functions.price.memory_bytes` has to be a whole number, not `1Mi`"),
         ("input_bytes = 4194305", "`functions.price.input_bytes` = 4194305 is out of range (1 to 4194304)"),
         ("fule = 1", "unknown key `functions.price.fule`; did you mean `functions.price.fuel`?"),
-        ("sets_min = 1", "`functions.price.sets_min` = 1 is out of range (0 to 0)"),
+        ("fallback = 1", "`functions.price.fallback` = 1 is out of range (0 to 0)"),
         ("threshold = 1", "`functions.price.threshold` needs `policy = \"threshold>4\"`"),
     ] {
         let error = load(&format!("[functions.price]\n{line}")).expect_err("refused");

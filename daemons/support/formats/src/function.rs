@@ -34,7 +34,9 @@
 mod name;
 pub mod state;
 
-pub use name::{ALL_FUNCTIONS, Function, NAME_MAX, is_free_name, is_of_state, name_of_label, version_in};
+pub use name::{
+    ALL_FUNCTIONS, Function, NAME_MAX, is_free_name, is_of_state, name_of_label, states_prefix, version_in,
+};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_dag::{BuiltIn, FunctionId, Limits, NodeError, Portable, Value};

@@ -99,6 +99,25 @@ pub struct SetRecord {
     /// Whether it gets a former state only through a restore. Earlier releases gave a backup's file to each replica.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restored: bool,
+    /// Set while a set with state sleeps. Its members are `Starting` then, and it is `Paused`, so that an earlier release
+    /// starts them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<Sleep>,
+}
+
+/// What is known about a state whose members have ended because it was idle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sleep {
+    /// When it began, by the clock of the records.
+    pub since_ms: u64,
+    /// The time of the earliest alarm, in milliseconds since the Unix epoch.
+    pub alarm_ms: Option<u64>,
+    /// The agreed time of the last change.
+    pub changed_ms: u64,
+    /// The length of the keys, values and alarms.
+    pub bytes: u64,
+    /// The bytes of the kept answers.
+    pub answer_bytes: u64,
 }
 
 /// What the members of a set execute, when their function was deployed.
@@ -155,6 +174,7 @@ impl SetRecord {
             is_waiting: false,
             stopped: None,
             is_restored: false,
+            sleep: None,
         }
     }
 
@@ -309,6 +329,9 @@ pub struct Member {
     /// What identifies the image and the settings of this incarnation; `None` outside Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
+    /// Why this incarnation only interprets its module, if it has said so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interprets: Option<String>,
 }
 
 impl Member {
@@ -326,6 +349,7 @@ impl Member {
             has_caught_up: false,
             joined_ms: None,
             revision: None,
+            interprets: None,
         }
     }
 }

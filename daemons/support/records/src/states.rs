@@ -1,7 +1,9 @@
 //! How the control plane reaches the worker and the replicas of a module with state.
 
+mod pause;
 mod record;
 
+pub use pause::{PAUSES, Pause};
 pub use record::{COMPLETE, STATES, StateCopy, StateRecord, backup_times};
 
 use crate::set::{Journal, Member, SetRecord, SetState};
@@ -15,13 +17,13 @@ use quorate_formats::{
     group::set_number,
     state::{Order, Reply},
 };
-use quorate_process::retry::until;
+use quorate_process::retry::{AGAIN, until};
 use quorate_transport::{
     network::Network,
     proto::{
-        BackupRequest, CheckpointRequest, CheckpointResponse, MESSAGE_BYTES_MAX, ReplicaStatusRequest,
-        StateOrder, StateReply, backups_client::BackupsClient, replica_client::ReplicaClient,
-        states_client::StatesClient,
+        BackupRequest, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, MESSAGE_BYTES_MAX,
+        ReplicaStatusRequest, ReplicaStatusResponse, StateOrder, StateReply, backups_client::BackupsClient,
+        replica_client::ReplicaClient, states_client::StatesClient,
     },
     tls::Name,
 };
@@ -37,6 +39,8 @@ use tonic::{Status, Streaming, transport::Channel};
 const CONNECT: Duration = Duration::from_secs(5);
 /// The time limit for a checkpoint, which comes after all calls that have begun.
 pub const CHECKPOINT: Duration = Duration::from_secs(30);
+/// How long the replicas of a closed worker may take until its checkpoint is stable. Calls wait meanwhile.
+const PROOF: Duration = Duration::from_secs(1);
 /// The most connections that are kept.
 const CHANNELS_MAX: usize = 256;
 
@@ -187,10 +191,37 @@ impl States {
         within(CHECKPOINT, taken).await
     }
 
+    async fn status(&self, replica: &Member) -> Result<ReplicaStatusResponse, Status> {
+        let mut replica = ReplicaClient::new(self.channel(replica)?);
+        Ok(within(CONNECT, replica.status(ReplicaStatusRequest {})).await?.into_inner())
+    }
+
     /// The last stable checkpoint of a replica.
     async fn stable(&self, replica: &Member) -> Result<u64, Status> {
-        let mut replica = ReplicaClient::new(self.channel(replica)?);
-        Ok(within(CONNECT, replica.status(ReplicaStatusRequest {})).await?.into_inner().stable)
+        Ok(self.status(replica).await?.stable)
+    }
+
+    /// Closes the worker of an idle set, and gives its replicas a moment to store the proof of their state.
+    ///
+    /// # Errors
+    /// When a member does not respond, or a replica is sending its state. The worker may be closed nevertheless.
+    pub async fn close(&self, set: &SetRecord, request: CloseRequest) -> Result<CloseResponse, Status> {
+        for status in join_all(set.replicas.iter().map(|replica| self.status(replica))).await {
+            if status?.sends_backup {
+                return Err(Status::unavailable("a replica is sending its state"));
+            }
+        }
+        let response = within(CHECKPOINT, self.worker_of(set)?.close(request)).await?.into_inner();
+        if let Some(closed) = &response.closed {
+            let reach = async |replica| {
+                while self.stable(replica).await.is_ok_and(|stable| stable < closed.sequence) {
+                    tokio::time::sleep(AGAIN).await;
+                }
+            };
+            // One that lags fetches the state after the sleep.
+            let _ = tokio::time::timeout(PROOF, join_all(set.replicas.iter().map(reach))).await;
+        }
+        Ok(response)
     }
 
     /// The record of a set without the addresses of those replicas that do not respond, so that nobody waits for them.

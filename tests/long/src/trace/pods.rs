@@ -108,6 +108,9 @@ fn told_of(event: &PodEvent) -> (String, What) {
             (pod, incarnation, "damaged")
         }
         PodEvent::Message { pod, incarnation, message: FromPod::CaughtUp } => (pod, incarnation, "caught up"),
+        PodEvent::Message { pod, incarnation, message: FromPod::Interprets { .. } } => {
+            (pod, incarnation, "interprets")
+        }
         PodEvent::Ended { pod, incarnation, .. } => (pod, incarnation, "ended"),
     };
     (pod.clone(), What::Became { incarnation: *incarnation, word: word.into() })

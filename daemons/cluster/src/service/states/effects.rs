@@ -103,8 +103,10 @@ impl Cluster {
             }
             Action::Halt(id, member) | Action::Restart(id, member) => {
                 let pod = pod_name(&stored.set(id), member.map(small));
-                let how = if matches!(action, Action::Halt(..)) { Stop::Now } else { Stop::Gently };
-                if how == Stop::Gently {
+                let is_restart = matches!(action, Action::Restart(..));
+                let is_asleep = self.sets.get(&stored.set(id)).is_some_and(|set| set.sleep.is_some());
+                let how = if is_restart || is_asleep { Stop::Gently } else { Stop::Now };
+                if is_restart {
                     tracing::info!(pod, "restarting a member with the present image and settings");
                 }
                 self.make_due(&stored.set(id), &pod, |_| ()).await?;
@@ -134,6 +136,9 @@ impl Cluster {
             Action::Pin(id, number) => {
                 self.update(&stored.set(id), |set| assign(set, version(number), None)).await?
             }
+            Action::Close(id) => self.close(stored, id),
+            Action::Sleep(id) => self.fall_asleep(stored, id).await?,
+            Action::Wake(id, cause) => self.wake(stored, id, cause).await?,
             Action::Settle { current, decided } => self.settle(stored, current, decided).await?,
         }
         Ok(())

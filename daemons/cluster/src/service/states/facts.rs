@@ -8,11 +8,17 @@ use crate::{
 };
 use quorate_config::Upgrades;
 use quorate_formats::{
+    function::states_prefix,
     group::set_number,
     state::{RULES, RULES_OF_ALARMS},
 };
-use quorate_lifecycle::{Backup, Deployed, Disk, Facts, Group, GroupId, Pod, Process, Replica, Report, Wish};
-use quorate_records::set::{Member, SetRecord, life};
+use quorate_lifecycle::{
+    Backup, Deployed, Disk, Facts, Group, GroupId, Pod, Process, Replica, Report, Rest, Wish,
+};
+use quorate_records::{
+    set::{Member, SetRecord, life},
+    states::Pause,
+};
 use quorate_transport::identity;
 
 impl Cluster {
@@ -21,7 +27,9 @@ impl Cluster {
             group_of(set, life).filter(|(name, _)| *name == stored.name).map(|(_, id)| id)
         };
         let mut groups = Vec::new();
-        for set in self.sets.values().filter(|set| own(&set.name, "0").is_some()) {
+        let prefix = states_prefix(&stored.name);
+        let near = self.sets.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
+        for set in near.map(|(_, set)| set).filter(|set| own(&set.name, "0").is_some()) {
             if let Some(id) = own(&set.name, &life(set.genesis.as_deref())) {
                 groups.push(self.group(stored, id, set).await?);
             }
@@ -34,7 +42,11 @@ impl Cluster {
         let background = &self.states.functions[&stored.name];
         let files = stored.snapshots.as_deref().unwrap_or_default(); // `publish` reports the error
         let latest = files.iter().filter_map(|file| Some(state_in(file)?.1)).max();
+        let may_pause = groups.iter().any(|group| matches!(group.rest, Rest::Quiet | Rest::Asleep));
         Ok(Facts {
+            is_needed: self.is_needed(stored, &groups),
+            has_room: self.has_room(),
+            is_paused: may_pause && Pause::exists(self.engine.store()).await?,
             has_snapshot: since.is_some() && latest >= since,
             record: stored.state.life.clone(),
             deployed: self.deployed(stored),
@@ -121,6 +133,8 @@ impl Cluster {
             }),
             epoch: lineage.map(|(_, lineage)| lineage.epoch),
             incarnation: self.states.due.get(&set.worker.pod).copied().unwrap_or(set.worker.incarnation),
+            rest: self.rest_of(stored, set),
+            is_check_due: self.is_check_due(set),
             worker: self.pod(set, &set.worker),
             replicas,
         })
@@ -164,7 +178,7 @@ impl Cluster {
         };
         Pod {
             process,
-            is_due: self.states.due.contains_key(&member.pod),
+            is_due: self.states.due.contains_key(&member.pod) || set.sleep.is_some(),
             is_outdated: self.is_outdated(set, member),
         }
     }

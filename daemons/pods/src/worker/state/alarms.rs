@@ -80,7 +80,7 @@ impl Keepers {
 
     /// Whether an alarm has rung.
     async fn ring(&self, round: u64) -> bool {
-        let in_flight = self.calls.read().await;
+        let in_flight = (self.activity.enter_to_call().await, self.calls.read().await);
         let replied = self.submit(Order::Ring(round).to_bytes(), Options::default(), PATIENCE).await;
         drop(in_flight);
         let Ok((Reply::Rung(Some(rung)), _, log)) = replied else { return false };

@@ -1,13 +1,14 @@
 //! The gRPC service `States`: what the control plane asks of a state besides calls.
 
-use super::Keepers;
+use super::{Keepers, idle::Purpose};
 use futures::{StreamExt, stream::BoxStream};
 use quorate_formats::{
     encoding::Encoded,
     state::{Order, Reply},
 };
 use quorate_transport::proto::{
-    self, CheckpointRequest, CheckpointResponse, RestorePart, StateOrder, StateReply, states_server::States,
+    self, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, RestorePart, StateOrder,
+    StateReply, states_server::States,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
@@ -28,12 +29,20 @@ impl States for StatesService {
     type CheckpointStream = BoxStream<'static, Result<CheckpointResponse, Status>>;
 
     async fn settle(&self, request: Request<proto::Operation>) -> Result<Response<proto::Outcome>, Status> {
+        let _visit = self.0.activity.enter(Purpose::Use)?;
         let outcome = self.0.answer(request.get_ref()).await;
         outcome.map(Response::new).map_err(|(_, detail)| Status::unavailable(detail))
     }
 
     async fn ask(&self, request: Request<StateOrder>) -> Result<Response<StateReply>, Status> {
-        let reply = match Order::from_bytes(request.into_inner().bytes) {
+        let order = Order::from_bytes(request.into_inner().bytes);
+        let _visit = match order {
+            // The cluster service asks for this all the time.
+            Some(Order::Lineage) => None,
+            Some(Order::Status) => Some(self.0.activity.enter(Purpose::Look)?),
+            _ => Some(self.0.activity.enter(Purpose::Use)?),
+        };
+        let reply = match order {
             // A migration may see the time, which is only fresh in an ordered operation.
             Some(Order::Try(install)) => {
                 self.0
@@ -58,6 +67,10 @@ impl States for StatesService {
     ) -> Result<Response<Self::CheckpointStream>, Status> {
         let (keepers, (to, responses)) = (Arc::clone(&self.0), mpsc::channel(1));
         tokio::spawn(async move {
+            let _visit = match keepers.activity.enter(Purpose::Look) {
+                Ok(visit) => visit,
+                Err(closed) => return drop(to.send(Err(closed)).await),
+            };
             let hold = async {
                 let _calls = if request.get_ref().hold { Some(keepers.calls.write().await) } else { None };
                 let taken = if request.get_ref().only_hold {
@@ -81,6 +94,11 @@ impl States for StatesService {
         &self,
         request: Request<Streaming<RestorePart>>,
     ) -> Result<Response<StateReply>, Status> {
+        let _visit = self.0.activity.enter(Purpose::Use)?;
         self.0.restore(request.into_inner()).await.map(told)
+    }
+
+    async fn close(&self, request: Request<CloseRequest>) -> Result<Response<CloseResponse>, Status> {
+        self.0.close(request.get_ref()).await.map(Response::new)
     }
 }

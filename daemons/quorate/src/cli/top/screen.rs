@@ -183,6 +183,7 @@ fn sets(processes: &[ProcessStatus]) -> Vec<Line> {
         let style = match state {
             "ready" => Style::Green,
             "down" => Style::Red,
+            "asleep" => Style::Plain,
             _ => Style::Yellow,
         };
         let view = set.replicas.iter().filter_map(|replica| replica.view).max();
@@ -193,7 +194,7 @@ fn sets(processes: &[ProcessStatus]) -> Vec<Line> {
             _ => Style::Red.on("x"),
         };
         let incarnation = set.worker.and_then(|worker| worker.incarnation);
-        let kept = set.replicas.iter().filter_map(|replica| replica.state_bytes).max();
+        let kept = set.replicas.iter().chain(&set.worker).filter_map(|pod| pod.state_bytes).max();
         [
             plain(name),
             vec![style.on(state)],

@@ -74,6 +74,12 @@ pub fn name_of_label(label: &str) -> Option<String> {
     Some(normal_name(&letters.replace('-', "_")).into_owned()).filter(|name| is_free_name(name))
 }
 
+/// What the names of all states of a deployed function begin with, and so those of their sets.
+#[must_use]
+pub fn states_prefix(name: &str) -> String {
+    format!("{}-{STATE}", encode(&normal_name(name)).unwrap_or_default())
+}
+
 /// The name of a deployed function as a part of the host name of a pod: `unit-price` for `unit_price`, and `0gre-6ka8i` for
 /// `größe`, with the Punycode (RFC 3492) of letters outside ASCII. No name begins with a digit.
 fn encode(name: &str) -> Option<String> {

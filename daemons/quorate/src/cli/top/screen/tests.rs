@@ -36,6 +36,7 @@ fn process(set: &str, daemon: &str, index: Option<u32>, state: &str) -> ProcessS
         key_age_s: None,
         stopped: None,
         build: None,
+        interprets: None,
     }
 }
 
