@@ -1,5 +1,5 @@
 //! An operator's year in minutes. Clients pay into two banks while the operator deploys, rolls back, saves and
-//! restores, and while processes, disks and clocks fail. What each client was told has to agree with the banks' logs, and
+//! restores, while the banks sleep, and while processes, disks and clocks fail. What each client was told has to agree with the banks' logs, and
 //! the alarm of each payment has to ring once.
 //!
 //! `YEAR_SEED` chooses the events, and `YEAR_MONTHS` the least number of months. A seed repeats the events and their

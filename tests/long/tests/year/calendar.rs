@@ -21,6 +21,8 @@ pub(super) enum Chore {
     RecoverAtStart,
     /// Stops the platform, and starts it after one disk has come to harm.
     Restart(Harm),
+    /// The clients stay away until the banks sleep. One disk comes to harm, and the operator takes a backup.
+    Holiday(Harm),
     /// Backs up the whole platform, and starts on the backup later.
     StartOnBackup,
     Cause(Accident),
@@ -66,6 +68,8 @@ const CHORES: [&[Chore]; 2] = [
         Chore::RecoverAtStart,
         Chore::Restart(Harm::Loss),
         Chore::Restart(Harm::Damage),
+        Chore::Holiday(Harm::Loss),
+        Chore::Holiday(Harm::Damage),
         Chore::StartOnBackup,
         Chore::Cause(Accident::LateFiles),
         Chore::Cause(Accident::OldJournals),
@@ -163,13 +167,16 @@ impl Calendar {
         let chore = Event { kind, bank: below(random, 2), chance: below(random, 1 << 16) };
         // A group tolerates any number of crashes, but only one replica that forgets or lies.
         let mut is_spent = [matches!(kind, Chore::StartOnBackup | Chore::Cause(_)); 2];
-        is_spent[chore.bank] |= matches!(kind, Chore::Recover | Chore::RecoverAtStart | Chore::Restart(_));
+        is_spent[chore.bank] |=
+            matches!(kind, Chore::Recover | Chore::RecoverAtStart | Chore::Restart(_) | Chore::Holiday(_));
         let count = [0, 1, 2, 2, 3, 3][below(random, 6)];
         let draw = |_| {
             let bank = if below(random, 4) == 0 { 1 - chore.bank } else { chore.bank };
-            let fits = |kind| {
-                !matches!(kind, Mishap::Disk(_) | Mishap::Lie)
-                    || !std::mem::replace(&mut is_spent[bank], true)
+            let fits = |mishap| match mishap {
+                Mishap::Disk(_) | Mishap::Lie => !std::mem::replace(&mut is_spent[bank], true),
+                // A bank stays awake for its alarms while its replicas doubt a jump of the clock.
+                Mishap::Clock(_) => !matches!(kind, Chore::Holiday(_)),
+                _ => true,
             };
             Some(Event { kind: mishaps.draw(random, fits)?, bank, chance: below(random, 1 << 16) })
         };

@@ -10,7 +10,10 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{
+    sync::{RwLock, RwLockWriteGuard, watch},
+    task::JoinSet,
+};
 
 /// The number of clients that always have a request under way.
 const CLIENTS: u64 = 6;
@@ -46,6 +49,8 @@ struct Shared {
     door: watch::Receiver<Door>,
     notes: Mutex<Vec<Note>>,
     is_closing: AtomicBool,
+    /// Each request of the steady load holds it.
+    working: RwLock<()>,
 }
 
 pub(super) struct Clients {
@@ -144,7 +149,13 @@ impl Shared {
 impl Clients {
     pub(super) fn new(door: watch::Receiver<Door>, patience: Duration) -> Self {
         let http = Http::new(Duration::from_secs(10));
-        let shared = Arc::new(Shared { http, door, notes: Mutex::default(), is_closing: false.into() });
+        let shared = Arc::new(Shared {
+            http,
+            door,
+            notes: Mutex::default(),
+            is_closing: false.into(),
+            working: RwLock::default(),
+        });
         Self { shared, tasks: Mutex::default(), patience }
     }
 
@@ -154,10 +165,16 @@ impl Clients {
             let (shared, mut random) = (Arc::clone(&self.shared), Random::new(seed ^ (client << 32)));
             self.tasks.lock().expect("nobody panics with it").spawn(async move {
                 for number in (0_u64..).take_while(|_| !shared.is_closing.load(Ordering::Relaxed)) {
+                    let _working = shared.working.read().await;
                     shared.make(Order::draw(&mut random, format!("c{client}-{number}"))).await;
                 }
             });
         }
+    }
+
+    /// Waits for the requests of the steady load, which then stops until the result is dropped.
+    pub(super) async fn stay_away(&self) -> RwLockWriteGuard<'_, ()> {
+        self.shared.working.write().await
     }
 
     /// The requests that have ended, in that order.

@@ -1,6 +1,9 @@
 //! A platform on this machine, with a clock and with files that the test can change.
 
-use super::site::{Door, Site};
+use super::{
+    bank::BANKS,
+    site::{Door, Site},
+};
 use quorate_gateway::api::ProcessStatus;
 use quorate_tests::{Data, NONE, Output, PATIENCE, Platform, eventually, process};
 use rustix::process::{Pid, Signal, kill_process};
@@ -104,7 +107,9 @@ impl Machine {
 
     async fn launch(&self) -> Platform {
         let data = self.data();
-        data.file("quorate.toml", &format!("{NONE}{TIMEOUTS}"));
+        // A bank also falls asleep when all clients wait for the other one.
+        let sleep = BANKS.map(|name| format!("[functions.{name}]\nkeep_alive = \"3s\"\n")).concat();
+        data.file("quorate.toml", &format!("{NONE}{TIMEOUTS}{sleep}"));
         let config = data.place("quorate.toml");
         // The command is replaced, because the data outlives each platform.
         let platform = Platform::up_with("", |command| {

@@ -254,9 +254,24 @@ impl<'a, S: Site> Operator<'a, S> {
                 self.machine().harm(&replicas[chance % 4], harm);
                 self.machine().start().await;
             }
+            Chore::Holiday(harm) => self.holiday(bank, harm, chance, is_calm).await,
             Chore::Cause(accident) => self.cause(accident, bank, is_calm).await,
             Chore::StartOnBackup => self.start_on_backup(is_calm).await,
         }
+    }
+
+    async fn holiday(&self, bank: usize, harm: Harm, chance: usize, is_calm: bool) {
+        let (machine, replicas) = (self.machine(), self.replicas(bank).await);
+        let _away = self.clients.stay_away().await;
+        // Only replicas that start believe a clock that has jumped in an earlier month.
+        machine.stop().await;
+        machine.start().await;
+        self.in_status("the sleep of both banks", |all| {
+            (all.iter().filter(|one| one.state == "asleep").count() == BANKS.len()).then_some(())
+        })
+        .await;
+        machine.harm(&replicas[chance % 4], harm);
+        self.back_up(is_calm).await;
     }
 
     /// The record of a bank when no switch is under way. Its current version has to be the one that answers.
