@@ -87,9 +87,10 @@ fn inside(replica: &Path) -> u64 {
     fs::read_to_string(replica.join(INSIDE)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-/// The stamp that a replica's journal is sure to have; 0 without one.
-pub(crate) fn oldest_stamp(replica: &Path) -> u64 {
+/// The stamp that a replica's journal is sure to have; 0 without one, and for the folder of another replica.
+pub(crate) fn oldest_stamp(replica: &Path, index: u32) -> u64 {
     Label::read(replica)
+        .filter(|label| label.index == index)
         .map_or(0, |label| if label.has_journal { label.stamp.min(inside(replica)) } else { label.stamp })
 }
 

@@ -672,7 +672,6 @@ impl Cluster {
         }
         self.end_successions().await?;
         self.touch_renewals();
-        self.states.touch_quiet(now);
         self.stock_identities();
         if self.clean_at.is_some_and(|at| at <= now) {
             self.clean().await?;

@@ -115,12 +115,16 @@ async fn an_alarm_wakes_a_sleeper() {
 }
 
 #[tokio::test]
-async fn a_disk_that_is_lost_during_the_sleep_is_replaced_without_a_call() {
+async fn a_disk_that_is_lost_or_mixed_up_during_the_sleep_is_replaced_without_a_call() {
     let platform = sleeping_counter().await;
     fs::remove_dir_all(&folders(&platform.data)[2]).expect("can be removed");
     repaired(&platform, 2, "replica replaced in").await;
     asleep(&platform, "counter").await;
-    assert_eq!(folders(&platform.data).len(), 4);
+    let [own, sibling, _, _] = &folders(&platform.data)[..] else { panic!("a set has four folders") };
+    let (own, sibling) = (own.display(), sibling.display());
+    // The folder is never missing.
+    shell(&platform.data, &format!("cp -r {sibling}/. {own}")).await;
+    repaired(&platform, 0, "replica replaced in").await;
     assert_eq!(platform.result("counter.add(0)").await, "2");
     platform.stop().await;
 }
@@ -167,6 +171,18 @@ async fn each_command_on_a_state_works_during_its_sleep() {
     asleep(&platform, "counter").await;
     data.answer(&["functions", "remove", "counter", "--delete-state"]).await;
     eventually("the removal of its journals", async || folders(data).is_empty().then_some(())).await;
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn many_sleepers_wake_at_once_and_fall_asleep_again() {
+    let names = Vec::from_iter((0..8).map(|number| format!("counter{number}")));
+    let platform = counter::up(DROWSY, &Vec::from_iter(names.iter().map(String::as_str))).await;
+    for count in ["2", "3"] {
+        join_all(names.iter().map(|name| asleep(&platform, name))).await;
+        let add = async |name| platform.result(&format!("{name}.add(0)")).await;
+        assert_eq!(join_all(names.iter().map(add)).await, [count; 8]);
+    }
     platform.stop().await;
 }
 

@@ -169,6 +169,16 @@ impl Observations {
         self.changed.insert(name);
     }
 
+    /// The function to look at next. Finished background work comes first, because a closed worker holds up calls, and the
+    /// end of its set relieves a busy machine.
+    fn next_changed(&mut self) -> Option<String> {
+        let finished = self.tasks.try_join_next().and_then(Result::ok).and_then(|(name, finished)| {
+            self.on_finished(name.clone(), finished);
+            self.changed.take(&name)
+        });
+        finished.or_else(|| self.changed.pop_first())
+    }
+
     /// Whether journals of this function (`Function::name`) may exist.
     pub(super) fn has_journals(&self, function: &str) -> bool {
         let is_its = |group: &Journals| group.set.rsplit_once('-').is_some_and(|(its, _)| its == function);
@@ -223,7 +233,8 @@ impl Cluster {
     /// Does all that the changed functions need.
     pub(super) async fn advance_states(&mut self) -> Result<(), ClusterError> {
         self.search_disks().await?;
-        while let Some(name) = self.states.changed.pop_first() {
+        self.touch_due();
+        while let Some(name) = self.states.next_changed() {
             self.advance(name, |_| true).await?;
         }
         Ok(())

@@ -146,7 +146,7 @@ impl Cluster {
             let folder = self.replica_folder(set, index, joined);
             Disk {
                 has_journal: folder.join("journal").exists(),
-                stamp: oldest_stamp(&folder),
+                stamp: oldest_stamp(&folder, index),
                 is_unwritable: self.states.unwritable.contains(&member.pod),
             }
         } else {

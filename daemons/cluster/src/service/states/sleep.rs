@@ -88,15 +88,6 @@ impl Observations {
         let slumbers = self.functions.values().map(|background| &background.slumber);
         slumbers.filter_map(|slumber| if slumber.is_paused { Some(now) } else { slumber.busy_until }).min()
     }
-
-    /// Marks the functions whose time has come.
-    pub(in crate::service) fn touch_quiet(&mut self, now: Instant) {
-        for (name, Background { slumber, .. }) in &mut self.functions {
-            if slumber.busy_until.take_if(|until| *until <= now).is_some() || slumber.is_paused {
-                self.changed.insert(name.clone());
-            }
-        }
-    }
 }
 
 impl Cluster {
@@ -112,18 +103,24 @@ impl Cluster {
         clock::epoch_ms().saturating_add(millis(self.config.timeouts.pod_start + COMPARE))
     }
 
-    /// Marks the sleepers whose alarm is near, and the next few others.
+    /// Marks the functions that may be idle by now, and the sleepers whose alarm is near. This does not wait for a tick,
+    /// which comes late while pods send many events.
+    pub(super) fn touch_due(&mut self) {
+        let (now, horizon_ms) = (Instant::now(), self.alarm_horizon_ms());
+        for (name, Background { slumber, .. }) in &mut self.states.functions {
+            let alarm_ms = slumber.resting.and_then(|sleep| sleep.alarm_ms);
+            if slumber.busy_until.take_if(|until| *until <= now).is_some()
+                || slumber.is_paused
+                || alarm_ms.is_some_and(|at_ms| at_ms <= horizon_ms)
+            {
+                self.states.changed.insert(name.clone());
+            }
+        }
+    }
+
+    /// Marks the next few sleepers.
     pub(super) fn touch_sleepers(&mut self) {
-        let horizon_ms = self.alarm_horizon_ms();
         let Observations { functions, changed, last_sleeper, .. } = &mut self.states;
-        let is_near = |background: &Background| {
-            background
-                .slumber
-                .resting
-                .and_then(|sleep| sleep.alarm_ms)
-                .is_some_and(|at_ms| at_ms <= horizon_ms)
-        };
-        changed.extend(functions.iter().filter(|(_, of)| is_near(of)).map(|(name, _)| name.clone()));
         let last = std::mem::take(last_sleeper);
         let later = functions.range::<str, _>((Bound::Excluded(&*last), Bound::Unbounded));
         let earlier = functions.range::<str, _>((Bound::Unbounded, Bound::Included(&*last)));
