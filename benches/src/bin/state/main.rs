@@ -4,6 +4,7 @@
 
 mod idle;
 mod large;
+mod many;
 mod memory;
 mod small_entries;
 mod syncs;
@@ -23,6 +24,9 @@ struct Arguments {
     /// The size of the state in the part `large`.
     #[arg(default_value_t = 1000)]
     megabytes: usize,
+    /// The number of functions in the part `many`.
+    #[arg(long, default_value_t = 1000)]
+    functions: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -31,6 +35,8 @@ enum Part {
     Syncs,
     /// The processes and the memory of an idle function, and the latency of its next call.
     Idle,
+    /// A platform with a thousand sleeping functions.
+    Many,
     /// The growth of a replica's memory while small entries are loaded.
     SmallEntries,
     /// A backup, the replacement of a replica, and a restart, with a large state.
@@ -39,11 +45,12 @@ enum Part {
 
 #[tokio::main]
 async fn main() {
-    let Arguments { only, megabytes } = Arguments::parse();
+    let Arguments { only, megabytes, functions } = Arguments::parse();
     for part in Part::value_variants().iter().filter(|part| only.is_empty() || only.contains(part)) {
         match part {
             Part::Syncs => syncs::measure().await,
             Part::Idle => idle::measure().await,
+            Part::Many => many::measure(functions).await,
             Part::SmallEntries => small_entries::measure().await,
             Part::Large => large::measure(megabytes).await,
         }
