@@ -15,6 +15,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+const SET: &str = "sets/counter-s1-0";
 const DROWSY: &str = "[functions.default]\nreplication = \"none\"\nkeep_alive = \"1s\"\n";
 
 /// Waits until a function sleeps, and none of its processes is left.
@@ -36,16 +37,15 @@ async fn sleeping_counter() -> Platform {
 
 /// A number that grows whenever the counter wakes and falls asleep again. It has to sleep.
 fn incarnation(data: &Data) -> u64 {
-    let set = stored_set(data, "counter");
+    let set = stored(data, SET);
     assert!(set["sleep"].is_object(), "{set}");
     set["worker"]["incarnation"].as_u64().expect("a worker has one")
 }
 
-fn stored_set(data: &Data, name: &str) -> Value {
+fn stored(data: &Data, key: &str) -> Value {
     let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
     let read = "SELECT value FROM entries WHERE CAST(key AS TEXT) = ?1";
-    let bytes: Vec<u8> =
-        database.query_row(read, [format!("sets/{name}-s1-0")], |row| row.get(0)).expect("the record exists");
+    let bytes: Vec<u8> = database.query_row(read, [key], |row| row.get(0)).expect("the record exists");
     serde_json::from_slice(&bytes).expect("it is JSON")
 }
 
@@ -108,7 +108,7 @@ async fn an_alarm_wakes_a_sleeper() {
     asleep(&platform, "clock").await;
     platform.worker("clock-s1").await;
     asleep(&platform, "clock").await;
-    let changed_ms = stored_set(data, "clock")["sleep"]["changed_ms"].as_u64().map(u128::from);
+    let changed_ms = stored(data, "sets/clock-s1-0")["sleep"]["changed_ms"].as_u64().map(u128::from);
     assert!(changed_ms >= Some(at_ms), "it sleeps again with the change at {changed_ms:?}");
     assert_eq!(data.answer(&["state", "clock", "--json"]).await, r#"{"key":"a","value":"1"}"#);
     platform.stop().await;
@@ -120,6 +120,12 @@ async fn a_disk_that_is_lost_or_mixed_up_during_the_sleep_is_replaced_without_a_
     fs::remove_dir_all(&folders(&platform.data)[2]).expect("can be removed");
     repaired(&platform, 2, "replica replaced in").await;
     asleep(&platform, "counter").await;
+    // A stamp that is being written would replace the copied label.
+    eventually("the last stamp", async || {
+        let record = &stored(&platform.data, "states/counter")["life"];
+        (record["stamped"]["run"] == u64::MAX && record["stamp_min"] == record["stamp_max"]).then_some(())
+    })
+    .await;
     let [own, sibling, _, _] = &folders(&platform.data)[..] else { panic!("a set has four folders") };
     let (own, sibling) = (own.display(), sibling.display());
     // The folder is never missing.
@@ -141,10 +147,10 @@ async fn the_daily_check_finds_a_journal_that_has_rotted_during_the_sleep() {
         ),
     )
     .await;
-    let mut set = stored_set(&data, "counter");
+    let mut set = stored(&data, SET);
     set["sleep"]["since_ms"] =
         (set["sleep"]["since_ms"].as_u64().expect("it sleeps") - 25 * 3_600_000).into();
-    replace(&data, "sets/counter-s1-0", set.to_string().as_bytes());
+    replace(&data, SET, set.to_string().as_bytes());
     let platform = Platform::up_on(data, DROWSY).await;
     repaired(&platform, 1, "replica replaced in").await;
     asleep(&platform, "counter").await;
