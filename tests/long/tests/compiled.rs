@@ -106,11 +106,11 @@ async fn status_metrics_and_log_say_why_a_function_stays_in_the_interpreter() {
     const WHY: &str = "it has loops that are nested more than 32 deep";
     let platform = up(0).await;
     let loops = format!("{}{}", "(loop ".repeat(33), ")".repeat(33));
-    let text = format!(r#"(module (func (export "one") (result i64) {loops} (i64.const 1)))"#);
+    let text = format!(r#"(module (func (export "deep") (param i64) (result i64) {loops} (local.get 0)))"#);
     fs::write(platform.data.place("deep.wasm"), wat::parse_str(text).expect("it is a module"))
         .expect("written");
     platform.data.answer(&["deploy", "deep.wasm"]).await;
-    assert_eq!(platform.post("/v1/functions/deep.one?wait=45", "").await.text, "1");
+    assert_eq!(platform.result("deep(1)").await, "1");
     let said = format!("The interpreter runs all calls of deep-v1: {WHY}.");
     eventually(&said, async || platform.data.answer(&["status"]).await.contains(&said).then_some(())).await;
     for (pod, value) in [("deep-v1-0-replica-0", 1), ("stir-s1-0-replica-0", 0)] {
