@@ -52,7 +52,7 @@ pub enum Action {
     Close(GroupId),
     /// Stores that a group sleeps, with what its closed worker has said. All its members are due then.
     Sleep(GroupId),
-    /// Stores that it sleeps no longer.
+    /// Stores that it is awake.
     Wake(GroupId, Cause),
     /// Stores which version is current.
     Settle {
