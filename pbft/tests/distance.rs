@@ -11,7 +11,7 @@ use quorate_pbft::{
 };
 
 use crate::fixtures::{CLIENT, operation, replica};
-use crate::net::{Net, SECOND};
+use crate::net::{DELAY, Net, SECOND};
 
 const DELAYS: [Duration; 4] = [
     Duration::from_micros(50),
@@ -95,6 +95,21 @@ fn a_checkpoint_that_is_brought_forward_holds_up_nobody() {
         assert!(net.run_until(30 * SECOND, |net| net.replicas[0].stable() > Sequence(0)));
         assert!(net.replicas.iter().all(|replica| replica.view() == View(0)), "{delay:?}");
     }
+}
+
+#[test]
+fn a_primary_is_kept_while_its_empty_batches_are_committed_one_after_another() {
+    let mut net = Net::new(Setup::new(1, 1), [Ledger; 4], None);
+    net.ask(b"12345678", SECOND).expect("the group answers");
+    // Each batch takes a fraction of the view time-out, and all of them take many times as long.
+    let step = net.settings.view_timeout / 8;
+    net.fate = Box::new(move |_, _, message| match message {
+        Message::Commit(commit) => Some(step * u32::try_from(commit.sequence.0).ok()?),
+        _ => Some(DELAY),
+    });
+    net.replicas[0].handle(net.now, Input::HurryCheckpoint);
+    assert!(net.run_until(30 * SECOND, |net| net.replicas[0].stable() > Sequence(0)));
+    assert!(net.replicas.iter().all(|replica| replica.view() == View(0)));
 }
 
 #[test]
