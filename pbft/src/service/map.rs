@@ -82,6 +82,8 @@ const NODE_BYTES_MIN: usize = HEADER_BYTES + SLOT_BYTES_MAX + 1;
 const _: () = assert!(2 * (NODE_BYTES_MIN - HEADER_BYTES) + SLOT_BYTES_MAX <= NODE_BYTES_MAX - HEADER_BYTES);
 /// The bytes of a value in one page.
 const PART_BYTES: usize = PAGE_BYTES_MAX - 8;
+/// A search compares only one of this many keys of a node until it is near its place. Skipping a slot is much cheaper.
+const STRIDE: usize = 8;
 /// Marks a value with pages of its own.
 const APART: u16 = 1 << 15;
 
@@ -129,7 +131,7 @@ impl SortedMap {
     /// The value of a key.
     #[must_use]
     pub fn get<'a>(self, state: &'a State, key: &[u8]) -> Option<Cow<'a, [u8]>> {
-        let slot = self.find(state, 0, |low| low <= key).slots().find(|slot| slot.key >= key)?;
+        let slot = self.find(state, 0, |low| low <= key).slot_from(key)?;
         (slot.key == key).then(|| Entry { map: self, state, slot }.value())
     }
 
@@ -138,7 +140,8 @@ impl SortedMap {
     pub fn after<'a>(self, state: &'a State, key: &[u8]) -> Option<Entry<'a>> {
         let leaf = self.find(state, 0, |low| low <= key);
         let in_next = |high| self.find(state, 0, |low| low <= high).slots().next();
-        let slot = leaf.slots().find(|slot| slot.key > key).or_else(|| leaf.high.and_then(in_next))?;
+        let in_leaf = leaf.slots_near(|other| other <= key).find(|slot| slot.key > key);
+        let slot = in_leaf.or_else(|| leaf.high.and_then(in_next))?;
         Some(Entry { map: self, state, slot })
     }
 
@@ -187,7 +190,7 @@ impl SortedMap {
     /// Replaces the slot of a key by another one or by nothing; returns whether there was one.
     fn change(self, state: &mut State, key: &[u8], new: Vec<u8>) -> bool {
         let leaf = self.find(state, 0, |low| low <= key);
-        let next = leaf.slots().find(|slot| slot.key >= key);
+        let next = leaf.slot_from(key);
         let place = next.as_ref().map_or(leaf.slots.len(), |next| next.at.start);
         let former = next.filter(|slot| slot.key == key);
         if former.is_none() && new.is_empty() {
@@ -196,7 +199,15 @@ impl SortedMap {
         let at = former.as_ref().map_or(place..place, |former| former.at.clone());
         let mut apart = former.as_ref().and_then(Slot::apart).map_or(0, |(_, first)| first);
         let (page, is_there) = (leaf.page, former.is_some());
-        self.replace(state, key, page, at, new);
+        let bytes = HEADER_BYTES + leaf.slots.len() - at.len() + new.len();
+        let least = if page == self.root { HEADER_BYTES + 1 } else { NODE_BYTES_MIN };
+        if (least..=NODE_BYTES_MAX).contains(&bytes) {
+            // Nearly every change concerns only its leaf, which is then checked and copied once.
+            let changed = self.page(page, &[&[0], &leaf.slots[..at.start], &new, &leaf.slots[at.end..]]);
+            state.write_owned(page, changed);
+        } else {
+            self.replace(state, key, page, at, new);
+        }
         while apart != 0 {
             let page = apart.into();
             apart = self.read(state, page).get_u32();
@@ -275,7 +286,7 @@ impl SortedMap {
     fn find<'a>(self, state: &'a State, level: u8, is_before: impl Fn(&[u8]) -> bool) -> Node<'a> {
         let mut node = self.node(state, self.root);
         while node.level > level {
-            let mut slots = node.slots();
+            let mut slots = node.slots_near(&is_before);
             let mut child = slots.next().expect("an inner node has children");
             let mut high = node.high;
             for next in slots {
@@ -298,21 +309,30 @@ impl SortedMap {
     /// The content of a page without its checksum; nothing for the root of an empty map.
     fn read(self, state: &State, page: u64) -> &[u8] {
         match state.page(page).split_first_chunk() {
-            Some((sum, content)) if u32::from_be_bytes(*sum) == self.checksum(page, &[content]) => content,
+            Some((sum, content)) if u32::from_be_bytes(*sum) == self.checksum(page, content) => content,
             None if page == self.root && state.page(page).is_empty() => &[],
             _ => panic!("page {page} is not what the map in pages {}..{} has written", self.root, self.end),
         }
     }
 
     fn write(self, state: &mut State, page: u64, content: &[&[u8]]) {
-        let sum = self.checksum(page, content).to_be_bytes();
-        state.write(page, &[&[&sum[..]], content].concat().concat());
+        state.write_owned(page, self.page(page, content));
+    }
+
+    /// The bytes of a page with this content.
+    fn page(self, page: u64, content: &[&[u8]]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(4 + content.iter().map(|part| part.len()).sum::<usize>());
+        bytes.put_u32(0);
+        content.iter().for_each(|part| bytes.put_slice(part));
+        let (mut sum, content) = bytes.split_at_mut(4);
+        sum.put_u32(self.checksum(page, content));
+        bytes
     }
 
     /// The checksum of a page. That of the same content is another one in every other page and map.
-    fn checksum(self, page: u64, content: &[&[u8]]) -> u32 {
+    fn checksum(self, page: u64, content: &[u8]) -> u32 {
         let mut hasher = Hasher::new_with_initial(narrow(page ^ self.root));
-        content.iter().for_each(|part| hasher.update(part));
+        hasher.update(content);
         hasher.finalize()
     }
 
@@ -392,7 +412,22 @@ struct Node<'a> {
 
 impl<'a> Node<'a> {
     fn slots(&self) -> impl Iterator<Item = Slot<'a>> + use<'a> {
-        let (slots, mut start) = (self.slots, 0);
+        self.slots_at(0)
+    }
+
+    /// The first slot whose key is not below this one.
+    fn slot_from(&self, key: &[u8]) -> Option<Slot<'a>> {
+        self.slots_near(|other| other <= key).find(|slot| slot.key >= key)
+    }
+
+    /// The slots from the last one with a key that `is_before`, and a few before that. All of them if there is none.
+    fn slots_near<F: Fn(&[u8]) -> bool>(&self, is_before: F) -> impl Iterator<Item = Slot<'a>> + use<'a, F> {
+        let before = self.slots().step_by(STRIDE).take_while(|slot| is_before(slot.key));
+        self.slots_at(before.last().map_or(0, |slot| slot.at.start))
+    }
+
+    fn slots_at(&self, mut start: usize) -> impl Iterator<Item = Slot<'a>> + use<'a> {
+        let slots = self.slots;
         std::iter::from_fn(move || {
             let slot = (start < slots.len()).then(|| Slot::read(slots, start))?;
             start = slot.at.end;
@@ -427,9 +462,10 @@ struct Slot<'a> {
 }
 
 impl<'a> Slot<'a> {
+    #[inline]
     fn read(slots: &'a [u8], start: usize) -> Self {
-        let mut rest = &slots[start..];
-        let (key_bytes, held_bytes) = (rest.get_u16(), rest.get_u16());
+        let (&[a, b, c, d], rest) = slots[start..].split_first_chunk().expect("a slot has two lengths");
+        let (key_bytes, held_bytes) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
         let (key, rest) = rest.split_at(key_bytes.into());
         let held = &rest[..usize::from(held_bytes & !APART)];
         let at = start..start + 4 + key.len() + held.len();

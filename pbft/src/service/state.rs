@@ -130,13 +130,18 @@ impl State {
     /// When there are more than [`PAGE_BYTES_MAX`] bytes or the index is 2^30 or more. During an operation,
     /// this counts as a panic of the service: its writes are undone, and the reply reports it.
     pub fn write(&mut self, index: u64, bytes: &[u8]) {
+        self.write_owned(index, bytes.to_vec());
+    }
+
+    /// [`write`](Self::write) without a copy.
+    pub(super) fn write_owned(&mut self, index: u64, bytes: Vec<u8>) {
         assert!(
             bytes.len() <= PAGE_BYTES_MAX,
             "page {index} has {} bytes, more than {PAGE_BYTES_MAX}",
             bytes.len()
         );
         assert!(index < PAGES_MAX, "page {index} is over {}", PAGES_MAX - 1);
-        self.defer(index, Bytes::copy_from_slice(bytes));
+        self.defer(index, bytes.into());
     }
 
     /// A copy without what was noted about recent writes. It shares the pages.
@@ -489,7 +494,7 @@ impl Held {
 
 /// The number of pages in a place of a level.
 fn capacity(level: u32) -> u64 {
-    (FAN_OUT as u64).pow(level)
+    1 << (FAN_OUT.ilog2() * level)
 }
 
 /// The index of the child that contains the place `index`, in the ancestor `level + 1` levels above.
