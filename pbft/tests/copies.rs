@@ -150,7 +150,7 @@ impl Service for Rewrite {
 fn replaced_pages_are_kept_only_up_to_a_limit() {
     let mut setup = Setup::new(1, 1);
     (setup.configuration.limits.checkpoint_period, setup.configuration.limits.window) = (32, 64);
-    for (snapshot_bytes_min, batches, checkpoints) in [(1 << 20, 72, 2), (1 << 10, 192, 1)] {
+    for (snapshot_bytes_min, batches, checkpoints) in [(1 << 20, 72, 2), (1 << 10, 288, 1)] {
         setup.settings = Settings { snapshot_bytes_min, ..Settings::default() };
         let mut net = Net::new(setup.clone(), [Rewrite; 4], None);
         for _ in 0..72 {
@@ -161,5 +161,27 @@ fn replaced_pages_are_kept_only_up_to_a_limit() {
             let kept = replica.footprint().into_iter().find(|held| held.what == "own checkpoints");
             assert_eq!((replica.executed().0, kept.map(|held| held.held)), (batches, Some(checkpoints)));
         }
+    }
+}
+
+/// Adds 64 pages of 1 KiB with each operation, and replaces none.
+#[derive(Clone, Copy, Debug)]
+struct Append;
+
+impl Service for Append {
+    fn execute(&self, context: &Context, _: &[u8], state: &mut State) -> Bytes {
+        (0..64).for_each(|page| state.write(context.sequence.0 * 64 + page, &[1; 1024]));
+        Bytes::new()
+    }
+}
+
+#[test]
+fn new_pages_that_only_an_undo_copy_would_keep_bring_a_checkpoint_forward() {
+    for (snapshot_bytes_min, stable) in [(1 << 20, 0), (64 << 10, 128)] {
+        let settings = Settings { snapshot_bytes_min, ..Settings::default() };
+        let mut net = Net::new(Setup { settings, ..Setup::new(1, 1) }, [Append; 4], None);
+        (0..8).for_each(|_| _ = net.ask(b"next", SECOND).expect("the group goes on"));
+        net.run_for(SECOND);
+        assert_eq!(net.replicas[0].stable(), Sequence(stable));
     }
 }

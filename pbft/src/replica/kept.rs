@@ -1,9 +1,10 @@
-//! Limits the memory of the former versions of pages, which checkpoints keep alive.
+//! Limits the memory of the former versions of pages, which checkpoints and the undo copy of an operation keep alive.
 //!
 //! The limit is an eighth of the state, and at least [`COPIES`] times
 //! [`snapshot_bytes_min`](crate::Settings::snapshot_bytes_min). The rules, as events:
 //!
-//! * *when more than that was replaced since the last checkpoint*: the primary brings the next one forward.
+//! * *when more than that was replaced or written since the last checkpoint*: the primary brings the next one forward. The undo
+//!   copy shares all other pages with that checkpoint.
 //! * *when a checkpoint becomes stable, and more than that was replaced since the stable one before*: release the former one,
 //!   unless a replica has just fetched pages. One that asks for it later is sent the new certificate.
 //!
@@ -13,9 +14,8 @@
 use std::time::Duration;
 
 use super::Replica;
-use super::execution::Image;
 use crate::group::Sequence;
-use crate::service::{Service, State};
+use crate::service::{Service, Snapshot, State};
 
 /// The least limit, in multiples of `snapshot_bytes_min`.
 const COPIES: u64 = 4;
@@ -32,7 +32,7 @@ impl<S: Service> Replica<S> {
             && self.is_primary()
             && !self.checkpoints.is_replaying()
             && !self.is_hurried(sequence.next())
-            && self.checkpoints.images().next_back().is_some_and(|latest| self.keeps_too_much(latest))
+            && self.has_changed_too_much()
         {
             self.hurry_to_checkpoint_of(sequence.next());
         }
@@ -41,16 +41,24 @@ impl<S: Service> Replica<S> {
     /// A checkpoint has become stable.
     pub(super) fn release_former_checkpoint(&mut self, stable: Sequence) {
         let former = self.checkpoints.images().next().filter(|former| former.sequence < stable);
-        if former.is_some_and(|former| self.keeps_too_much(former))
+        if former.is_some_and(|former| self.keeps_too_much(&former.service, 0))
             && !self.transfer.has_served_within(self.now, FETCHING)
         {
             self.checkpoints.release_before(stable);
         }
     }
 
-    fn keeps_too_much(&self, image: &Image) -> bool {
+    /// The written pages exceed the replaced ones by the growth of the state.
+    fn has_changed_too_much(&self) -> bool {
+        let empty = Snapshot::default();
+        let latest = self.checkpoints.images().next_back().map_or(&empty, |latest| &latest.service);
+        self.keeps_too_much(latest, self.state().bytes().saturating_sub(latest.bytes()))
+    }
+
+    /// Whether the replaced pages of a checkpoint and so many more bytes exceed the limit.
+    fn keeps_too_much(&self, former: &Snapshot, more: u64) -> bool {
         let limit = self.settings.snapshot_bytes_min.saturating_mul(COPIES).max(self.state().bytes() / 8);
-        image.service.bytes() > limit
-            && State::from(image.service.clone()).bytes_apart_from(self.state()) > limit
+        former.bytes() + more > limit
+            && State::from(former.clone()).bytes_apart_from(self.state()) + more > limit
     }
 }

@@ -50,7 +50,7 @@ pub struct Settings {
     /// many as the last copy had. So copies at most double the written data. With a page store, as in the `runtime`,
     /// a copy has only the pages that changed, and four times this many bytes are always enough.
     ///
-    /// Four times this many bytes of replaced pages, or an eighth of the state if that is more, also bring the next
+    /// Four times this many bytes of replaced or written pages, or an eighth of the state if that is more, also bring the next
     /// checkpoint forward, which frees their memory. Default: 8 MiB.
     pub snapshot_bytes_min: u64,
     /// The largest state that the replica fetches, in bytes. Pages that are here and not replaced yet count,
