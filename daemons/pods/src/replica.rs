@@ -48,6 +48,10 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 /// How long a request for a backup waits for a checkpoint.
 const CHECKPOINT: Duration = Duration::from_secs(30);
 
+/// The replicas of a set share a machine or a region, so their CPUs and disks limit them before their distance does. Fewer
+/// unfinished batches than the library's default are larger, and need less of both.
+const BATCHES_IN_FLIGHT: u64 = 2;
+
 /// The size of a message with a part of a backup.
 const PART_BYTES: usize = 1 << 20;
 
@@ -169,6 +173,7 @@ async fn serve_as(
     let first = chain.get(spec.number() - chain.successions().len() as u64).unwrap_or(chain.genesis());
     let mut setup = ReplicaSetup::new(first.clone(), ReplicaId(index), identity, transport, peers, seed);
     setup.successions = chain.successions().to_vec();
+    setup.settings.batches_in_flight = BATCHES_IN_FLIGHT;
     let network = spec.network()?;
     setup.transport.protection = network.protection(&spec.set);
     setup.journal = Some(JournalSetup { path, sync, create: false });

@@ -113,7 +113,10 @@ pub(crate) fn replica(directory: &Path, index: u32, journal: &str, service: &str
         let path = directory.join(format!("journal-{index}"));
         setup.journal = sync.map(|sync| JournalSetup { path, sync, create: true });
         Outcome::Ok(match service {
-            "store" => setup.start(Exclusive::new(Store)).await?,
+            "store" => {
+                setup.settings.batches_in_flight = 2; // as the crate's README advises for replicas that are close
+                setup.start(Store).await?
+            }
             _ => setup.start(Exclusive::new(Empty)).await?,
         })
     })?;

@@ -31,4 +31,8 @@ impl Service for Store {
         MAP.insert(state, key, value);
         Bytes::new()
     }
+
+    fn is_quick(&self, _: &[u8]) -> bool {
+        true
+    }
 }
