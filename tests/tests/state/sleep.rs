@@ -4,7 +4,7 @@ use super::{
     accidents::{shell, value},
     alarms, counter,
     members::{folders, repaired},
-    unreadable::replace,
+    unreadable::{record, replace},
 };
 use futures::future::join_all;
 use quorate_tests::{Data, Platform, eventually, process};
@@ -22,11 +22,13 @@ const DROWSY: &str = "[functions.default]\nreplication = \"none\"\nkeep_alive = 
 async fn asleep(platform: &Platform, name: &str) {
     let function = format!("{name}-s1");
     platform.find("a sleeper", |one| one.state == "asleep" && one.function.as_ref() == Some(&function)).await;
-    let is_its = |process: &process::Process| process.command.contains(&function);
-    eventually("the end of its processes", async || {
-        (!platform.data.processes().iter().any(is_its)).then_some(())
-    })
-    .await;
+    eventually("the end of its processes", async || processes(platform, &function).is_empty().then_some(()))
+        .await;
+}
+
+fn processes(platform: &Platform, function: &str) -> Vec<u32> {
+    let all = platform.data.processes().into_iter();
+    all.filter(|process| process.command.contains(function)).map(|process| process.pid).collect()
 }
 
 async fn sleeping_counter() -> Platform {
@@ -43,10 +45,7 @@ fn incarnation(data: &Data) -> u64 {
 }
 
 fn stored(data: &Data, key: &str) -> Value {
-    let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
-    let read = "SELECT value FROM entries WHERE CAST(key AS TEXT) = ?1";
-    let bytes: Vec<u8> = database.query_row(read, [key], |row| row.get(0)).expect("the record exists");
-    serde_json::from_slice(&bytes).expect("it is JSON")
+    serde_json::from_slice(&record(data, key)).expect("it is JSON")
 }
 
 #[tokio::test]
@@ -60,10 +59,7 @@ async fn calls_wake_a_sleeper_and_each_takes_effect_once() {
         response.text
     };
     assert_eq!(add("before".into()).await, "2");
-    let replicas = platform.replicas("counter-s1").await;
-    assert!(platform.data.processes().iter().any(|process| process.command.contains("counter-s1")));
     asleep(&platform, "counter").await;
-    join_all(replicas.iter().map(|replica| process::ended(replica.process()))).await;
     let status = platform.data.answer(&["status"]).await;
     assert_eq!(status.matches("asleep").count(), 1, "{status}");
 
@@ -199,7 +195,8 @@ async fn a_minimum_of_one_set_keeps_a_function_awake_and_wakes_it() {
     asleep(&platform, "counter").await;
     assert_eq!(platform.worker("busy-s1").await.incarnation, Some(1));
     let platform = Platform::up_on(platform.stop().await, &awake("counter")).await;
-    platform.replicas("counter-s1").await;
+    let (replicas, running) = (platform.replicas("counter-s1").await, processes(&platform, "counter-s1"));
+    assert!(replicas.iter().all(|replica| running.contains(&replica.process())), "{running:?}");
     asleep(&platform, "busy").await;
     platform.stop().await;
 }

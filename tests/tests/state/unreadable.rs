@@ -6,13 +6,20 @@ use super::{
 };
 use quorate_tests::{Data, NONE, Platform};
 
+fn database(data: &Data) -> rusqlite::Connection {
+    rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens")
+}
+
+pub(super) fn record(data: &Data, key: &str) -> Vec<u8> {
+    let read = "SELECT value FROM entries WHERE CAST(key AS TEXT) = ?1";
+    database(data).query_row(read, [key], |row| row.get(0)).expect("the record exists")
+}
+
 /// Replaces a record, and returns what it was.
 pub(super) fn replace(data: &Data, key: &str, value: &[u8]) -> Vec<u8> {
-    let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
-    let read = "SELECT value FROM entries WHERE CAST(key AS TEXT) = ?1";
-    let former = database.query_row(read, [key], |row| row.get(0)).expect("the record exists");
+    let former = record(data, key);
     let write = "UPDATE entries SET value = ?2 WHERE CAST(key AS TEXT) = ?1";
-    database.execute(write, (key, value)).expect("it can be written");
+    database(data).execute(write, (key, value)).expect("it can be written");
     former
 }
 
