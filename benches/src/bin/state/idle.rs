@@ -37,12 +37,17 @@ pub(crate) async fn measure() {
     platform.stop().await;
 }
 
-/// Adds a batch of functions and leaves them alone. Returns the processes, megabytes and busy cores of the whole platform.
+/// Adds a batch of functions and leaves them alone.
 async fn add_idle(platform: &Platform, name: &str) -> [f64; 3] {
     for number in 0..BATCH {
         open_bank(platform, &format!("{name}{number}")).await;
     }
     sleep(2 * KEEP_ALIVE).await;
+    cost(platform).await
+}
+
+/// The processes, megabytes and busy cores of a whole platform that nobody calls.
+pub(crate) async fn cost(platform: &Platform) -> [f64; 3] {
     let pids: Vec<u32> = platform.data.processes().iter().map(|process| process.pid).collect();
     let cpu = || pids.iter().copied().map(process::cpu).sum::<Duration>();
     let before = cpu();

@@ -1,12 +1,9 @@
 //! A platform with many stateful functions, all of which sleep.
 
-use crate::{CONFIG, call, memory, open_bank};
+use crate::{CONFIG, call, idle, open_bank};
 use futures::{StreamExt, stream};
 use quorate_tests::{Data, Platform, eventually, process};
 use std::time::{Duration, Instant};
-
-/// How long the CPU time of the idle platform is measured.
-const WATCH: Duration = Duration::from_secs(15);
 
 /// The number of functions that are woken one after the other.
 const WOKEN: u32 = 21;
@@ -39,12 +36,7 @@ pub(crate) async fn measure(count: u32) {
     }
     times.sort_unstable();
     all_asleep(&platform).await;
-    let pids: Vec<u32> = platform.data.processes().iter().map(|process| process.pid).collect();
-    let cpu = || pids.iter().copied().map(process::cpu).sum::<Duration>();
-    let before = cpu();
-    tokio::time::sleep(WATCH).await;
-    let cores = (cpu() - before).div_duration_f64(WATCH);
-    let megabytes: f64 = pids.iter().copied().map(memory::own).sum();
+    let [processes, megabytes, cores] = idle::cost(&platform).await;
 
     let (backup, began) = (Data::empty(), Instant::now());
     let taken = platform.data.run_within(BACKUP, &["backup", &backup.place("")]).await;
@@ -54,8 +46,7 @@ pub(crate) async fn measure(count: u32) {
     );
     println!("| ---: | ---: | ---: | ---: | ---: | ---: | ---: |");
     println!(
-        "| {count} | {} | {megabytes:.0} | {:.1} | {} | {:.1} | {:.1} |",
-        pids.len(),
+        "| {count} | {processes} | {megabytes:.0} | {:.1} | {} | {:.1} | {:.1} |",
         cores * 100.0,
         times[times.len() / 2].as_millis(),
         restart.as_secs_f64(),

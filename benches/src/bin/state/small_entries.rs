@@ -10,7 +10,7 @@ const KEY_BYTES: u32 = 8;
 const VALUE_BYTES: u32 = 40;
 
 /// The numbers of calls after which the memory is read. Several sizes tell a fixed allowance from growth with the state.
-const ROWS: [u32; 4] = [1, 4, 16, 64];
+const ROWS: [u32; 5] = [1, 4, 16, 64, 256];
 
 /// `load(first, end)` stores an entry for each number of that range. Multiplying by an odd constant scatters the keys.
 fn module() -> String {
