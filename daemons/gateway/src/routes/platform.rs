@@ -8,7 +8,10 @@ use crate::{extract::Path, gateway::Gateway, problem::WithDetail, storage::disk_
 use axum::{Json, body::Body, extract::State, http::HeaderMap, response::Response};
 use futures::future::join_all;
 use quorate_dag::BuiltIn;
-use quorate_engines::queue::{Depth, Queue, QueueName};
+use quorate_engines::{
+    clock::millis,
+    queue::{Depth, Queue, QueueName},
+};
 use quorate_formats::function::Function;
 use quorate_records::{
     deployed,
@@ -167,7 +170,7 @@ pub(super) async fn queues(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
             queue: name.to_string(),
             waiting: depth.waiting,
             in_flight: depth.in_flight,
-            oldest_ms: depth.oldest.map(|oldest| u64::try_from(oldest.as_millis()).unwrap_or(u64::MAX)),
+            oldest_ms: depth.oldest.map(millis),
             dead: depth.dead,
         });
     }
@@ -192,7 +195,7 @@ pub(super) async fn dead_letters(
     let messages = letters.into_iter().map(|letter| DeadMessage {
         body: String::from_utf8_lossy(&letter.body).into_owned(),
         receives: letter.receives,
-        age_ms: u64::try_from(letter.age.as_millis()).unwrap_or(u64::MAX),
+        age_ms: millis(letter.age),
     });
     Ok(Json(messages.collect()))
 }
@@ -241,7 +244,7 @@ pub(super) async fn scale(
     if function.keeps_state() && wanted.desired != 1 {
         return Err(ProblemKind::KeepsState.with(
             "a function with state has exactly one worker set, whose replicas order all of its calls; to divide the \
-             load, deploy the module under several names",
+             load, deploy the module under several names, and to let it sleep sooner, lower its `keep_alive`",
         ));
     }
     let desired = timeout(SCALE_TIMEOUT, gateway.scale(function, wanted.desired))

@@ -33,7 +33,7 @@ pub use table::OpenError;
 use super::{Created, Finished, Lookup, NewRecord, RECEIPT_BYTES_MAX, Records, RecordsError};
 use crate::{
     aws::Service,
-    clock::{Clock, NetworkClock},
+    clock::{Clock, NetworkClock, millis},
 };
 use async_trait::async_trait;
 use aws_config::SdkConfig;
@@ -157,8 +157,7 @@ impl Records for DynamoRecords {
 
     /// Eventually consistent, because it reads an index.
     async fn overdue(&self, age: Duration, max: usize) -> Result<Vec<Uuid>, RecordsError> {
-        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        self.inner.open_before(self.inner.now_ms().saturating_sub(age_ms), max).await
+        self.inner.open_before(self.inner.now_ms().saturating_sub(millis(age)), max).await
     }
 
     async fn accepted(&self) -> Result<u64, RecordsError> {

@@ -13,7 +13,7 @@ use super::{
     },
     refused_by_condition,
 };
-use crate::records::RecordsError;
+use crate::{clock::millis, records::RecordsError};
 use aws_sdk_dynamodb::{
     operation::query::builders::QueryFluentBuilder,
     types::{ReturnValue, Select},
@@ -165,7 +165,7 @@ impl Inner {
     pub(super) async fn open(&self) -> Result<u64, RecordsError> {
         // Concurrent callers wait for the same count.
         let mut counted = self.counted.lock().await;
-        let (now_ms, good_for) = (self.now_ms(), u64::try_from(COUNTED_FOR.as_millis()).unwrap_or(u64::MAX));
+        let (now_ms, good_for) = (self.now_ms(), millis(COUNTED_FOR));
         let fresh = counted.last.filter(|(at_ms, _)| now_ms.abs_diff(*at_ms) < good_for);
         let open = if let Some((_, open)) = fresh {
             open
