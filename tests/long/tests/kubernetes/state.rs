@@ -29,7 +29,9 @@ async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
         eventually_within(PATIENCE, function, || async {
             let url = format!("{GATEWAY}/v1/functions/account.{function}?wait=10");
             let answer = platform.http.post(&url).body(input.to_owned()).send().await.ok()?;
-            (answer.status.as_u16() == 200).then(|| answer.text())
+            // An attempt that was still waiting for the pods may have opened it.
+            let is_open = answer.text().contains("the account exists");
+            (answer.status.as_u16() == 200 || is_open).then(|| answer.text())
         })
         .await
     };
