@@ -25,17 +25,23 @@ fn claims() -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
     let (platform, data) = with_ledger(NONE).await;
+    let attempt = async |function: &str, input: &str| {
+        let url = format!("{GATEWAY}/v1/functions/account.{function}?wait=10");
+        platform.http.post(&url).body(input.to_owned()).send().await.ok()
+    };
     let call = async |function: &str, input: &str| {
         eventually_within(PATIENCE, function, || async {
-            let url = format!("{GATEWAY}/v1/functions/account.{function}?wait=10");
-            let answer = platform.http.post(&url).body(input.to_owned()).send().await.ok()?;
-            // An attempt that was still waiting for the pods may have opened it.
-            let is_open = answer.text().contains("the account exists");
-            (answer.status.as_u16() == 200 || is_open).then(|| answer.text())
+            let answer = attempt(function, input).await?;
+            (answer.status.as_u16() == 200).then(|| answer.text())
         })
         .await
     };
-    call("open", "ada 70").await;
+    eventually_within(PATIENCE, "an account", || async {
+        let answer = attempt("open", "ada 70").await?;
+        // An attempt that was still waiting for the pods may have opened it.
+        (answer.status.as_u16() == 200 || answer.text().contains("the account exists")).then_some(())
+    })
+    .await;
     assert_eq!(claims().len(), 4);
 
     for pod in platform.pods(SET) {
