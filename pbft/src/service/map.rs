@@ -199,12 +199,10 @@ impl SortedMap {
         let at = former.as_ref().map_or(place..place, |former| former.at.clone());
         let mut apart = former.as_ref().and_then(Slot::apart).map_or(0, |(_, first)| first);
         let (page, is_there) = (leaf.page, former.is_some());
-        let bytes = HEADER_BYTES + leaf.slots.len() - at.len() + new.len();
-        let least = if page == self.root { HEADER_BYTES + 1 } else { NODE_BYTES_MIN };
-        if (least..=NODE_BYTES_MAX).contains(&bytes) {
+        if self.fits(page, leaf.slots.len() - at.len() + new.len()) {
             // Nearly every change concerns only its leaf, which is then checked and copied once.
             let changed = self.page(page, &[&[0], &leaf.slots[..at.start], &new, &leaf.slots[at.end..]]);
-            state.write_owned(page, changed);
+            state.write_from(page, changed);
         } else {
             self.replace(state, key, page, at, new);
         }
@@ -216,6 +214,12 @@ impl SortedMap {
         is_there
     }
 
+    /// Whether a node can have so many bytes of slots. A root may be small, but an empty one has no page.
+    fn fits(self, page: u64, bytes: usize) -> bool {
+        let least = if page == self.root { 1 } else { NODE_BYTES_MIN - HEADER_BYTES };
+        bytes >= least && !is_large(bytes)
+    }
+
     /// Replaces some slots of a leaf, and as many of the nodes above it as this affects.
     fn replace(self, state: &mut State, key: &[u8], mut page: u64, mut at: Range<usize>, mut new: Vec<u8>) {
         loop {
@@ -225,10 +229,10 @@ impl SortedMap {
             if page == self.root {
                 return self.replace_root(state, level, &slots);
             }
-            let is_small = HEADER_BYTES + slots.len() < NODE_BYTES_MIN;
-            if !is_small && middle(&slots).is_none() {
+            if self.fits(page, slots.len()) {
                 return self.write(state, page, &[&[level], &slots]);
             }
+            let is_small = !is_large(slots.len());
             // A large node is split. A small one takes the slots of a neighbour, and is split if there are too
             // many then.
             let parent = self.find(state, level + 1, |low| low <= key);
@@ -316,7 +320,7 @@ impl SortedMap {
     }
 
     fn write(self, state: &mut State, page: u64, content: &[&[u8]]) {
-        state.write_owned(page, self.page(page, content));
+        state.write_from(page, self.page(page, content));
     }
 
     /// The bytes of a page with this content.
@@ -499,9 +503,14 @@ fn child(low: &[u8], page: u64) -> Vec<u8> {
     slot(low, 0, &narrow(page).to_be_bytes())
 }
 
+/// Whether a node with so many bytes of slots is split.
+fn is_large(bytes: usize) -> bool {
+    HEADER_BYTES + bytes > NODE_BYTES_MAX
+}
+
 /// Where to split a node that is too large: between two slots, as close to the middle as possible.
 fn middle(slots: &[u8]) -> Option<usize> {
-    if HEADER_BYTES + slots.len() <= NODE_BYTES_MAX {
+    if !is_large(slots.len()) {
         return None;
     }
     let node = Node { page: 0, level: 0, low: &[], high: None, slots };

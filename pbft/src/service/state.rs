@@ -130,18 +130,15 @@ impl State {
     /// When there are more than [`PAGE_BYTES_MAX`] bytes or the index is 2^30 or more. During an operation,
     /// this counts as a panic of the service: its writes are undone, and the reply reports it.
     pub fn write(&mut self, index: u64, bytes: &[u8]) {
-        self.write_owned(index, bytes.to_vec());
+        self.write_from(index, bytes);
     }
 
-    /// [`write`](Self::write) without a copy.
-    pub(super) fn write_owned(&mut self, index: u64, bytes: Vec<u8>) {
-        assert!(
-            bytes.len() <= PAGE_BYTES_MAX,
-            "page {index} has {} bytes, more than {PAGE_BYTES_MAX}",
-            bytes.len()
-        );
+    /// [`write`](Self::write), which copies only borrowed bytes.
+    pub(super) fn write_from(&mut self, index: u64, bytes: impl AsRef<[u8]> + Into<Vec<u8>>) {
+        let length = bytes.as_ref().len();
+        assert!(length <= PAGE_BYTES_MAX, "page {index} has {length} bytes, more than {PAGE_BYTES_MAX}");
         assert!(index < PAGES_MAX, "page {index} is over {}", PAGES_MAX - 1);
-        self.defer(index, bytes.into());
+        self.defer(index, Bytes::from(bytes.into()));
     }
 
     /// A copy without what was noted about recent writes. It shares the pages.
