@@ -343,6 +343,12 @@ impl Platform {
     pub fn log(&self) -> Vec<String> {
         self.log.lines()
     }
+
+    /// Whether a replica runs machine code, according to a log with `quorate_wasm=info`.
+    pub fn has_compiled(&self, replica: &Status) -> bool {
+        let said = format!("machine code has taken over from the interpreter pid={}", replica.process());
+        self.log().iter().any(|line| line.ends_with(&said))
+    }
 }
 
 impl Log {

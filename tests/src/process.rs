@@ -58,14 +58,6 @@ pub fn cpu(pid: u32) -> std::time::Duration {
     std::time::Duration::from_millis(10 * fields.skip(11).take(2).flat_map(str::parse::<u64>).sum::<u64>())
 }
 
-/// Whether a process has a thread with this name.
-#[must_use]
-pub fn has_thread(pid: u32, name: &str) -> bool {
-    let mut threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    threads
-        .any(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|own| own.trim_end() == name))
-}
-
 /// The state of a process: `R`, `S`, `T` for stopped, or `Z` for ended and not reaped.
 #[must_use]
 pub fn state(pid: u32) -> Option<char> {

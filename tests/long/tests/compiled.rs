@@ -60,12 +60,8 @@ async fn call(platform: &Platform, export: &str) -> Response {
 
 /// Checks steps until all these replicas run machine code, and one more.
 async fn until_compiled(platform: &Platform, replicas: &[Status], check: impl Fn(Response)) {
-    let is_compiled = |replica: &Status| {
-        let said = format!("machine code has taken over from the interpreter pid={}", replica.process());
-        platform.log().iter().any(|line| line.ends_with(&said))
-    };
     eventually("machine code in each replica", || async {
-        let were_compiled = replicas.iter().all(is_compiled);
+        let were_compiled = replicas.iter().all(|replica| platform.has_compiled(replica));
         check(call(platform, "step").await);
         were_compiled.then_some(())
     })

@@ -87,7 +87,7 @@ pub(crate) async fn measure(turns: usize) {
     );
     println!("| --- | ---: | ---: | ---: | ---: | ---: |");
     for case in CASES {
-        let (platform, input) = (Platform::up(CONFIG).await, case.input());
+        let (platform, input) = (Platform::up_logging(CONFIG, "warn,quorate_wasm=info").await, case.input());
         platform.data.answer(&["deploy", &case.module().to_string_lossy(), "--name", "f"]).await;
         let path = if case == Case::Go { "/f/f/Ada" } else { "/v1/functions/f?wait=45" };
         let (http, ours) = (&platform.http, format!("{}{path}", platform.url));
@@ -109,19 +109,15 @@ pub(crate) async fn measure(turns: usize) {
         };
         let own = processes(&platform).await;
 
-        // All compile in the background. A turn in which one of ours does is not counted, and neither is the first.
-        let is_compiling = || own.iter().any(|pid| process::has_thread(*pid, "compiler"));
-        let (mut measured, mut has_compiled) = (Vec::new(), false);
-        while !has_compiled || is_compiling() {
-            let watch = async {
-                while !is_compiling() {
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                }
-            };
-            has_compiled |=
-                tokio::join!(micros(http, &ours, &input, &own), tokio::time::timeout(TURN, watch)).1.is_ok();
-        }
+        // Only turns in machine code count. The peers get one turn to compile.
+        let replicas = platform.replicas("f-v1").await;
+        eventually("machine code in each replica", || async {
+            micros(http, &ours, &input, &own).await;
+            replicas.iter().all(|replica| platform.has_compiled(replica)).then_some(())
+        })
+        .await;
         of_peers().await;
+        let mut measured = Vec::new();
         for _ in 0..turns {
             let four = micros(http, &ours, &input, &own).await;
             let [workerd, node] = of_peers().await;
