@@ -90,8 +90,8 @@ struct Measured {
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
     let arguments = Arguments::parse();
-    println!("| request | in flight | per second | p50 ms | p99 ms | rate as a multiple of Restate's |");
-    println!("| --- | ---: | ---: | ---: | ---: | ---: |");
+    println!("| request | in flight | per second | p50 ms | p99 ms | rate ÷ Restate's | p50 ÷ Restate's |");
+    println!("| --- | ---: | ---: | ---: | ---: | ---: | ---: |");
     let mut measured: Vec<Vec<[Measured; 2]>> = CASES.iter().map(|_| Vec::new()).collect();
     for _ in 0..arguments.turns {
         for ((name, server, path, body), turns) in CASES.iter().zip(&mut measured) {
@@ -132,9 +132,13 @@ async fn main() {
                 median(turns.iter().map(|turn| figure(&turn[at])), places)
             };
             let (rate, p50, p99) = (of(|m| m.rate, 0), of(|m| m.p50_ms, 2), of(|m| m.p99_ms, 1));
-            // The machine's speed changes over minutes, so only rates of the same turn are compared.
-            let ratios = turns.iter().zip(restate).map(|(ours, theirs)| ours[at].rate / theirs[at].rate);
-            println!("| {name} | {in_flight} | {rate} | {p50} | {p99} | {} |", median(ratios, 1));
+            // The machine's speed changes over minutes, so only figures of the same turn are compared.
+            let ratio = |figure: fn(&Measured) -> f64, places| {
+                let pairs = turns.iter().zip(restate);
+                median(pairs.map(|(ours, theirs)| figure(&ours[at]) / figure(&theirs[at])), places)
+            };
+            let (of_rate, of_p50) = (ratio(|m| m.rate, 1), ratio(|m| m.p50_ms, 2));
+            println!("| {name} | {in_flight} | {rate} | {p50} | {p99} | {of_rate} | {of_p50} |");
         }
     }
 }
