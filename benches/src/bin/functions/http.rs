@@ -3,7 +3,7 @@
 
 use crate::cases::{CASES, Case, TARGET, built, medians};
 use futures::future::join_all;
-use quorate_tests::{Http, Platform, eventually, process};
+use quorate_tests::{Http, PATIENCE, Platform, eventually, eventually_within, process};
 use std::{
     collections::BTreeSet,
     fs,
@@ -17,9 +17,13 @@ pub(crate) const CONFIG: &str = "durability = \"disk\"\nfunctions.default.sets_m
 const CLIENTS: usize = 8;
 /// How long a server is measured.
 const TURN: Duration = Duration::from_secs(2);
+/// The time limit for interpreting the largest module until it is worth compiling, and for compiling it.
+const WARM_UP: Duration = Duration::from_secs(600);
 
 /// The mean processor time of a call in microseconds.
-async fn micros(http: &Http, url: &str, input: &[u8], processes: &BTreeSet<u32>) -> f64 {
+async fn micros(url: &str, input: &[u8], processes: &BTreeSet<u32>) -> f64 {
+    // Node.js closes idle connections after five seconds, which can be just when its next turn begins.
+    let http = &Http::new(PATIENCE);
     let cpu = || processes.iter().copied().map(process::cpu).sum::<Duration>();
     let (before, start) = (cpu(), Instant::now());
     let client = async |_| {
@@ -103,7 +107,7 @@ pub(crate) async fn measure(turns: usize) {
         let of_peers = async || {
             let mut each = [0.0; 2];
             for (cpu, (server, url)) in each.iter_mut().zip(&peers) {
-                *cpu = micros(http, url, &input, &server.id().into_iter().collect()).await;
+                *cpu = micros(url, &input, &server.id().into_iter().collect()).await;
             }
             each
         };
@@ -111,15 +115,15 @@ pub(crate) async fn measure(turns: usize) {
 
         // Only turns in machine code count. The peers get one turn to compile.
         let replicas = platform.replicas("f-v1").await;
-        eventually("machine code in each replica", || async {
-            micros(http, &ours, &input, &own).await;
+        eventually_within(WARM_UP, "machine code in each replica", || async {
+            micros(&ours, &input, &own).await;
             replicas.iter().all(|replica| platform.has_compiled(replica)).then_some(())
         })
         .await;
         of_peers().await;
         let mut measured = Vec::new();
         for _ in 0..turns {
-            let four = micros(http, &ours, &input, &own).await;
+            let four = micros(&ours, &input, &own).await;
             let [workerd, node] = of_peers().await;
             measured.push([four, workerd, node, four / workerd, four / node]);
         }
