@@ -32,8 +32,12 @@ use std::time::Duration;
 /// Sets or moves the alarm of this name, which has 1 to 1,000 bytes. `at` is a time since 1970, like [`now`](crate::now), and
 /// is rounded up to whole milliseconds. A time in the past counts as now.
 pub fn set(name: impl AsRef<str>, at: Duration) {
-    let at_ms = (at.as_nanos() + 999_999) / 1_000_000;
-    host::set_alarm(name.as_ref(), i64::try_from(at_ms).unwrap_or(i64::MAX));
+    host::set_alarm(name.as_ref(), milliseconds(at));
+}
+
+/// Rounds up, so that nothing happens early.
+pub(crate) fn milliseconds(time: Duration) -> i64 {
+    i64::try_from((time.as_nanos() + 999_999) / 1_000_000).unwrap_or(i64::MAX)
 }
 
 /// Returns the time since 1970 to which an alarm is set.

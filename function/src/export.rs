@@ -1,6 +1,6 @@
 //! Turns ordinary functions into exports of the module.
 
-use crate::{fail, input, output, text};
+use crate::{fail, input, message::Reply, output, text};
 use std::fmt::Display;
 
 /// Exports ordinary functions from the module, so that the platform can call them.
@@ -28,11 +28,11 @@ use std::fmt::Display;
 /// | form | exports |
 /// | --- | --- |
 /// | `greet` | a [`Function`], which takes the input or nothing, and returns an [`Answer`] |
-/// | `expire as _alarm` | the same under another name, here as the handler of [alarms](crate::alarm) |
+/// | `expire as _alarm` | the same under another name, here as the handler of [alarms](crate::alarm). That of [replies](crate::message) is `_reply` |
 /// | `price(pieces: i64, each: i64)` | a function of numbers, whose operands have the types `i32`, `i64`, `f32` or `f64` |
 ///
-/// `migrate`, `_alarm` and `_snapshot` must not return a number. The messages of panics are logged, except for functions of
-/// numbers, which are faster in a module without imports.
+/// `migrate`, `_alarm`, `_reply` and `_snapshot` must not return a number. The messages of panics are logged, except for
+/// functions of numbers, which are faster in a module without imports.
 ///
 /// Outside WebAssembly, the macro only checks the types, and defines no symbols. For `wasm32-unknown-unknown`, exports can
 /// have names such as `open` and `read`, too. For `wasm32-wasip1`, these belong to the C library, so choose others there.
@@ -68,6 +68,7 @@ macro_rules! export {
 /// | --- | --- |
 /// | `&str`, `String` | [`text()`] |
 /// | `&[u8]`, `Vec<u8>` | [`input()`] |
+/// | [`Reply`] | the reply to a message. Only `_reply` can take it |
 ///
 /// `Parameter` only tells these cases apart, and the compiler infers it.
 pub trait Function<Parameter> {
@@ -90,7 +91,11 @@ macro_rules! functions {
     )*};
 }
 
-functions!((), (&str = &text()), (String = text()), (&[u8] = &input()), (Vec<u8> = input()));
+functions!((), (&str = &text()), (String = text()), (&[u8] = &input()), (Vec<u8> = input()), (Reply = reply()));
+
+fn reply() -> Reply {
+    Reply::current().unwrap_or_else(|| fail("only `_reply` gets the reply to a message"))
+}
 
 /// What an exported function can return.
 ///

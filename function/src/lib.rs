@@ -1,7 +1,9 @@
 #![doc = include_str!("../README.md")]
 
 pub mod alarm;
+pub mod event;
 mod export;
+pub mod message;
 pub mod state;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;

@@ -27,6 +27,20 @@ mod imports {
         pub(super) fn set_alarm(name: *const u8, length: usize, at_ms: i64);
         pub(super) fn get_alarm(name: *const u8, length: usize, at_ms: *mut i64) -> i32;
         pub(super) fn delete_alarm(name: *const u8, length: usize) -> i32;
+        /// Writes the id of the message to `id`.
+        pub(super) fn send(
+            target: *const u8,
+            target_length: usize,
+            body: *const u8,
+            body_length: usize,
+            options: *const u8,
+            options_length: usize,
+            id: *mut [u8; 36],
+        );
+        pub(super) fn emit(topic: *const u8, topic_length: usize, data: *const u8, length: usize);
+        /// This and the next one copy like `get`.
+        pub(super) fn reply(name: *const u8, length: usize, to: *mut u8, capacity: usize) -> isize;
+        pub(super) fn cursor(to: *mut u8, capacity: usize) -> isize;
     }
 
     /// The bytes of a write.
@@ -142,6 +156,42 @@ pub(crate) fn get_alarm(name: &str) -> Option<i64> {
 pub(crate) fn delete_alarm(name: &str) -> bool {
     // SAFETY: the platform only reads the name.
     unsafe { imports::delete_alarm(name.as_ptr(), name.len()) != 0 }
+}
+
+pub(crate) fn send(target: &str, body: &[u8], options: &[(String, String)]) -> String {
+    let (mut encoded, mut id) = (Vec::new(), [0; 36]);
+    for text in options.iter().flat_map(|(name, value)| [name, value]) {
+        encoded.extend(u32::try_from(text.len()).unwrap_or(u32::MAX).to_le_bytes());
+        encoded.extend(text.as_bytes());
+    }
+    // SAFETY: the platform only reads the three slices, and writes 36 bytes.
+    unsafe {
+        imports::send(
+            target.as_ptr(),
+            target.len(),
+            body.as_ptr(),
+            body.len(),
+            encoded.as_ptr(),
+            encoded.len(),
+            &mut id,
+        );
+    }
+    String::from_utf8_lossy(&id).into_owned()
+}
+
+pub(crate) fn reply(name: &str) -> Option<Vec<u8>> {
+    // SAFETY: as in `get`.
+    copied(|to, capacity| unsafe { imports::reply(name.as_ptr(), name.len(), to, capacity) })
+}
+
+pub(crate) fn emit(topic: &str, data: &str) {
+    // SAFETY: the platform only reads both texts.
+    unsafe { imports::emit(topic.as_ptr(), topic.len(), data.as_ptr(), data.len()) }
+}
+
+pub(crate) fn cursor() -> Vec<u8> {
+    // SAFETY: as in `get`.
+    copied(|to, capacity| unsafe { imports::cursor(to, capacity) }).unwrap_or_default()
 }
 
 /// Asks the platform each time, because a copy from before a snapshot would stay empty.

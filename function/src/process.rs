@@ -1,5 +1,6 @@
 //! An ordinary process, in which functions are tried and tested.
 
+use crate::testing::{find, Event, Sent};
 use std::{
     cell::RefCell,
     collections::BTreeMap,
@@ -14,6 +15,12 @@ const KEY_BYTES_MAX: usize = 1024;
 const VALUE_BYTES_MAX: usize = 1 << 20;
 const CHANGES_BYTES_MAX: usize = 4 << 20;
 const ALARM_BYTES_MAX: usize = 1000;
+pub(crate) const BODY_BYTES_MAX: usize = 1 << 16;
+const TARGET_BYTES_MAX: usize = 2048;
+const OPTIONS_BYTES_MAX: usize = 8192;
+const TAG_BYTES_MAX: usize = 1024;
+const TOPIC_BYTES_MAX: usize = 200;
+const EFFECTS_MAX: usize = 256;
 
 /// What a thread has in place of a platform. Whatever no test has set comes from the process.
 #[derive(Default)]
@@ -21,6 +28,8 @@ pub(crate) struct World {
     pub(crate) entries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The time of each alarm, in milliseconds since 1970.
     pub(crate) alarms: BTreeMap<String, i64>,
+    pub(crate) sent: Vec<Sent>,
+    pub(crate) events: Vec<Event>,
     pub(crate) time: Option<Duration>,
     pub(crate) caller: Option<String>,
     pub(crate) variables: BTreeMap<String, String>,
@@ -34,15 +43,20 @@ pub(crate) struct World {
 
 #[derive(Default)]
 pub(crate) struct Call {
-    pub(crate) is_alarm: bool,
+    /// Whether it is a call of `_alarm` or `_reply`, which have no caller.
+    pub(crate) is_from_platform: bool,
+    /// The fields of the reply that it handles.
+    pub(crate) reply: Vec<(String, String)>,
     pub(crate) input: Vec<u8>,
     pub(crate) output: Vec<u8>,
     /// The keys that the call has changed, with their values before it.
     pub(crate) former_entries: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// The same for alarms.
     pub(crate) former_alarms: BTreeMap<String, Option<i64>>,
-    /// The length of all keys, values and alarms that the call has set.
+    /// The length of all keys, values, alarms, messages and events that the call has written.
     pub(crate) bytes: usize,
+    /// How many times the call has sent or emitted.
+    pub(crate) effects: usize,
 }
 
 pub(crate) fn with<T>(act: impl FnOnce(&mut World) -> T) -> T {
@@ -188,12 +202,76 @@ pub(crate) fn put<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>)
     }
 }
 
+/// Counts a message or an event whose body has `body` bytes, and whose other parts have `rest`.
+fn count_effect(body: usize, rest: usize) {
+    limit(body <= BODY_BYTES_MAX, || {
+        format!("a message or an event has at most {BODY_BYTES_MAX} bytes, not {body}")
+    });
+    let all = in_call(|call| {
+        call.effects += 1;
+        call.effects
+    });
+    limit(all <= Some(EFFECTS_MAX), || format!("a call sends and emits at most {EFFECTS_MAX} times"));
+    count_written(body + rest);
+}
+
+pub(crate) fn send(target: &str, body: &[u8], options: &[(String, String)]) -> String {
+    limit((1..=TARGET_BYTES_MAX).contains(&target.len()), || {
+        format!("the target of a message has 1 to {TARGET_BYTES_MAX} bytes, not {}", target.len())
+    });
+    // The platform gets four bytes of length before each name and each value.
+    let encoded: usize = options.iter().map(|(name, value)| 8 + name.len() + value.len()).sum();
+    limit(encoded <= OPTIONS_BYTES_MAX, || {
+        format!("the options of a message have at most {OPTIONS_BYTES_MAX} bytes, not {encoded}")
+    });
+    let id = format!("00000000-0000-8000-8000-{:012x}", with(|world| world.sent.len()) + 1);
+    let sent = Sent::new(id.clone(), target, body, options);
+    limit(sent.tag.len() <= TAG_BYTES_MAX, || {
+        format!("the tag of a message has at most {TAG_BYTES_MAX} bytes, not {}", sent.tag.len())
+    });
+    count_effect(body.len(), target.len() + encoded);
+    with(|world| world.sent.push(sent));
+    id
+}
+
+pub(crate) fn reply(name: &str) -> Option<Vec<u8>> {
+    in_call(|call| find(&call.reply, name).map(Vec::from))?
+}
+
+pub(crate) fn emit(topic: &str, data: &str) {
+    let is_topic = (1..=TOPIC_BYTES_MAX).contains(&topic.len())
+        && !topic.contains(|character: char| {
+            character.is_whitespace() || character.is_control() || character == ','
+        })
+        && !["*", "error", "open", "reset"].contains(&topic);
+    limit(is_topic, || {
+        format!(
+            "a topic has 1 to {TOPIC_BYTES_MAX} bytes without spaces and commas, and is not `*`, `error`, `open` or \
+             `reset`"
+        )
+    });
+    limit(!data.contains('\r'), || "the data of an event is UTF-8 without carriage returns".to_owned());
+    count_effect(data.len(), topic.len());
+    with(|world| {
+        let cursor = cursor_after(world.events.len() + 1);
+        world.events.push(Event { topic: topic.to_owned(), data: data.to_owned(), cursor });
+    });
+}
+
+pub(crate) fn cursor() -> Vec<u8> {
+    cursor_after(with(|world| world.events.len())).into_bytes()
+}
+
+fn cursor_after(events: usize) -> String {
+    format!("0-{events}")
+}
+
 pub(crate) fn now() -> Duration {
     with(|world| world.time).unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 pub(crate) fn caller() -> Vec<u8> {
-    if in_call(|call| call.is_alarm) == Some(true) {
+    if in_call(|call| call.is_from_platform) == Some(true) {
         return Vec::new();
     }
     with(|world| world.caller.clone()).or_else(|| env::var("CALLER").ok()).unwrap_or_default().into_bytes()

@@ -16,13 +16,18 @@
 //! assert_eq!(state::get("12a").unwrap(), b"ada"); // the failed call has changed nothing
 //! ```
 //!
-//! Each thread, and so each test, has its own state, alarms, caller, variables and clock. Between calls, a test prepares and
-//! inspects them with [`state`](crate::state) and [`alarm`](crate::alarm). From the first call on, the clock stands still
-//! unless the test moves it.
+//! Each thread, and so each test, has its own state, alarms, messages, events, caller, variables and clock. Between calls, a
+//! test prepares and inspects them with [`state`](crate::state), [`alarm`](crate::alarm), [`sent`] and [`events`]. From the
+//! first call on, the clock stands still unless the test moves it.
 //!
-//! The limits of keys, values, a call's changes and the names of alarms hold. Those that a deployment sets don't: fuel,
-//! memory, input and output. `print!`, `std::env` and `SystemTime` still use the process, so functions under test use
-//! [`output`](crate::output), [`variable`](crate::variable) and [`now`].
+//! The limits of keys, values, a call's changes, alarms, messages and events hold. Those that a deployment sets don't: fuel,
+//! memory, input, output and `send_to`. `print!`, `std::env` and `SystemTime` still use the process, so functions under test
+//! use [`output`](crate::output), [`variable`](crate::variable) and [`now`].
+
+mod outbox;
+
+pub(crate) use outbox::find;
+pub use outbox::{events, reply, sent, Event, Response, Sent};
 
 use crate::{
     export::Number,
@@ -42,7 +47,7 @@ const RINGS_MAX: usize = 10_000;
 ///
 /// # Errors
 /// The message, if the function returns an error, [fails](crate::fail), panics or exceeds a limit. State and alarms are then
-/// as they were before.
+/// as they were before, and the call has sent and emitted nothing.
 ///
 /// # Panics
 /// If the output is not UTF-8, which needs [`call_bytes`], or if a call is already running.
@@ -93,7 +98,7 @@ pub fn advance<P>(by: Duration, handler: impl Function<P> + Clone) -> Result<Vec
         assert!(at_once <= RINGS_MAX, "alarms keep ringing while no time passes, now `{name}`");
         set_time(at.max(now()));
         with(|world| world.alarms.remove(&name));
-        let call = Call { is_alarm: true, input: name.clone().into_bytes(), ..Call::default() };
+        let call = Call { is_from_platform: true, input: name.clone().into_bytes(), ..Call::default() };
         failure = failure.or(run(handler.clone(), call).err());
         rung.push(name);
     }
@@ -119,6 +124,7 @@ fn run<P>(function: impl Function<P>, call: Call) -> Result<Vec<u8>, String> {
     assert!(with(|world| world.call.is_none()), "a call can't begin within another one");
     stop_clock();
     with(|world| (world.calls, world.call) = (world.calls + 1, Some(call)));
+    let (sent, events) = with(|world| (world.sent.len(), world.events.len()));
     let outcome = catch_unwind(AssertUnwindSafe(|| function.run().deliver().text()));
     let call = with(|world| world.call.take()).expect("only this function ends calls");
     match outcome {
@@ -129,6 +135,8 @@ fn run<P>(function: impl Function<P>, call: Call) -> Result<Vec<u8>, String> {
                     .into_iter()
                     .for_each(|(key, value)| _ = put(&mut world.entries, key, value));
                 call.former_alarms.into_iter().for_each(|(name, at)| _ = put(&mut world.alarms, name, at));
+                world.sent.truncate(sent);
+                world.events.truncate(events);
             });
             Err(message(&*panic))
         }
