@@ -18,6 +18,57 @@ typedef struct {
     size_t length;
 } QuorateBytes;
 
+typedef struct {
+    const char *name, *value;
+} QuorateHeader;
+
+// Makes a list of headers, which ends with one that has no name: `QUORATE_HEADERS({"Accept", "text/plain"})`.
+#define QUORATE_HEADERS(...) ((const QuorateHeader[]){__VA_ARGS__, {NULL, NULL}})
+
+// The options of a message, each of which can be left out.
+typedef struct {
+    // Any text of up to 1024 bytes, which comes back in the reply.
+    const char *tag;
+    // The time before which the message is not sent.
+    int64_t at_ms;
+    // The method of an HTTP request. The default is POST.
+    const char *method;
+    // The headers of an HTTP request, or the attributes of an SQS message. There is no default Content-Type, and the
+    // default Idempotency-Key is the id of the message.
+    const QuorateHeader *headers;
+    // HTTP headers whose values are templates such as `Bearer {PAYMENT_KEY}`. The platform inserts the variable at each
+    // attempt, so its value is never stored.
+    const QuorateHeader *secret_headers;
+    // The name of a variable with a Standard Webhooks secret, with which the platform signs each HTTP attempt.
+    const char *sign;
+    // The message group of an SQS FIFO queue.
+    const char *group;
+} QuorateOptions;
+
+// What has become of a message.
+typedef enum {
+    QUORATE_OK,      // The receiver has executed it exactly once, or the HTTP status is 2xx.
+    QUORATE_REFUSED, // It has had no effect.
+    QUORATE_UNKNOWN, // It may or may not have had its effect.
+} QuorateOutcome;
+
+static inline const char *quorate_outcome_name(QuorateOutcome outcome) {
+    return outcome == QUORATE_OK ? "ok" : outcome == QUORATE_REFUSED ? "refused" : "unknown";
+}
+
+// What the export `_reply` learns about a message.
+typedef struct {
+    // These are the message's. The tag is empty if it had none.
+    char *id, *target, *tag;
+    QuorateOutcome outcome;
+    // The status of the HTTP response, or 0 if there is none.
+    int status;
+    // The receiver's output or error, the body of the HTTP response, or the reason why the outcome is unknown.
+    QuorateBytes body;
+    // Whether the body was cut at 64 KiB.
+    bool truncated;
+} QuorateReply;
+
 #ifdef __wasm__
 
 // Exports a `void function(void)` under a name. A program has the one export `_start`.
@@ -39,6 +90,11 @@ QUORATE_IMPORT(delete) int quorate_host_delete(const char *key, size_t length);
 QUORATE_IMPORT(set_alarm) void quorate_host_set_alarm(const char *name, size_t length, int64_t at_ms);
 QUORATE_IMPORT(get_alarm) int quorate_host_get_alarm(const char *name, size_t length, int64_t *at_ms);
 QUORATE_IMPORT(delete_alarm) int quorate_host_delete_alarm(const char *name, size_t length);
+QUORATE_IMPORT(send) void quorate_host_send(const char *target, size_t target_length, const void *body, size_t length,
+                                            const char *options, size_t options_length, char *id);
+QUORATE_IMPORT(reply) int quorate_host_reply(const char *name, size_t length, char *to, size_t capacity);
+QUORATE_IMPORT(emit) void quorate_host_emit(const char *topic, size_t topic_length, const char *data, size_t length);
+QUORATE_IMPORT(cursor) int quorate_host_cursor(char *to, size_t capacity);
 
 // The milliseconds since 1970 on which the replicas have agreed.
 static inline int64_t quorate_now_ms(void) {
@@ -144,3 +200,84 @@ static inline bool quorate_get_alarm(const char *name, int64_t *at_ms) {
 }
 
 static inline bool quorate_delete_alarm(const char *name) { return quorate_host_delete_alarm(name, strlen(name)); }
+
+// Appends a name or a value to the options of a message: its length in little-endian order, and then its bytes.
+static inline void quorate_add_text(QuorateBytes *options, const char *prefix, const char *text) {
+    size_t start = strlen(prefix), length = start + strlen(text);
+    if (!(options->data = realloc(options->data, options->length + 4 + length))) abort();
+    char *to = options->data + options->length;
+    for (int byte = 0; byte < 4; byte++) *to++ = (char)(length >> 8 * byte);
+    memcpy(to, prefix, start);
+    memcpy(to + start, text, length - start);
+    options->length += 4 + length;
+}
+
+static inline void quorate_add_option(QuorateBytes *options, const char *name, const char *value) {
+    if (!value || !*value) return;
+    quorate_add_text(options, "", name);
+    quorate_add_text(options, "", value);
+}
+
+static inline void quorate_add_headers(QuorateBytes *options, const char *prefix, const QuorateHeader *header) {
+    for (; header && header->name; header++) {
+        if (*header->name == ':') quorate_fail("the name of a header can't begin with `:`");
+        if (!header->value) continue;
+        quorate_add_text(options, prefix, header->name);
+        quorate_add_text(options, "", header->value);
+    }
+}
+
+// Queues a message of up to 64 KiB, and returns its id. The message leaves only if the call succeeds, and its reply is
+// a later call of the export `_reply`. A call sends and emits at most 256 times.
+//
+// The target is an export (`stock.reserve`), a stateful program (`site`), a URL, or a queue (`sqs:shipping`). The
+// setting `send_to` in function.toml has to allow it. `options` is NULL, or such as `&(QuorateOptions){.tag = "pay"}`.
+// A header whose value is NULL is left out.
+static inline char *quorate_send(const char *target, const void *body, size_t length, const QuorateOptions *options) {
+    QuorateBytes encoded = {NULL, 0}, id = quorate_allocate(36);
+    if (options) {
+        quorate_add_option(&encoded, ":tag", options->tag);
+        if (options->at_ms > 0) quorate_add_option(&encoded, ":at", quorate_format("%lld", (long long)options->at_ms));
+        quorate_add_option(&encoded, ":method", options->method);
+        quorate_add_option(&encoded, ":sign", options->sign);
+        quorate_add_option(&encoded, ":group", options->group);
+        quorate_add_headers(&encoded, "", options->headers);
+        quorate_add_headers(&encoded, ":secret:", options->secret_headers);
+    }
+    quorate_host_send(target, strlen(target), body, length, encoded.data, encoded.length, id.data);
+    free(encoded.data);
+    return id.data;
+}
+
+static inline char *quorate_reply_field(const char *name) { return quorate_look_up(quorate_host_reply, name).data; }
+
+// The reply with which the export `_reply` is called. If that call fails, the message becomes a dead letter for the
+// operator.
+static inline QuorateReply quorate_reply(void) {
+    char *outcome = quorate_reply_field(":outcome"), *status = quorate_reply_field(":status");
+    if (!outcome) quorate_fail("only the export _reply has a reply");
+    return (QuorateReply){
+        .id = quorate_reply_field(":id"),
+        .target = quorate_reply_field(":target"),
+        .tag = quorate_reply_field(":tag"),
+        .outcome = !strcmp(outcome, "ok")        ? QUORATE_OK
+                   : !strcmp(outcome, "refused") ? QUORATE_REFUSED
+                                                 : QUORATE_UNKNOWN,
+        .status = status ? atoi(status) : 0,
+        .body = quorate_input(),
+        .truncated = quorate_reply_field(":truncated") != NULL,
+    };
+}
+
+// A header of the HTTP response in `_reply`, or NULL. Its name can be in any case.
+static inline char *quorate_reply_header(const char *name) { return *name == ':' ? NULL : quorate_reply_field(name); }
+
+// Appends an event, which followers get only if the call succeeds. A topic has 1 to 200 bytes without spaces and commas,
+// and is not `*`, `error`, `open` or `reset`. The data is up to 64 KiB of UTF-8 without carriage returns.
+static inline void quorate_emit(const char *topic, const char *data) {
+    quorate_host_emit(topic, strlen(topic), data, strlen(data));
+}
+
+// The place after the last event, including those of this call. A client that gets it together with some data can
+// follow the events from there without missing a change.
+static inline char *quorate_cursor(void) { return quorate_copy(quorate_host_cursor).data; }

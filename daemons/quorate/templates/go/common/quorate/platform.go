@@ -63,6 +63,16 @@ func getAlarm(name string) (ms int64, found bool) {
 	return ms, found
 }
 
+func send(message Message, options []byte) string {
+	id := make([]byte, 36)
+	importSend(message.Target, unsafe.SliceData(message.Body), int32(len(message.Body)),
+		unsafe.SliceData(options), int32(len(options)), &id[0])
+	return string(id)
+}
+
+func replyField(name string) (string, bool) { return text(lookUp(importReply, name)) }
+func cursor() string                        { return string(always(copied(importCursor))) }
+
 // An import receives a string as its address and its length.
 
 //go:wasmimport quorate input
@@ -103,6 +113,18 @@ func importGetAlarm(name string, ms *int64) bool
 
 //go:wasmimport quorate delete_alarm
 func deleteAlarm(name string) bool
+
+//go:wasmimport quorate send
+func importSend(target string, body *byte, bodyLength int32, options *byte, optionsLength int32, id *byte)
+
+//go:wasmimport quorate reply
+func importReply(name string, to *byte, capacity int32) int32
+
+//go:wasmimport quorate emit
+func emit(topic, data string)
+
+//go:wasmimport quorate cursor
+func importCursor(to *byte, capacity int32) int32
 
 //go:wasmimport wasi_snapshot_preview1 environ_sizes_get
 func environSizesGet(count, size *uint32) uint32

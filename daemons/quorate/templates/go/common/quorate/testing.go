@@ -18,14 +18,23 @@ var world struct {
 	caller        string
 	calls         int
 	input, output []byte
+	call          *usage // It is nil between calls.
+	sent          []SentMessage
+	answered      map[string]bool
+	reply         map[string]string
+	events        []Event
 }
+
+// How many bytes a call has written, and how often it has sent or emitted.
+type usage struct{ written, outgoing int }
 
 func init() { Reset() }
 
-// Reset begins a test: without entries, alarms and caller, and with a clock that stands still.
+// Reset begins a test: without entries, alarms, messages, events and caller, and with a clock that stands still.
 func Reset() {
 	world.entries, world.alarms = map[string]string{}, map[string]int64{}
 	world.time, world.caller = time.Now().Truncate(time.Millisecond), ""
+	world.sent, world.answered, world.events = nil, map[string]bool{}, nil
 }
 
 // SetCaller sets what Caller returns in a test.
@@ -35,15 +44,18 @@ func SetCaller(name string) { world.caller = name }
 func SetTime(time time.Time) { world.time = time }
 
 // Call calls a function in a test as Run does on the platform, and returns its output. After an error or a panic,
-// entries and alarms are as they were before.
+// entries and alarms are as they were before, and it has sent and emitted nothing.
 func Call[T any](function func(string) (T, error), input string) (output string, err error) {
 	entries, alarms := maps.Clone(world.entries), maps.Clone(world.alarms)
+	sent, events := world.sent, world.events
 	defer func() {
+		world.call = nil
 		if failure := recover(); failure != nil {
 			world.entries, world.alarms, err = entries, alarms, fmt.Errorf("%v", failure)
+			world.sent, world.events = sent, events
 		}
 	}()
-	world.input, world.output = []byte(input), nil
+	world.input, world.output, world.call = []byte(input), nil, &usage{}
 	world.calls++
 	Run(function)
 	return string(world.output), nil
@@ -89,6 +101,14 @@ func limit(what string, length, least, most int) {
 	}
 }
 
+func countWritten(bytes int) {
+	if world.call != nil {
+		if world.call.written += bytes; world.call.written > 4<<20 {
+			fail("the call writes over 4194304 bytes to the state")
+		}
+	}
+}
+
 func get(key string) ([]byte, bool) {
 	limit("a key of the state", len(key), 1, 1024)
 	if value, found := world.entries[key]; found {
@@ -100,6 +120,7 @@ func get(key string) ([]byte, bool) {
 func set(key string, value []byte) {
 	limit("a key of the state", len(key), 1, 1024)
 	limit("a value of the state", len(value), 0, 1<<20)
+	countWritten(len(key) + len(value))
 	world.entries[key] = string(value)
 }
 
@@ -135,6 +156,7 @@ func getAlarm(name string) (int64, bool) {
 
 func setAlarm(name string, ms int64) {
 	limit("the name of an alarm", len(name), 1, 1000)
+	countWritten(len(name) + 8)
 	world.alarms[name] = max(ms, world.time.UnixMilli())
 }
 
