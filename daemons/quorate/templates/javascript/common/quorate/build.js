@@ -30,12 +30,15 @@ if (ask(`${ZIG} version`).status !== 0) stop("Zig is missing; install it with `p
 // Loading the script shows what it exports, and which features of the host it imports.
 globalThis.quorateFeatures = new Set();
 const script = await import("../src/index.js");
-const isExport = (name) => typeof script[name] === "function" && (name === "_alarm" || !name.startsWith("_"));
+const isHandler = (name) => name === "_alarm" || name === "_reply";
+const isExport = (name) => typeof script[name] === "function" && (isHandler(name) || !name.startsWith("_"));
 const exports = Object.keys(script).filter(isExport);
 if (!exports.length) stop("src/index.js exports no function");
 if (quorateFeatures.has("alarm") && !exports.includes("_alarm")) {
   stop("src/index.js uses alarms, so it has to export a function `_alarm`");
 }
+// Replies to the messages of an earlier version can arrive when this one sends none.
+if (exports.includes("_reply")) quorateFeatures.add("message");
 
 const below = (folder) =>
   fs.readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {

@@ -2,13 +2,16 @@
 
 import { createHmac } from "node:crypto";
 import { bytes, text } from "./call.js";
-import { run, serve, variableOf } from "./host/calls.js";
+import { encode, receive, run, serve, variableOf } from "./host/calls.js";
+
+const BODY_BYTES_MAX = 65_536;
 
 let world;
 
-/** Begins a test: without entries, alarms, variables and caller, and with a clock that stands still. */
+/** Begins a test: without entries, alarms, messages, events, variables and caller, and with a clock that stands still. */
 export function reset() {
   world = { entries: new Map(), alarms: new Map(), variables: {}, caller: "", time: Date.now(), calls: 0 };
+  Object.assign(world, { sent: [], events: [] });
 }
 reset();
 
@@ -18,21 +21,22 @@ export const setVariable = (name, value) => void (world.variables[name] = value)
 export const setTime = (time) => void (world.time = +time);
 
 async function attempt(act, input, seen) {
-  const { entries, alarms, variables, caller } = world;
+  const { entries, alarms, sent, events, variables, caller } = world;
   Object.assign(world, { entries: new Map(entries), alarms: new Map(alarms), input: bytes(input), output: [] }, seen);
+  Object.assign(world, { sent: [...sent], events: [...events], effects: { count: 0, bytes: 0 } });
   world.calls++;
   try {
     await act();
     return Buffer.concat(world.output);
   } catch (error) {
-    Object.assign(world, { entries, alarms });
+    Object.assign(world, { entries, alarms, sent, events });
     throw error;
   } finally {
-    Object.assign(world, { variables, caller });
+    Object.assign(world, { variables, caller, reply: undefined, effects: undefined });
   }
 }
 
-/** Calls a function as the platform would, and returns its output. If it throws, it changes nothing. */
+/** Calls a function as the platform would, and returns its output. If it throws, it changes and sends nothing. */
 export const call = async (exported, input = "") => text(await attempt(() => run(exported), input));
 
 /** Sends a request to a handler, and returns `{ status, headers, body }`. Names of headers are in small letters. */
@@ -68,6 +72,32 @@ export async function advance(ms, handler) {
   return rung;
 }
 
+/**
+ * Returns the messages of all successful calls, the oldest first. Each has its `id`, its `target`, the options of `send`,
+ * and its `body` as a `Uint8Array`, which `text()` and `json()` decode. Nothing delivers them.
+ */
+export const sent = () => [...world.sent];
+
+/** Returns the events of all successful calls as `{ topic, data, cursor }`, the oldest first. */
+export const events = () => [...world.events];
+
+function outcomeOf(status = 200) {
+  if (status >= 200 && status < 300) return "ok";
+  return status >= 300 && status < 500 && ![408, 425, 429].includes(status) ? "refused" : "unknown";
+}
+
+/**
+ * Calls a handler with the reply to a message of `sent()`, as the platform calls `_reply`. Without `outcome`, an HTTP
+ * `status` decides it, and without both it is "ok". If the handler throws, it changes and sends nothing.
+ */
+export async function reply(handler, message, { status, outcome = outcomeOf(status), headers = {}, body = "" } = {}) {
+  if (!["ok", "refused", "unknown"].includes(outcome)) throw new TypeError(`no reply has the outcome ${outcome}`);
+  const [{ id, target, tag }, whole] = [message, encode(body)];
+  const input = whole.slice(0, BODY_BYTES_MAX);
+  const fields = { id, target, tag, outcome, status, truncated: input.length < whole.length };
+  await attempt(() => receive(handler), input, { caller: "", reply: { fields, headers } });
+}
+
 function limit(what, value, least, most) {
   const { length } = bytes(value);
   if (length < least || length > most) throw new RangeError(`${what} has ${least} to ${most} bytes, not ${length}`);
@@ -80,6 +110,55 @@ const fromHex = (hex) => (hex === undefined ? undefined : new Uint8Array(Buffer.
 const keyOf = (key, least = 1) => toHex(limit("a key of the state", key, least, 1024));
 const nameOf = (name) => limit("the name of an alarm", name, 1, 1000);
 const keys = () => [...world.entries.keys()].sort();
+
+// Counts a message or an event whose other parts have `rest` bytes.
+function countEffect({ length }, rest) {
+  if (length > BODY_BYTES_MAX) throw new RangeError(`a message or an event has at most ${BODY_BYTES_MAX} bytes, not ${length}`);
+  if (!world.effects) return;
+  if (++world.effects.count > 256) throw new RangeError("a call sends and emits at most 256 times");
+  world.effects.bytes += length + rest;
+  if (world.effects.bytes > 4 << 20) throw new RangeError(`the call writes over ${4 << 20} bytes to the state`);
+}
+
+// The platform gets four bytes of length before each name and each value.
+function sizeOf({ headers, secretHeaders, ...others }) {
+  const named = (prefix, pairs) => pairs.map(([name, value]) => [prefix + name, value]);
+  const all = [...headers, ...named(":secret:", secretHeaders), ...named(":", Object.entries(others))];
+  return all.reduce((sum, [name, value]) => sum + (value === undefined ? 0 : 8 + bytes(name + value).length), 0);
+}
+
+function queue(target, body, options) {
+  const { tag = "", headers, secretHeaders } = options;
+  limit("the target of a message", target, 1, 2048);
+  limit("the tag of a message", tag, 0, 1024);
+  const size = sizeOf(options);
+  if (size > 8192) throw new RangeError(`the options of a message have at most 8192 bytes, not ${size}`);
+  countEffect(body, bytes(target).length + size);
+  const id = `00000000-0000-8000-8000-${(world.sent.length + 1).toString(16).padStart(12, "0")}`;
+  const copy = new Uint8Array(body);
+  world.sent.push({
+    ...options,
+    id,
+    target,
+    tag,
+    headers: Object.fromEntries(headers),
+    secretHeaders: Object.fromEntries(secretHeaders),
+    body: copy,
+    text: () => text(copy),
+    json: () => JSON.parse(text(copy)),
+  });
+  return id;
+}
+
+function append(topic, data) {
+  const { length } = bytes(topic);
+  if (length < 1 || length > 200 || /[\p{White_Space}\p{Cc},]|^(\*|error|open|reset)$/u.test(topic)) {
+    throw new RangeError("a topic has 1 to 200 bytes without spaces and commas, and is not `*`, `error`, `open` or `reset`");
+  }
+  if (data.includes("\r")) throw new RangeError("the data of an event is UTF-8 without carriage returns");
+  countEffect(bytes(data), length);
+  world.events.push({ topic, data, cursor: `0-${world.events.length + 1}` });
+}
 
 globalThis.quorateHost = {
   input: () => new Uint8Array(world.input),
@@ -101,5 +180,10 @@ globalThis.quorateHost = {
   setAlarm: (name, at) => void world.alarms.set(nameOf(name), Math.max(at, world.time)),
   getAlarm: (name) => world.alarms.get(nameOf(name)),
   deleteAlarm: (name) => world.alarms.delete(nameOf(name)),
+  send: queue,
+  reply: () => ({ ...world.reply.fields, text: Buffer.from(world.input).toString() }),
+  replyHeader: (name) => Object.entries(world.reply.headers).find(([own]) => own.toLowerCase() === name.toLowerCase())?.[1],
+  emit: append,
+  cursor: () => `0-${world.events.length}`,
   hmac: (key, message) => createHmac("sha256", key).update(message).digest(),
 };

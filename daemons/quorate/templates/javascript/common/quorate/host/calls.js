@@ -2,13 +2,25 @@
 
 import { bytes, text, variable } from "../call.js";
 
-const encode = (value) => bytes(typeof value === "string" || value instanceof Uint8Array ? value : JSON.stringify(value));
+export const encode = (value) =>
+  bytes(typeof value === "string" || value instanceof Uint8Array ? value : JSON.stringify(value));
 
 export async function run(exported) {
   const input = quorateHost.decode(quorateHost.input());
   if (input === undefined) throw new Error("the input is not UTF-8");
   const result = await exported(input.replace(/\r?\n$/, ""));
   if (result !== undefined) quorateHost.output(encode(result));
+}
+
+export async function receive(handler) {
+  const { text: decoded, ...fields } = quorateHost.reply();
+  await handler({
+    ...fields,
+    header: (name) => quorateHost.replyHeader(name),
+    body: quorateHost.input(),
+    text: () => decoded,
+    json: () => JSON.parse(decoded),
+  });
 }
 
 function parseQuery(query) {

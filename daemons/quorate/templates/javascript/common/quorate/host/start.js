@@ -1,6 +1,6 @@
 // What QuickJS runs before the snapshot.
 
-import { run, serve } from "./calls.js";
+import { receive, run, serve } from "./calls.js";
 
 function show(value) {
   if (typeof value !== "object" || value instanceof Error) return String(value);
@@ -30,7 +30,7 @@ const script = await import("../../src/index.js").catch((error) => fail(error, t
 
 globalThis.quorateRun = async (name) => {
   try {
-    await (name === "default" ? serve(script.default) : run(script[name]));
+    await (name === "default" ? serve : name === "_reply" ? receive : run)(script[name]);
   } catch (error) {
     fail(error, name === "default");
   }

@@ -1,5 +1,8 @@
 //! Runs the project's scripts in QuickJS, and gives them the platform as `quorateHost`.
 
+#[cfg(feature = "message")]
+mod message;
+
 use quorate_function::{self as platform, fail};
 use rquickjs::{
     CatchResultExt, Context, Ctx, Error, Exception, FromJs, Function, IntoJs, Module, Object,
@@ -81,6 +84,17 @@ fn load(js: &Ctx<'_>) -> Result<()> {
         },
         "getAlarm": |name: String| platform::alarm::get(name).map(|at| at.as_millis() as f64),
         "deleteAlarm": |name: String| platform::alarm::delete(name),
+    }
+    #[cfg(feature = "message")]
+    offer! {
+        "send": message::send,
+        "reply": message::reply,
+        "replyHeader": message::reply_header,
+    }
+    #[cfg(feature = "event")]
+    offer! {
+        "emit": |topic: String, data: String| platform::event::emit(topic, data),
+        "cursor": platform::event::cursor,
     }
     #[cfg(feature = "crypto")]
     offer! {
