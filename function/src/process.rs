@@ -216,14 +216,14 @@ fn count_effect(body: usize, rest: usize) {
 }
 
 pub(crate) fn send(target: &str, body: &[u8], options: &[(String, String)]) -> String {
-    limit((1..=TARGET_BYTES_MAX).contains(&target.len()), || {
-        format!("the target of a message has 1 to {TARGET_BYTES_MAX} bytes, not {}", target.len())
-    });
     // The platform gets four bytes of length before each name and each value.
     let encoded: usize = options.iter().map(|(name, value)| 8 + name.len() + value.len()).sum();
-    limit(encoded <= OPTIONS_BYTES_MAX, || {
-        format!("the options of a message have at most {OPTIONS_BYTES_MAX} bytes, not {encoded}")
+    limit(target.len() <= TARGET_BYTES_MAX && encoded <= OPTIONS_BYTES_MAX, || {
+        format!(
+            "the target of a message has at most {TARGET_BYTES_MAX} bytes, and its options at most {OPTIONS_BYTES_MAX}"
+        )
     });
+    limit(!target.is_empty(), || "a message needs a target".to_owned());
     let id = format!("00000000-0000-8000-8000-{:012x}", with(|world| world.sent.len()) + 1);
     let sent = Sent::new(id.clone(), target, body, options);
     limit(sent.tag.len() <= TAG_BYTES_MAX, || {

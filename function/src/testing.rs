@@ -22,7 +22,8 @@
 //!
 //! The limits of keys, values, a call's changes, alarms, messages and events hold. Those that a deployment sets don't: fuel,
 //! memory, input, output and `send_to`. `print!`, `std::env` and `SystemTime` still use the process, so functions under test
-//! use [`output`](crate::output), [`variable`](crate::variable) and [`now`].
+//! use [`output`](crate::output), [`variable`](crate::variable) and [`now`]. Only the platform checks that the target of a
+//! message is well formed and takes its options.
 
 mod outbox;
 

@@ -74,7 +74,8 @@ export async function advance(ms, handler) {
 
 /**
  * Returns the messages of all successful calls, the oldest first. Each has its `id`, its `target`, the options of `send`,
- * and its `body` as a `Uint8Array`, which `text()` and `json()` decode. Nothing delivers them.
+ * and its `body` as a `Uint8Array`, which `text()` and `json()` decode. Nothing delivers them, and only the platform checks
+ * that a target is well formed, is allowed, and takes the options.
  */
 export const sent = () => [...world.sent];
 
@@ -129,10 +130,12 @@ function sizeOf({ headers, secretHeaders, ...others }) {
 
 function queue(target, body, options) {
   const { tag = "", headers, secretHeaders } = options;
-  limit("the target of a message", target, 1, 2048);
+  if (!target) throw new RangeError("a message needs a target");
   limit("the tag of a message", tag, 0, 1024);
   const size = sizeOf(options);
-  if (size > 8192) throw new RangeError(`the options of a message have at most 8192 bytes, not ${size}`);
+  if (bytes(target).length > 2048 || size > 8192) {
+    throw new RangeError("the target of a message has at most 2048 bytes, and its options at most 8192");
+  }
   countEffect(body, bytes(target).length + size);
   const id = `00000000-0000-8000-8000-${(world.sent.length + 1).toString(16).padStart(12, "0")}`;
   const copy = new Uint8Array(body);
