@@ -2,11 +2,12 @@
 
 use crate::{
     entries::{AlarmChanges, Changes, Overlay, Surroundings},
-    entry::{ALARM, Entry, Outcome, reason},
+    entry::{ALARM, Entry, Outcome, REPLY, reason},
     error::CallError,
     host::{Host, LOG_BYTES_MAX, Stop},
     limits::CallLimits,
     module::Module,
+    outbox::{Correspondence, Outgoing},
     signature::{Signature, Type, number},
     wasi::START,
     world::World,
@@ -33,6 +34,18 @@ pub enum Input<'a> {
         /// Standard input.
         body: &'a [u8],
     },
+}
+
+/// The function that [`Module::handle`] calls.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Handler<'a> {
+    /// One of the [exports](Module::exports).
+    Export(&'a str, Input<'a>),
+    /// `_alarm`, with the name of an alarm.
+    Alarm(&'a str),
+    /// `_reply`, with the body of a reply.
+    Reply(&'a [u8]),
 }
 
 /// The output of a function.
@@ -92,41 +105,54 @@ impl Module {
         limits: &CallLimits,
         around: Surroundings,
     ) -> Call {
-        match operands(self, export, input, limits) {
-            Ok(operands) => {
-                self.enter(Some(world), export, (input, &operands), limits, around).expect(HAS_WORLD)
-            }
-            Err(error) => Call::refused(error),
-        }
+        self.enter(Some(world), Handler::Export(export, input), limits, around, None).expect(HAS_WORLD).0
     }
 
     /// Like [`call`](Self::call), but returns `None` as soon as the function reads a clock or draws a random number. Any
     /// other result is the same in every [`World`].
     #[must_use]
     pub fn call_without_world(&self, export: &str, input: Input<'_>, limits: &CallLimits) -> Option<Call> {
-        match operands(self, export, input, limits) {
-            Ok(operands) => self.enter(None, export, (input, &operands), limits, Surroundings::default()),
-            Err(error) => Some(Call::refused(error)),
-        }
+        Some(self.enter(None, Handler::Export(export, input), limits, Surroundings::default(), None)?.0)
     }
 
     /// Calls `_alarm` with the name of an alarm as its input.
     #[must_use]
     pub fn ring(&self, world: &World, name: &str, limits: &CallLimits, around: Surroundings) -> Call {
-        if !self.has_alarm() {
-            return Call::refused(CallError::UnknownFunction);
-        }
-        self.enter(Some(world), ALARM, (Input::Bytes(name.as_bytes()), &[]), limits, around).expect(HAS_WORLD)
+        self.enter(Some(world), Handler::Alarm(name), limits, around, None).expect(HAS_WORLD).0
+    }
+
+    /// Like [`call_within`](Self::call_within) and [`ring`](Self::ring), for a function that may send messages and emit events.
+    /// Nothing leaves a call that has failed.
+    #[must_use]
+    pub fn handle(
+        &self,
+        world: &World,
+        handler: Handler<'_>,
+        limits: &CallLimits,
+        around: Surroundings,
+        correspondence: &Correspondence,
+    ) -> (Call, Outgoing) {
+        self.enter(Some(world), handler, limits, around, Some(correspondence)).expect(HAS_WORLD)
     }
 
     fn enter(
         &self,
         world: Option<&World>,
-        export: &str,
-        (input, operands): (Input<'_>, &[Val]),
+        handler: Handler<'_>,
         limits: &CallLimits,
         around: Surroundings,
-    ) -> Option<Call> {
+        correspondence: Option<&Correspondence>,
+    ) -> Option<(Call, Outgoing)> {
+        let if_exported = |is: bool| is.then(Vec::new).ok_or(CallError::UnknownFunction);
+        let (export, input, operands) = match handler {
+            Handler::Export(export, input) => (export, input, operands(self, export, input, limits)),
+            Handler::Alarm(name) => (ALARM, Input::Bytes(name.as_bytes()), if_exported(self.has_alarm())),
+            Handler::Reply(body) => (REPLY, Input::Bytes(body), if_exported(self.has_reply())),
+        };
+        let operands = match &operands {
+            Ok(operands) => operands,
+            Err(error) => return Some((Call::refused(error.clone()), Outgoing::default())),
+        };
         let (lacks_world, world) = (world.is_none(), world.copied().unwrap_or_default());
         let returns_number =
             self.exports().get(export).is_some_and(|signature| *signature != Signature::Bytes);
@@ -147,7 +173,7 @@ impl Module {
             host.variables.extend_from_slice(&self.variables);
             (host.input, host.is_program, host.state) =
                 (bytes.to_vec(), export == START, Overlay::new(around));
-            host.lacks_world = lacks_world;
+            (host.lacks_world, host.correspondence) = (lacks_world, correspondence.cloned());
             host
         };
         let entry = Entry { initializes: self.initializes, export, operands, returns_number };
@@ -167,11 +193,11 @@ impl Module {
         };
         let fuel =
             if matches!(outcome, Err(CallError::OutOfFuel { .. })) { limits.fuel } else { host.used() };
-        let Host { mut log, state, saw_time, .. } = host;
+        let Host { mut log, state, saw_time, outgoing, .. } = host;
         log.drain(..log.len().saturating_sub(LOG_BYTES_MAX));
-        let (changes, alarms) =
-            if outcome.is_ok() { (state.changes, state.alarms) } else { Default::default() };
-        Some(Call { outcome, fuel, log, changes, alarms, saw_time })
+        let (changes, alarms, outgoing) =
+            if outcome.is_ok() { (state.changes, state.alarms, outgoing) } else { Default::default() };
+        Some((Call { outcome, fuel, log, changes, alarms, saw_time }, outgoing))
     }
 
     /// Runs a call as machine code if that is ready and decides it, and otherwise in the interpreter.

@@ -12,6 +12,9 @@ pub(crate) const INITIALIZE: &str = "_initialize";
 /// The function that an alarm calls.
 pub const ALARM: &str = "_alarm";
 
+/// The function that receives the replies to messages.
+pub const REPLY: &str = "_reply";
+
 /// What an engine is asked to run.
 pub(crate) struct Entry<'a> {
     /// Whether `_initialize` runs first.

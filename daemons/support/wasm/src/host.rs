@@ -4,6 +4,7 @@ use crate::{
     entries::Overlay,
     error::{CallError, Trap},
     limits::CallLimits,
+    outbox::{Correspondence, Outgoing},
     rule::{Rule, Work},
     world::{Random, World},
 };
@@ -50,6 +51,9 @@ pub(crate) struct Host {
     pub(crate) saw_time: bool,
     pub(crate) random: Random,
     pub(crate) state: Overlay,
+    /// Without it, the call can neither send nor emit.
+    pub(crate) correspondence: Option<Correspondence>,
+    pub(crate) outgoing: Outgoing,
 }
 
 /// A stream that a function can write to.
@@ -108,6 +112,8 @@ impl Host {
             saw_time: false,
             random: Random::new(&world),
             state: Overlay::default(),
+            correspondence: None,
+            outgoing: Outgoing::default(),
         }
     }
 

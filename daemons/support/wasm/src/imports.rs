@@ -2,6 +2,7 @@
 
 use crate::{
     host::{self, Definition, Guest, Parameters, Stop},
+    outbox,
     rule::Work,
     state, wasi,
 };
@@ -28,6 +29,14 @@ const OF_LATER_STATE: &[Definition] = &[
     ("delete_alarm", "ii:i", state::delete_alarm),
 ];
 
+/// These need a still later version of that service.
+const OF_OUTBOX: &[Definition] = &[
+    ("send", "iiiiiii", outbox::send),
+    ("reply", "iiii:i", outbox::reply),
+    ("emit", "iiii", outbox::emit),
+    ("cursor", "ii:i", outbox::cursor),
+];
+
 pub(crate) const SET_ALARM: &str = "set_alarm";
 
 /// A function that a module can import.
@@ -42,7 +51,9 @@ impl Import {
         let of = |module, all: &'static [Definition]| {
             all.iter().map(move |definition| Self { module, definition })
         };
-        let own = [OF_BYTES, OF_STATE, OF_LATER_STATE].into_iter().flat_map(move |all| of(host::MODULE, all));
+        let own = [OF_BYTES, OF_STATE, OF_LATER_STATE, OF_OUTBOX]
+            .into_iter()
+            .flat_map(move |all| of(host::MODULE, all));
         own.chain(of(wasi::MODULE, wasi::IMPORTS))
     }
 
@@ -67,7 +78,11 @@ impl Import {
     }
 
     pub(crate) fn is_later(self) -> bool {
-        self.is_among(OF_LATER_STATE)
+        self.is_among(OF_LATER_STATE) || self.is_of_outbox()
+    }
+
+    pub(crate) fn is_of_outbox(self) -> bool {
+        self.is_among(OF_OUTBOX)
     }
 
     fn is_among(self, own: &[Definition]) -> bool {

@@ -49,6 +49,16 @@
 //! | `get_alarm(name: i32, length: i32, to: i32) -> i32` | copies the eight bytes of its time; returns whether it is set |
 //! | `delete_alarm(name: i32, length: i32) -> i32` | removes an alarm; returns whether there was one |
 //!
+//! In a call of [`Module::handle`], it can send messages and emit events ([`Outgoing`]). Options are pairs of a name and a
+//! value, each of which is UTF-8 after its length as a little-endian `u32`:
+//!
+//! | import | what it does |
+//! | --- | --- |
+//! | `send(target: i32, length: i32, body: i32, length: i32, options: i32, length: i32, id: i32)` | queues a message, and writes the 36 bytes of its id |
+//! | `reply(name: i32, length: i32, to: i32, capacity: i32) -> i32` | in the export `_reply`, copies a field of the reply |
+//! | `emit(topic: i32, length: i32, data: i32, length: i32)` | appends an event |
+//! | `cursor(to: i32, capacity: i32) -> i32` | copies the position after the last event |
+//!
 //! Modules can also import WASI (`wasi_snapshot_preview1`). A program (a module with `_start`) is a function from bytes
 //! to bytes: it reads standard input and writes standard output. The clock and the random numbers of a call come from
 //! its [`World`]. Functions have no access to files or the network. Each call runs in a new instance, or in one that no
@@ -84,6 +94,7 @@ mod interpreter;
 mod limits;
 mod meter;
 mod module;
+mod outbox;
 mod rule;
 mod sections;
 mod signature;
@@ -92,15 +103,16 @@ mod state;
 mod wasi;
 mod world;
 
-pub use call::{Call, Input, Output};
+pub use call::{Call, Handler, Input, Output};
 pub use entries::{
     ALARM_BYTES_MAX, AlarmChanges, CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundings,
     VALUE_BYTES_MAX,
 };
-pub use entry::ALARM;
+pub use entry::{ALARM, REPLY};
 pub use error::{CallError, ModuleError, Trap};
 pub use limits::{CallLimits, MODULE_BYTES_MAX};
 pub use module::{Module, check_file};
+pub use outbox::{Correspondence, MESSAGE_BYTES_MAX, Outgoing, Sent, is_topic};
 pub use rule::Rule;
 pub use signature::{OPERANDS_MAX, Signature, Type};
 pub use world::World;

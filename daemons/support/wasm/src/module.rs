@@ -4,7 +4,7 @@
 use crate::compiler::Compiler;
 use crate::{
     complexity,
-    entry::{ALARM, INITIALIZE},
+    entry::{ALARM, INITIALIZE, REPLY},
     error::ModuleError,
     features, host,
     imports::{Import, SET_ALARM},
@@ -35,6 +35,8 @@ pub struct Module {
     /// Whether each call begins with `_initialize`.
     pub(crate) initializes: bool,
     has_alarm: bool,
+    has_reply: bool,
+    uses_outbox: bool,
     pub(crate) sets_alarms: bool,
     exports: BTreeMap<String, Signature>,
     memory_bytes: u64,
@@ -70,7 +72,8 @@ impl Module {
         let exports = exports(&interpreter.module)?;
         let has =
             |name| matches!(interpreter.module.get_export(name), Some(ExternType::Func(ty)) if is_bare(&ty));
-        let has_alarm = has(ALARM);
+        let (has_alarm, has_reply) = (has(ALARM), has(REPLY));
+        let uses_outbox = imported(&interpreter.module).any(Import::is_of_outbox);
         let sets_alarms = imported(&interpreter.module).any(|import| import.name() == SET_ALARM);
         if sets_alarms && !has_alarm {
             return Err(ModuleError::NoAlarm);
@@ -94,6 +97,8 @@ impl Module {
             has_state: has_state(bytes),
             initializes,
             has_alarm,
+            has_reply,
+            uses_outbox,
             sets_alarms,
             exports,
             memory_bytes: memory.map_or(0, |memory| memory.initial * PAGE_BYTES) + table_bytes,
@@ -169,7 +174,19 @@ impl Module {
         self.has_alarm
     }
 
-    /// Whether it imports `previous` or a function of alarms, which earlier builds refuse.
+    /// Whether it exports `_reply`, which [`Handler::Reply`](crate::Handler::Reply) calls.
+    #[must_use]
+    pub const fn has_reply(&self) -> bool {
+        self.has_reply
+    }
+
+    /// Whether it imports a function of messages or events.
+    #[must_use]
+    pub const fn uses_outbox(&self) -> bool {
+        self.uses_outbox
+    }
+
+    /// Whether it imports `previous` or a function of alarms, messages or events, which earlier builds refuse.
     #[must_use]
     pub fn has_later_imports(&self) -> bool {
         imported(&self.interpreter.module).any(Import::is_later)
@@ -313,7 +330,7 @@ fn exports(module: &wasmi::Module) -> Result<BTreeMap<String, Signature>, Module
             Signature::of(ty, is_measure).filter(|_| !export.name().starts_with('_'))
         {
             exports.insert(export.name().to_owned(), signature);
-        } else if !(is_bare(ty) && [INITIALIZE, SNAPSHOT, ALARM].contains(&export.name())) {
+        } else if !(is_bare(ty) && [INITIALIZE, SNAPSHOT, ALARM, REPLY].contains(&export.name())) {
             others.push(format!("`{}{}`", export.name(), described(ty)));
         }
     }

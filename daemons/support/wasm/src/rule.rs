@@ -75,6 +75,8 @@ pub(crate) enum Work {
     Next { key: u64, lookups: u64 },
     /// Sets or deletes an alarm, which the replicas keep by its name and by its time.
     Alarm { name: u64 },
+    /// Queues a message or an event, whose head the replicas have to check.
+    Send { head: u64, body: u64 },
 }
 
 fn first_price(work: Work) -> u64 {
@@ -84,7 +86,7 @@ fn first_price(work: Work) -> u64 {
         Work::Random(bytes) => (0, 32 * bytes),
         Work::Get { capacity, .. } => (2_000, capacity.min(VALUE_BYTES_MAX as u64)),
         Work::Change { value, .. } => (20_000, value),
-        Work::Alarm { .. } => return second_price(work),
+        Work::Alarm { .. } | Work::Send { .. } => return second_price(work),
         Work::Next { lookups, .. } => (2_000 * lookups, KEY_BYTES_MAX as u64),
     };
     32 + more + bytes / 64
@@ -103,6 +105,7 @@ fn second_price(work: Work) -> u64 {
         Work::Change { key, value } => 20_000 + 4 * key + value,
         Work::Next { key, lookups } => lookups * (LOOKUP + 4 * key),
         Work::Alarm { name } => 60_000 + 12 * name,
+        Work::Send { head, body } => 60_000 + 12 * head + body,
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// What `get`, `next` and `previous` return if there is no such entry.
-const NONE: i32 = -1;
+pub(crate) const NONE: i32 = -1;
 
 /// The key at this place. `least` is the length of the shortest one.
 fn key_at(memory: &mut GuestMemory<'_>, from: u64, length: u64, least: u64) -> Result<Vec<u8>, Stop> {
@@ -46,7 +46,7 @@ pub(crate) fn set(
     Ok(0)
 }
 
-fn count_written(host: &mut Host, bytes: usize) -> Result<(), Stop> {
+pub(crate) fn count_written(host: &mut Host, bytes: usize) -> Result<(), Stop> {
     host.state.bytes += bytes;
     if host.state.bytes > CHANGES_BYTES_MAX {
         return Err(CallError::ChangesTooLarge { limit: CHANGES_BYTES_MAX as u64 }.into());
