@@ -2,22 +2,39 @@
 
 use bytes::Bytes;
 use quorate_dag::{Limits, Value};
-use quorate_formats::function::{Answer, Call};
+use quorate_formats::{
+    function::{Answer, Call},
+    state::outbox::reason_of,
+};
 use quorate_request::{FunctionLimits, InputKind};
 use quorate_wasm::{
-    AlarmChanges, CallError, CallLimits, Changes, Input, Module, Output, Surroundings, World,
+    AlarmChanges, CallError, CallLimits, Changes, Correspondence, Handler, Input, Module, Outgoing, Output,
+    Surroundings, World,
 };
+
+/// The most digits of an operand or a result in a text. Every float has fewer.
+pub(crate) const DIGITS_MAX: u32 = 2000;
 
 /// What a call changes in its state.
 #[derive(Default)]
 pub(crate) struct Effects {
     pub(crate) entries: Changes,
     pub(crate) alarms: AlarmChanges,
+    pub(crate) outgoing: Outgoing,
 }
 
 impl Effects {
+    /// Takes them out of a call.
+    pub(crate) fn of(called: &mut quorate_wasm::Call, outgoing: Outgoing) -> Self {
+        Self {
+            entries: std::mem::take(&mut called.changes),
+            alarms: std::mem::take(&mut called.alarms),
+            outgoing,
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.alarms.is_empty()
+        self.entries.is_empty() && self.alarms.is_empty() && self.outgoing.is_empty()
     }
 }
 
@@ -39,7 +56,7 @@ impl Executed {
 
 /// Executes a call on a module. Its encoding does not say what the operands are, so their values do.
 pub(crate) fn execute(module: &Module, call: &Call<'_>, world: &World, around: Surroundings) -> Executed {
-    execute_as(None, module, call, world, around)
+    execute_as(None, module, call, world, (around, &Correspondence::default()))
 }
 
 /// Executes a call whose operands have to be of a kind, if one is given.
@@ -48,22 +65,26 @@ pub(crate) fn execute_as(
     module: &Module,
     call: &Call<'_>,
     world: &World,
-    around: Surroundings,
+    (around, correspondence): (Surroundings, &Correspondence),
 ) -> Executed {
-    convert(kind, call, |input, limits| Some(module.call_within(world, call.export, input, limits, around)))
-        .expect("it has a result")
+    let run = |input: Input<'_>, limits: &CallLimits| {
+        Some(module.handle(world, Handler::Export(call.export, input), limits, around, correspondence))
+    };
+    convert(kind, call, run).expect("it has a result")
 }
 
 /// Executes a call of a module without state; `None` if it needs the time or random numbers.
 pub(crate) fn execute_without_world(module: &Module, call: &Call<'_>) -> Option<Executed> {
-    convert(None, call, |input, limits| module.call_without_world(call.export, input, limits))
+    convert(None, call, |input, limits| {
+        Some((module.call_without_world(call.export, input, limits)?, Outgoing::default()))
+    })
 }
 
 /// Converts the operands of a call, lets `run` execute it, and converts its result if it has one.
 fn convert(
     kind: Option<InputKind>,
     call: &Call<'_>,
-    run: impl FnOnce(Input<'_>, &CallLimits) -> Option<quorate_wasm::Call>,
+    run: impl FnOnce(Input<'_>, &CallLimits) -> Option<(quorate_wasm::Call, Outgoing)>,
 ) -> Option<Executed> {
     let digits = usize::try_from(call.digits_max).unwrap_or(usize::MAX);
     let limits = Limits { digits, ..Limits::default() };
@@ -77,15 +98,25 @@ fn convert(
         (None | Some(InputKind::Request), Some([variables, body])) => Input::Request { variables, body },
         _ => Input::Numbers(&operands),
     };
-    let called = run(input, &limits_of(&call.limits))?;
+    let (mut called, outgoing) = run(input, &limits_of(&call.limits))?;
+    let changes = Effects::of(&mut called, outgoing);
     let answer = match called.outcome {
         Ok(Output::Number(value)) if value.has_more_digits_than(digits) => Answer::Overflow,
         Ok(Output::Number(value)) => Answer::Value(value.to_bytes().into()),
         Ok(Output::Bytes(text)) => Answer::Value(Value::from_text(text).to_bytes().into()),
         Err(error) => Answer::Failed(error.to_bytes().into()),
     };
-    let changes = Effects { entries: called.changes, alarms: called.alarms };
     Some(Executed { answer, log: called.log.into(), changes, saw_time: called.saw_time })
+}
+
+/// The operands in a text, with white space between them. More than `count` are wrong in any case.
+pub(crate) fn numbers_in(text: &[u8], count: usize) -> Result<Vec<Value>, CallError> {
+    let limits = Limits { digits: DIGITS_MAX as usize, ..Limits::default() };
+    let words = str::from_utf8(text).map_err(|_| CallError::WrongOperands)?.split_ascii_whitespace();
+    words
+        .take(count + 1)
+        .map(|word| Value::parse(word, &limits).map_err(|_| CallError::WrongOperands))
+        .collect()
 }
 
 pub(crate) fn limits_of(limits: &FunctionLimits) -> CallLimits {
@@ -100,8 +131,5 @@ pub(crate) fn limits_of(limits: &FunctionLimits) -> CallLimits {
 
 /// The kind and description of a deployed function's failure.
 pub(crate) fn reason(bytes: &[u8]) -> (String, String) {
-    match CallError::from_bytes(bytes) {
-        Some(error) => (error.as_str().to_owned(), error.to_string()),
-        None => ("failed".to_owned(), "for a reason that this version does not know".to_owned()),
-    }
+    reason_of(bytes, |bytes| CallError::from_bytes(bytes).map(|error| (error.as_str(), error.to_string())))
 }

@@ -122,6 +122,11 @@ impl Program {
         }
     }
 
+    /// Whether the module that it was started with can send messages or emit events.
+    pub(crate) fn uses_outbox(&self) -> bool {
+        matches!(&self.code, Code::State(state) if state.loaded().is_some_and(|module| module.uses_outbox()))
+    }
+
     /// Reports why its module stays in the interpreter, whenever that changes. Never returns.
     pub(crate) async fn report_engine(&self, send: impl Fn(&FromPod)) {
         let mut said = None;

@@ -6,6 +6,9 @@
 //! version of this service that was: `first` has version 0, and `upgrade` ends it.
 //! `bare` lends all this to services with rules of their own.
 //!
+//! `sending` commits a call with its messages and `events`. `delivery` executes a message at its receiver, `settlement` ends it at
+//! its sender, and `outbox` serves workers and operators. They keep their records in `mail`, and make their calls in a `round`.
+//!
 //! `snapshot` reads and writes saved states, `adoption` has what travels with them, and `replay` gets one out of journals.
 
 mod adoption;
@@ -13,12 +16,20 @@ mod alarms;
 mod bare;
 mod books;
 mod calls;
+mod delivery;
+mod events;
 mod first;
+mod mail;
+mod mail_restore;
 mod modules;
+mod outbox;
 mod releases;
 mod replay;
 mod restore;
+mod round;
 mod schedule;
+mod sending;
+mod settlement;
 pub(crate) mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -28,6 +39,7 @@ pub use bare::{Bare, Invocation};
 pub(crate) use calls::kind_of;
 pub use quorate_formats::state::Failure;
 pub use replay::{JournalFolder, replay};
+pub use sending::checked;
 pub use snapshot::{Saved, check_alarm, check_entry, inspect};
 
 use crate::room::Room;
@@ -37,7 +49,10 @@ use first::First;
 use quorate_formats::{
     encoding::Encoded,
     environment::{EnvironmentKey, StateKey},
-    state::{Order, RULES_OF_ALARMS, RULES_OF_LINEAGE, Reply, STATE_BYTES_MAX, Staged, Status},
+    state::{
+        Order, RULES_OF_ALARMS, RULES_OF_LINEAGE, RULES_OF_MESSAGES, Reply, STATE_BYTES_MAX, Staged, Status,
+        outbox::Terms,
+    },
 };
 use quorate_pbft::{Context, Sequence, State};
 use quorate_wasm::Module;
@@ -114,16 +129,25 @@ impl StateModule {
         if context.version >= RULES_OF_LINEAGE {
             self.identify(context, &books, state);
         }
+        let within = |bytes_max| Terms { bytes_max, ..Terms::default() };
         let (reply, log) = match order {
-            Order::Call(call) => self.call(context, &call, &mut books, state),
+            Order::Call(call) => self.call(context, (&call, String::new()), &mut books, state),
+            Order::Traced((call, trace)) => self.call(context, (&call, trace), &mut books, state),
             Order::Read(call) => {
                 self.read_call(context, &call, &books, state, |limits| self.room.enter_ordered(limits))
             }
             Order::Install(install) => {
-                self.install_within(context, &install, STATE_BYTES_MAX, &mut books, state)
+                self.install_within(context, &install, &within(STATE_BYTES_MAX), &mut books, state)
             }
             Order::InstallWithin((install, limit)) => {
-                self.install_within(context, &install, limit, &mut books, state)
+                self.install_within(context, &install, &within(limit), &mut books, state)
+            }
+            Order::InstallWith((install, terms)) => {
+                self.install_within(context, &install, &terms, &mut books, state)
+            }
+            Order::Post(post) => self.post(context, post, &mut books, state),
+            Order::StageMail((upload, records)) => {
+                (restore::stage_mail(upload, &records, &mut books, state), Bytes::new())
             }
             Order::Tidy => (restore::tidy(&mut books, state), Bytes::new()),
             Order::Stage(part) => (restore::stage(part, Vec::new(), &mut books, state), Bytes::new()),
@@ -140,7 +164,11 @@ impl StateModule {
             | Order::Lineage
             | Order::List(_)
             | Order::Alarms(_)
-            | Order::FailedAlarms => self.look(context, &order, &books, state),
+            | Order::FailedAlarms
+            | Order::Lanes
+            | Order::Take(_)
+            | Order::Letters(_)
+            | Order::Events(_) => self.look(context, &order, &books, state),
         };
         books.write(state);
         self.size.note(context, books.status());
@@ -169,12 +197,24 @@ impl StateModule {
             Order::Try(install) => return self.try_install(context, install, books, state),
             Order::Status => Reply::Done(books.status()),
             Order::Lineage => Reply::Lineage(adoption::lineage(state)),
-            Order::List(_) | Order::Alarms(_) if books.is_waiting => Reply::Closed,
+            Order::List(_) | Order::Alarms(_) | Order::Lanes | Order::Letters(_) | Order::Events(_)
+                if books.is_waiting =>
+            {
+                Reply::Closed
+            }
             Order::List(from) => Reply::Entries(books.live.list(state, from)),
             Order::FailedAlarms => alarms::failed(state),
             Order::Alarms(from) => self.alarms(from, books, state),
+            Order::Lanes => Reply::Lanes(self.lanes(books, state)),
+            Order::Take(take) => Reply::Batch(outbox::take(take, state)),
+            Order::Letters(from) => Reply::Letters(outbox::letters(from, state)),
+            Order::Events(after) => Reply::Events(events::list(*after, books, state)),
             Order::Install(_)
             | Order::InstallWithin(_)
+            | Order::InstallWith(_)
+            | Order::Traced(_)
+            | Order::Post(_)
+            | Order::StageMail(_)
             | Order::Tidy
             | Order::Stage(_)
             | Order::StageAlarms(_)
@@ -197,6 +237,8 @@ fn decoded(context: &Context, order: &[u8]) -> Option<Order> {
     let first_version = |order: &Order| match order {
         Order::Ring(_) | Order::FailedAlarms | Order::Alarms(_) | Order::StageAlarms(_) => RULES_OF_ALARMS,
         Order::Adopt(_) | Order::Lineage | Order::InstallWithin(_) | Order::Read(_) => RULES_OF_LINEAGE,
+        Order::InstallWith(_) | Order::Traced(_) | Order::Post(_) | Order::StageMail(_) => RULES_OF_MESSAGES,
+        Order::Lanes | Order::Take(_) | Order::Letters(_) | Order::Events(_) => RULES_OF_MESSAGES,
         _ => 1,
     };
     Order::from_slice(order).filter(|order| context.version >= first_version(order))

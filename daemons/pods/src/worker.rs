@@ -93,7 +93,7 @@ async fn serve_with(
         Replication::Byzantine { .. } => {
             let replicas = Replicas::connect(&spec, &network, peers, connect)?;
             if program.function().keeps_state() {
-                Executor::State(Arc::new(Keepers::new(replicas, &spec)?))
+                Executor::State(Arc::new(Keepers::new(replicas, &spec, program.uses_outbox())?))
             } else {
                 Executor::Replicated(replicas, Mutex::default())
             }
@@ -136,7 +136,7 @@ async fn serve_with(
         send(&FromPod::Ready);
         send(&FromPod::CaughtUp);
         tokio::select! {
-            _ = async { tokio::join!(reporting, keepers.keep_up(), keepers.ring_alarms()) } => {}
+            _ = async { tokio::join!(reporting, keepers.keep_up(), keepers.ring_alarms(), keepers.send_messages(&send)) } => {}
             () = keepers.abandoned() => {}
         }
     };

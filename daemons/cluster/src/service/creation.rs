@@ -224,6 +224,7 @@ impl Cluster {
                         .filter(|rules| *rules != RULES && !self.replaced.contains(&set.name)),
                     switch: *switch,
                 }),
+                send_to: version.settings.send_to.clone(),
                 key: None,
                 limits: version.limits,
                 engine: engine.clone(),

@@ -304,6 +304,10 @@ fn apply_message(set: &mut SetRecord, pod: &str, message: &FromPod, now_ms: u64)
                 |why: &String| why.chars().filter(|letter| !letter.is_control()).take(WHY_MAX).collect();
             member.interprets = why.as_ref().map(plain);
         }
+        FromPod::Backlog { backlog } if is_worker => {
+            set.backlog = Some(*backlog).filter(|it| *it != Default::default())
+        }
+        FromPod::Backlog { .. } => {}
         FromPod::Succeeded { succession } => apply_succession(set, succession, now_ms),
         // The record of the function has the version that is current.
         FromPod::Installed { is_waiting, .. } => set.is_waiting = *is_waiting,

@@ -3,6 +3,7 @@
 use super::{
     StateModule,
     books::{Books, FAILED, LINEAGE, PAST, name_of},
+    mail_restore,
     releases::{Refused, migrates, migration},
     restore::swap_sides,
 };
@@ -10,7 +11,9 @@ use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
     function::version_in,
-    state::{Adoption, Code, Heritage, Lineage, Origin, Point, Refusal, Release, Reply, Rung},
+    state::{
+        Adoption, Code, Heritage, Lineage, Origin, Point, RULES_OF_MESSAGES, Refusal, Release, Reply, Rung,
+    },
 };
 use quorate_pbft::{Context, State};
 use sha2::{Digest as _, Sha256};
@@ -18,6 +21,10 @@ use std::collections::BTreeMap;
 
 pub(super) fn lineage(state: &State) -> Option<Lineage> {
     Lineage::from_slice(state.page(LINEAGE))
+}
+
+pub(super) fn epoch(state: &State) -> u64 {
+    lineage(state).map_or(0, |lineage| lineage.epoch)
 }
 
 /// Each module that has run, and whether a migration has come after it.
@@ -96,7 +103,11 @@ impl StateModule {
                 books.time_ms = books.time_ms.max(heritage.time_ms.saturating_add(1));
             }
         }
-        state.write(LINEAGE, &self.next_lineage(context, adoption, books, state).to_bytes());
+        let lineage = self.next_lineage(context, adoption, books, state);
+        state.write(LINEAGE, &lineage.to_bytes());
+        if context.version >= RULES_OF_MESSAGES {
+            mail_restore::adopt(adoption, &lineage, books, state);
+        }
         swap_sides(adoption.heritage.as_ref().map(|heritage| heritage.origin), books, state);
         Ok(())
     }

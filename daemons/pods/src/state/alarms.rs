@@ -7,21 +7,24 @@
 
 use super::{
     StateModule,
-    books::{Books, FAILED, ROUND, bytes_max},
+    books::{Books, FAILED, ROUND},
+    events::correspondence,
+    sending::commit,
 };
 use crate::call::{Effects, limits_of};
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
-    state::{ALARMS_LISTED_MAX, Alarm, Alarms, Release, Reply, Rung},
+    state::{ALARMS_LISTED_MAX, Alarm, Alarms, Release, Reply, Rung, outbox::Cause},
 };
 use quorate_pbft::{Context, State};
-use quorate_wasm::{CallError, Module, Surroundings, World};
+use quorate_wasm::{Handler, Module, Surroundings, World};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
+use uuid::Uuid;
 
-/// After this much fuel, a round rings no more alarms, so calls wait for hardly more than one slow alarm.
-const ROUND_FUEL: u64 = 10_000_000;
+/// After this much fuel, a round makes no more calls, so requests wait for hardly more than one slow alarm or message.
+pub(super) const ROUND_FUEL: u64 = 10_000_000;
 /// How many failures are kept. Logs can be lost, and no caller hears of these.
 const FAILURES_KEPT: u64 = 100;
 
@@ -61,25 +64,30 @@ impl StateModule {
         let position = books.position.unwrap_or(0) + 1;
         (books.position, books.changed_ms) = (Some(position), books.time_ms);
 
-        let seed = Sha256::new().chain_update(&self.set).chain_update(context.time.to_be_bytes());
-        let seed: [u8; 32] = seed.chain_update(position.to_be_bytes()).finalize().into();
-        let id = *Sha256::digest(seed).first_chunk().expect("a digest is longer");
-        let request = uuid::Uuid::new_v8(id);
+        let (world, request) = self.world_at(context, books);
         let entries = Some(books.live.before(state));
         let around = Surroundings { entries, caller: String::new(), request: request.to_string() };
         let _place = self.room.enter_ordered(&release.code.limits);
-        let world = World { time: context.time, seed };
-        let called = module.ring(&world, &alarm.name, &limits_of(&release.code.limits), around);
+        let (limits, known) = (limits_of(&release.code.limits), correspondence(&module, state));
+        let (mut called, outgoing) =
+            module.handle(&world, Handler::Alarm(&alarm.name), &limits, around, &known);
         state.write(ROUND, &(round, fuel + called.fuel).to_bytes());
-        let has_room = books.live.apply(&Effects { entries: called.changes, alarms: called.alarms }, state);
-        let error =
-            called.outcome.err().or((!has_room).then_some(CallError::StateFull { limit: bytes_max(state) }));
-        let error = error.map(|error| error.to_bytes().into());
+        let cause = Cause { request: request.into_bytes(), ..Cause::default() };
+        let refusal = commit(Effects::of(&mut called, outgoing), &cause, books, state).err();
+        let error = called.outcome.err().map(|error| error.to_bytes().into()).or(refusal);
         let rung = Rung { alarm, request: request.into_bytes(), version: release.version, error };
         if rung.error.is_some() {
             keep_failure(&rung, state);
         }
         (Reply::Rung(Some(rung)), called.log.into())
+    }
+
+    /// The world and the id of a call that no request has made, and that has the books' position.
+    pub(super) fn world_at(&self, context: &Context, books: &Books) -> (World, Uuid) {
+        let seed = Sha256::new().chain_update(&self.set).chain_update(context.time.to_be_bytes());
+        let seed: [u8; 32] = seed.chain_update(books.position.unwrap_or(0).to_be_bytes()).finalize().into();
+        let id = *Sha256::digest(seed).first_chunk().expect("a digest is longer");
+        (World { time: context.time, seed }, Uuid::new_v8(id))
     }
 
     pub(super) fn alarms(&self, (from, most): &(Alarm, u32), books: &Books, state: &State) -> Reply {
@@ -94,8 +102,6 @@ impl StateModule {
 
     /// The current version, if alarms can call it.
     pub(super) fn ringer(&self, books: &Books, state: &State) -> Option<(Release, Arc<Module>)> {
-        let release = books.release.filter(|_| !books.is_waiting)?;
-        let module = self.module(release.code.module, release.rule, release.code.environment, state)?;
-        module.has_alarm().then_some((release, module))
+        self.current(books, state).filter(|(_, module)| module.has_alarm())
     }
 }

@@ -5,23 +5,20 @@ use super::{
     books::Books,
     calls::{apply, closes_reads, note_writer},
 };
-use crate::call::Effects;
+use crate::call::{DIGITS_MAX, Effects, numbers_in};
 use bytes::Bytes;
 use quorate_dag::{Limits, Value};
 use quorate_formats::{
     function::Answer,
     state::{
         Alarm, Attempt, Call, CallId, Code, Content, Failure, Install, Line, MIGRATE, RULES_OF_ALARMS,
-        Refusal, Release, Reply, Status,
+        Refusal, Release, Reply, Status, outbox::Cause,
     },
 };
 use quorate_pbft::{ClientId, Context, Sequence, State};
 use quorate_request::{FunctionLimits, InputKind};
 use quorate_wasm::{ALARM, CallError, Rule, Signature};
 use sha2::{Digest as _, Sha256};
-
-/// The most digits of an operand or a result. Every float has fewer.
-const DIGITS_MAX: u32 = 2000;
 
 /// Executes calls, alarms and migrations as a platform's replicas do, but remembers no answers.
 ///
@@ -131,7 +128,7 @@ impl Bare {
             if closes_reads(&executed, RULES_OF_ALARMS) {
                 note_writer(&content.export, state);
             }
-            let (_, answer) = apply(executed, &mut books, state);
+            let (_, answer) = apply(executed, &Cause::default(), &mut books, state);
             books.write(state);
             Answer::from_bytes(&answer).unwrap_or(Answer::Invalid)
         } else if executed.changes.is_empty() {
@@ -161,12 +158,7 @@ impl Bare {
             .ok_or(CallError::UnknownFunction)?;
         let (input, operands) = match signature {
             Signature::Numbers { operands, .. } => {
-                let limits = Limits { digits: DIGITS_MAX as usize, ..Limits::default() };
-                let words = str::from_utf8(call.input)
-                    .map_err(|_| CallError::WrongOperands)?
-                    .split_ascii_whitespace();
-                let numbers = words.take(operands.len() + 1).map(|word| Value::parse(word, &limits));
-                (InputKind::Numbers, numbers.collect::<Result<_, _>>().map_err(|_| CallError::WrongOperands)?)
+                (InputKind::Numbers, numbers_in(call.input, operands.len())?)
             }
             _ => (InputKind::Bytes, vec![Value::from_text(call.input)]),
         };

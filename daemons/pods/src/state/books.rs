@@ -25,6 +25,7 @@ const BOOKS: u64 = 0;
 pub(super) const CODE: SortedMap = SortedMap::new(1..1 << 10);
 pub(super) const MODULE: &[u8] = b"module";
 pub(super) const VARIABLES: &[u8] = b"variables";
+pub(super) const SEND_TO: &[u8] = b"send to";
 /// Each [`Code`] that has run, by the beginning of its digest, and each module, with [`Books::migrations`] at that time.
 pub(super) const PAST: SortedMap = SortedMap::new(1 << 29..(1 << 29) + (1 << 20));
 /// The kinds of calls of the current module that have to be ordered (`calls::closes_reads`).
@@ -40,6 +41,18 @@ pub(super) const ROUND: u64 = (1 << 29) + (4 << 20);
 pub(super) const LINEAGE: u64 = ROUND + 1;
 /// The page with the limit of the current version, if it has one.
 const LIMIT: u64 = ROUND + 2;
+
+/// The two maps for mail, and the page that says which one is live.
+pub(super) const MAIL: [SortedMap; 2] = [map(11), map(12)];
+pub(super) const MAIL_SIDE: u64 = ROUND + 3;
+/// The events by their number, and the page with their totals.
+pub(super) const EVENTS: SortedMap = map(13);
+pub(super) const EVENT_TOTALS: u64 = ROUND + 4;
+
+/// One of the large maps.
+const fn map(number: u64) -> SortedMap {
+    SortedMap::new(number << 24..(number + 1) << 24)
+}
 
 /// The most bytes of the entries and alarms of a side.
 pub(super) fn bytes_max(state: &State) -> u64 {
@@ -69,9 +82,6 @@ struct Maps {
 impl Maps {
     /// Version 0 has its entries where the first side does.
     const fn of(is_second: bool) -> Self {
-        const fn map(number: u64) -> SortedMap {
-            SortedMap::new(number << 24..(number + 1) << 24)
-        }
         let first = if is_second { 5 } else { 1 };
         let alarms = Schedule(map(if is_second { 10 } else { 9 }));
         Self {
@@ -349,7 +359,8 @@ impl Side {
             let some = some_entries(self.maps().entries, state, &[]);
             let alarms = self.alarms().from(&Alarm::default(), state).take(256);
             let entries = some.into_iter().map(|(key, _)| (key.into(), None)).collect();
-            self.apply(&Effects { entries, alarms: alarms.map(|alarm| (alarm.name, None)).collect() }, state);
+            let alarms = alarms.map(|alarm| (alarm.name, None)).collect();
+            self.apply(&Effects { entries, alarms, ..Effects::default() }, state);
         }
         let _ = (0..10_000).all(|_| self.forget_oldest(u64::MAX, state));
         if self.is_empty() {

@@ -12,7 +12,9 @@
 
 use super::{
     StateModule,
-    books::{Books, PAST, WRITERS, bytes_max, name_of},
+    books::{Books, PAST, WRITERS, name_of},
+    events::correspondence,
+    sending::commit,
 };
 use crate::call::{Executed, execute_as};
 use bytes::Bytes;
@@ -20,11 +22,14 @@ use quorate_dag::{Limits, Value};
 use quorate_formats::{
     encoding::Encoded,
     function::{self, Answer},
-    state::{Answered, Attempt, Call, Code, Content, Fate, Head, Kept, RULES_OF_KINDS, Release, Reply},
+    state::{
+        Answered, Attempt, Call, Code, Content, Fate, Head, Kept, RULES_OF_KINDS, Release, Reply,
+        outbox::Cause,
+    },
 };
 use quorate_pbft::{Context, State};
 use quorate_request::{FunctionLimits, InputKind};
-use quorate_wasm::{CallError, Surroundings, World};
+use quorate_wasm::{Surroundings, World};
 use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
 use uuid::Uuid;
@@ -36,7 +41,7 @@ impl StateModule {
     pub(super) fn call(
         &self,
         context: &Context,
-        call: &Call,
+        (call, trace): (&Call, String),
         books: &mut Books,
         state: &mut State,
     ) -> (Reply, Bytes) {
@@ -60,7 +65,8 @@ impl StateModule {
             if closes_reads(&executed, context.version) {
                 note_writer(&kind_of(content, context.version), state);
             }
-            let (fate, answer) = apply(executed, books, state);
+            let cause = Cause { request: call.id.request, trace, hops: 0 };
+            let (fate, answer) = apply(executed, &cause, books, state);
             let position = books.position.unwrap_or(0) + 1;
             books.position = Some(position);
             let head = Head { position, content: content.digest(), code: release.code };
@@ -127,7 +133,7 @@ impl StateModule {
         let Content { export, digits_max, input, .. } = content;
         let operands = content.operands.iter().map(|operand| &**operand).collect();
         let call = function::Call { module, environment, export, digits_max: *digits_max, limits, operands };
-        execute_as(Some(*input), &compiled, &call, &world, around)
+        execute_as(Some(*input), &compiled, &call, &world, (around, &correspondence(&compiled, state)))
     }
 }
 
@@ -176,7 +182,12 @@ pub(super) fn note_writer(kind: &str, state: &mut State) {
 }
 
 /// Makes the changes of a call that has a result. Returns its fate and its answer.
-pub(super) fn apply(executed: Executed, books: &mut Books, state: &mut State) -> (Fate, Bytes) {
+pub(super) fn apply(
+    executed: Executed,
+    cause: &Cause,
+    books: &mut Books,
+    state: &mut State,
+) -> (Fate, Bytes) {
     let Executed { answer, changes, .. } = executed;
     if !matches!(answer, Answer::Value(_)) {
         return (Fate::Refused, answer.to_bytes());
@@ -184,10 +195,8 @@ pub(super) fn apply(executed: Executed, books: &mut Books, state: &mut State) ->
     if changes.is_empty() {
         return (Fate::Read, answer.to_bytes());
     }
-    if !books.live.apply(&changes, state) {
-        let full = CallError::StateFull { limit: bytes_max(state) };
-        return (Fate::Refused, Answer::Failed(full.to_bytes().into()).to_bytes());
+    match commit(changes, cause, books, state) {
+        Ok(()) => (Fate::Changed, answer.to_bytes()),
+        Err(error) => (Fate::Refused, Answer::Failed(error).to_bytes()),
     }
-    books.changed_ms = books.time_ms;
-    (Fate::Changed, answer.to_bytes())
 }

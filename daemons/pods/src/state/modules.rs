@@ -6,7 +6,7 @@ use super::{
 };
 use quorate_formats::{
     hex,
-    state::{ModulePart, Reply},
+    state::{ModulePart, Release, Reply},
 };
 use quorate_pbft::State;
 use quorate_wasm::{Module, Rule};
@@ -61,6 +61,12 @@ impl StateModule {
         let module = Arc::new(self.compile(&bytes_of(&digest, &whole, state), rule, variables, &sealed)?);
         *compiled = Some((variables, Arc::clone(&module)));
         Some(module)
+    }
+
+    /// The current version, unless the group waits for a state.
+    pub(super) fn current(&self, books: &Books, state: &State) -> Option<(Release, Arc<Module>)> {
+        let release = books.release.filter(|_| !books.is_waiting)?;
+        Some((release, self.module(release.code.module, release.rule, release.code.environment, state)?))
     }
 
     /// The module that was used last; `None` while another one is being loaded.

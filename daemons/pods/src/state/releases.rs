@@ -6,13 +6,16 @@
 use super::{
     StateModule,
     books::{Books, CODE, MODULE, PAST, Side, VARIABLES, WRITERS, bytes_max, name_of, set_bytes_max},
+    mail::set_send_to,
     modules::bytes_of,
 };
 use crate::call::{Effects, limits_of};
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
-    state::{Code, Install, MIGRATE, RULES_OF_ALARMS, Refusal, Release, Reply},
+    state::{
+        Code, Install, MIGRATE, RULES_OF_ALARMS, RULES_OF_MESSAGES, Refusal, Release, Reply, outbox::Terms,
+    },
 };
 use quorate_pbft::{Context, State};
 use quorate_wasm::{Input, Module, Signature, Surroundings, World};
@@ -52,18 +55,18 @@ pub(super) fn migration(
     called
         .outcome
         .map_err(|error| Refused(Refusal::Migration(error.to_bytes().into()), called.log.into()))?;
-    let changes = Effects { entries: called.changes, alarms: called.alarms };
+    let changes = Effects { entries: called.changes, alarms: called.alarms, ..Effects::default() };
     side.after(&changes, state).map(|_| changes).ok_or(Refusal::TooLarge.into())
 }
 
 impl StateModule {
-    /// Installs a version together with the limit of its state. The volumes of new replicas follow from that limit, so
+    /// Installs a version together with its terms. The volumes of new replicas follow from the limit of its state, so
     /// the entries must not exceed it.
     pub(super) fn install_within(
         &self,
         context: &Context,
         install: &Install,
-        limit: u64,
+        &Terms { bytes_max: limit, ref send_to }: &Terms,
         books: &mut Books,
         state: &mut State,
     ) -> (Reply, Bytes) {
@@ -75,6 +78,8 @@ impl StateModule {
         let replied = self.install(context, install, books, state);
         if matches!(replied.0, Reply::Refused(_)) {
             set_bytes_max(former, state);
+        } else {
+            set_send_to(send_to, state);
         }
         replied
     }
@@ -145,7 +150,10 @@ impl StateModule {
         let bytes = bytes_of(&code.module, &install.module, state);
         let is_whole = Sha256::digest(&bytes)[..] == code.module;
         let module = is_whole.then(|| self.compile(&bytes, rule, code.environment, &install.variables));
-        let is_known = |module: &Module| context.version >= RULES_OF_ALARMS || !module.has_later_imports();
+        let is_known = |module: &Module| {
+            (context.version >= RULES_OF_ALARMS || !module.has_later_imports())
+                && (context.version >= RULES_OF_MESSAGES || !module.uses_outbox())
+        };
         let module = module.flatten().filter(is_known).ok_or(Refusal::Unusable)?;
         let former = books.release.filter(|former| former.code.module != code.module && !books.is_waiting);
         let Some(former) = former else { return Ok((module, Effects::default())) };

@@ -6,38 +6,55 @@
 use super::{
     StateModule,
     books::Books,
+    mail::Mail,
     modules,
     releases::{migrates, migration},
 };
 use crate::call::Effects;
+use bytes::Bytes;
 use quorate_formats::state::{Alarm, CallId, Fate, Kept, Origin, Refusal, Reply, Staged, Status, Switch};
 use quorate_pbft::{Context, State};
 
-/// How many expired answers one order removes at most.
+/// How many expired answers and records of spare mail one order removes at most.
 const REMOVALS: usize = 10_000;
 
 pub(super) fn tidy(books: &mut Books, state: &mut State) -> Reply {
     books.upload = 0;
     books.spare.clear_some(state);
+    Mail::spare(state).clear_some(REMOVALS, state);
     modules::tidy(books, state);
     let has_expired = books.expire(REMOVALS, state);
     let status = books.status();
-    Reply::Done(Status { is_untidy: status.is_untidy || has_expired, ..status })
+    let is_untidy = status.is_untidy || has_expired || !Mail::spare(state).is_empty(state);
+    Reply::Done(Status { is_untidy, ..status })
 }
 
 pub(super) fn stage(part: Staged, alarms: Vec<Alarm>, books: &mut Books, state: &mut State) -> Reply {
-    if books.upload != part.upload && !books.spare.is_empty() {
+    if books.upload != part.upload && !(books.spare.is_empty() && Mail::spare(state).is_empty(state)) {
         return Reply::Refused((books.status(), Refusal::Interrupted));
     }
     books.upload = part.upload;
     let entries = part.entries.into_iter().map(|(key, value)| (key.into(), Some(value.into()))).collect();
     let alarms = alarms.into_iter().map(|alarm| (alarm.name, Some(alarm.at_ms))).collect();
-    if !books.spare.apply(&Effects { entries, alarms }, state) {
+    if !books.spare.apply(&Effects { entries, alarms, ..Effects::default() }, state) {
         return Reply::Refused((books.status(), Refusal::TooLarge));
     }
     let room = books.room();
     part.answers.into_iter().for_each(|(id, kept)| books.spare.keep(id, kept, room, state));
     Reply::Done(books.status())
+}
+
+pub(super) fn stage_mail(
+    upload: u64,
+    records: &[(Bytes, Bytes)],
+    books: &mut Books,
+    state: &mut State,
+) -> Reply {
+    let reply = stage(Staged { upload, ..Staged::default() }, Vec::new(), books, state);
+    if matches!(reply, Reply::Done(_)) {
+        Mail::spare(state).stage(records, state);
+    }
+    reply
 }
 
 /// Makes the staged side the live one.

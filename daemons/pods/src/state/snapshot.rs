@@ -7,7 +7,7 @@
 //! file   "\0\0\0\0QRJ1" · (length u32 · order)… · SHA-256 of all that; the last order is `Adopt`
 //! ```
 
-use super::{StateModule, adoption, books::Books};
+use super::{StateModule, adoption, books::Books, mail::Mail};
 use bytes::Bytes;
 use quorate_formats::{
     backup,
@@ -32,6 +32,16 @@ const FRAME_BYTES: usize = 128;
 
 /// Receives the orders that stage a state. Their number for the upload is 0.
 type Stage<'a> = &'a mut dyn FnMut(Order) -> io::Result<()>;
+
+/// Gives such an order the number of its upload.
+pub(crate) fn number(part: &mut Order, upload: u64) {
+    if let Order::Stage(Staged { upload: number, .. })
+    | Order::StageAlarms((number, _))
+    | Order::StageMail((number, _)) = part
+    {
+        *number = upload;
+    }
+}
 
 /// The pages of a state outside its group.
 pub struct Saved {
@@ -81,6 +91,11 @@ impl Saved {
         for (id, kept) in live.all_kept(state) {
             let bytes = kept.answer.as_ref().map_or(0, Bytes::len);
             parts.part.answers.push((id, kept));
+            parts.grown(bytes)?;
+        }
+        for (key, value) in Mail::live(state).records(state) {
+            let bytes = key.len() + value.len();
+            parts.mail.push((key, value));
             parts.grown(bytes)?;
         }
         parts.send()
@@ -172,7 +187,7 @@ fn read_orders(mut file: impl Read, stage: Stage<'_>) -> io::Result<Heritage> {
         digest.update(&length);
         digest.update(&order);
         match Order::from_bytes(order) {
-            Some(part @ (Order::Stage(_) | Order::StageAlarms(_))) => stage(part)?,
+            Some(part @ (Order::Stage(_) | Order::StageAlarms(_) | Order::StageMail(_))) => stage(part)?,
             Some(Order::Adopt(adoption)) => {
                 let is_whole = take(usize::MAX)? == digest.finalize()[..];
                 return adoption.heritage.filter(|_| is_whole).ok_or_else(backup::damaged);
@@ -203,13 +218,14 @@ fn read_entries(file: impl BufRead, mut parts: Parts<'_>) -> io::Result<()> {
 struct Parts<'a> {
     part: Staged,
     alarms: Vec<Alarm>,
+    mail: Vec<(Bytes, Bytes)>,
     bytes: usize,
     to: Stage<'a>,
 }
 
 impl<'a> Parts<'a> {
     fn new(to: Stage<'a>) -> Self {
-        Self { part: Staged::default(), alarms: Vec::new(), bytes: 0, to }
+        Self { part: Staged::default(), alarms: Vec::new(), mail: Vec::new(), bytes: 0, to }
     }
 
     fn entry(&mut self, key: Bytes, value: Bytes) -> io::Result<()> {
@@ -234,10 +250,12 @@ impl<'a> Parts<'a> {
     fn send(&mut self) -> io::Result<()> {
         self.bytes = 0;
         (self.to)(Order::Stage(std::mem::take(&mut self.part)))?;
-        if self.alarms.is_empty() {
-            Ok(())
-        } else {
-            (self.to)(Order::StageAlarms((0, std::mem::take(&mut self.alarms))))
+        if !self.alarms.is_empty() {
+            (self.to)(Order::StageAlarms((0, std::mem::take(&mut self.alarms))))?;
         }
+        if !self.mail.is_empty() {
+            (self.to)(Order::StageMail((0, std::mem::take(&mut self.mail))))?;
+        }
+        Ok(())
     }
 }

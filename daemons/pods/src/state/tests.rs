@@ -2,6 +2,7 @@
 
 mod adoption;
 mod alarms;
+mod messages;
 mod reads;
 
 use super::*;
@@ -11,8 +12,8 @@ use quorate_formats::{
     function::{self, Answer, state as former},
     hex,
     state::{
-        Attempt, Call, CallId, Code, Content, Fate, Install, ModulePart, Origin, Refusal, Release, Staged,
-        Switch, refusal,
+        Adoption, Attempt, Call, CallId, Code, Content, Fate, Install, ModulePart, Origin, RULES, Refusal,
+        Release, Staged, Switch, refusal,
     },
 };
 use quorate_pbft::ClientId;
@@ -122,6 +123,30 @@ impl Replica {
 
     fn attempt(&mut self, attempt: Attempt, node: u32, export: &str) -> Reply {
         self.execute(&Order::Call(Call { attempt, ..call(node, export) }))
+    }
+
+    fn save(&self) -> Vec<u8> {
+        let mut file = Vec::new();
+        Saved::of(self.state.clone(), RULES)
+            .and_then(|saved| saved.write(&mut file))
+            .expect("it has a state");
+        file
+    }
+
+    fn adopt(&mut self, file: &[u8], how: Adoption) -> Option<Refusal> {
+        self.execute(&Order::Tidy);
+        let upload = self.context.sequence.0;
+        let mut stage = |mut part: Order| {
+            snapshot::number(&mut part, upload);
+            assert_eq!(refused(self.execute(&part)), None);
+            Ok(())
+        };
+        let heritage = snapshot::read(file, Some(&mut stage)).expect("it is intact");
+        refused(self.execute(&Order::Adopt(Box::new(Adoption { upload, heritage, ..how }))))
+    }
+
+    fn restore(&mut self, file: &[u8]) {
+        assert_eq!(self.adopt(file, Adoption::default()), None);
     }
 
     fn value(&self) -> Option<u8> {

@@ -4,7 +4,7 @@ use super::{
     fast_path::FastPath,
     outcome::{failure, outcome_of},
     replicated::{Agreed, Replicas},
-    state::Keepers,
+    state::{Keepers, Taken},
 };
 use crate::program::Program;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
@@ -141,6 +141,7 @@ impl Service for Invoke {
             program: self.program.clone(),
             executor: Arc::clone(&self.executor),
             slots: Arc::clone(&self.slots),
+            taken: Taken::default(),
             to,
         };
         let mut ended = self.ended.clone();
@@ -148,7 +149,7 @@ impl Service for Invoke {
         tokio::spawn(async move {
             tokio::select! {
                 () = stream.run(requests) => {}
-                _ = stream.send_alarm_logs() => {}
+                _ = stream.send_unasked() => {}
                 _ = ended.wait_for(|ended| *ended) => {}
             }
         });
@@ -161,6 +162,7 @@ struct Stream {
     program: Program,
     executor: Arc<Executor>,
     slots: Arc<Slots>,
+    taken: Taken,
     to: mpsc::Sender<Result<InvokeResponse, Status>>,
 }
 
@@ -176,6 +178,7 @@ impl Stream {
                 request = requests.next() => {
                     // An error means that the connection has ended, which the client notices, too.
                     let Some(Ok(request)) = request else { return };
+                    request.errand.into_iter().for_each(|result| self.taken.finish(result));
                     for operation in request.operations {
                         let Some(slot) = self.slots.take() else {
                             done.push(busy(operation.tag));
@@ -201,12 +204,13 @@ impl Stream {
         }
     }
 
-    async fn send_alarm_logs(&self) -> Gone {
+    /// Sends the logs and the errands of a state.
+    async fn send_unasked(&self) -> Gone {
         let Some(keepers) = self.executor.keepers() else { return std::future::pending().await };
         while let Ok(place) = self.to.reserve().await {
-            place.send(Ok(InvokeResponse {
-                outcomes: Vec::new(),
-                alarm_log: Some(keepers.alarm_log().await),
+            place.send(Ok(tokio::select! {
+                log = keepers.alarm_log() => InvokeResponse { alarm_log: Some(log), ..InvokeResponse::default() },
+                errand = self.taken.next(&keepers.errands) => InvokeResponse { errand: Some(errand), ..InvokeResponse::default() },
             }));
         }
         Gone
@@ -233,7 +237,10 @@ impl Stream {
 
     async fn send(&self, outcomes: Vec<proto::Outcome>) -> Result<(), Gone> {
         for outcomes in proto::split(outcomes, proto::Outcome::bytes) {
-            self.to.send(Ok(InvokeResponse { outcomes, alarm_log: None })).await.map_err(|_| Gone)?;
+            self.to
+                .send(Ok(InvokeResponse { outcomes, ..InvokeResponse::default() }))
+                .await
+                .map_err(|_| Gone)?;
         }
         Ok(())
     }

@@ -1,10 +1,15 @@
 //! The worker of a module with state. It passes orders on to its replicas, and decides nothing.
 
 mod alarms;
+mod errands;
 mod idle;
+mod lanes;
+mod post;
+mod requests;
 mod restore;
 mod service;
 
+pub(super) use errands::Taken;
 pub(super) use service::StatesService;
 
 use super::{
@@ -15,15 +20,19 @@ use super::{
 use crate::{call::reason, program::module_of, state::kind_of};
 use alarms::Bell;
 use bytes::Bytes;
+use errands::Errands;
 use idle::Activity;
+use post::Running;
 use quorate_formats::{
     encoding::Encoded,
+    environment::Environment,
     function::Answer,
     group::set_number,
     hex,
     state::{
         Answered, Attempt, Call, Code, Fate, Install, MODULE_PART_BYTES_MAX, ModulePart, Order,
-        RULES_OF_LINEAGE, Refusal, Release, Reply, Signed, Status,
+        RULES_OF_LINEAGE, RULES_OF_MESSAGES, Refusal, Release, Reply, STATE_BYTES_MAX, Signed, Status,
+        outbox::Terms,
     },
 };
 use quorate_pbft::{Options, Sequence, runtime::ClientFailed};
@@ -41,7 +50,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Notify, RwLock},
+    sync::{Notify, RwLock, watch},
     time::sleep,
 };
 
@@ -70,6 +79,11 @@ pub(super) struct Keepers {
     switches: bool,
     /// The limit of that version's state, if it has one.
     bytes_max: Option<u64>,
+    /// The receivers of its messages, and the variables for their secret headers.
+    send_to: Vec<String>,
+    variables: Option<Environment>,
+    /// Whether its module can send messages or emit events.
+    uses_outbox: bool,
     /// The newest version of the service that the replicas may use.
     rules: u32,
     /// Whether lone calls of each kind are tried without an order. A function has at most two kinds.
@@ -79,7 +93,12 @@ pub(super) struct Keepers {
     /// Taken by a restore or the upload of a module, and by what would remove their parts.
     spare_side: tokio::sync::Mutex<()>,
     restored: Notify,
+    /// Counts the changes of the state. It begins with the time, so that no other worker has the same count.
+    changes: watch::Sender<u64>,
+    started_ms: u64,
     bell: Bell,
+    pub(super) errands: Errands,
+    running: Running,
     activity: Activity,
     /// The latest epoch that the replicas have named.
     epoch: AtomicU64,
@@ -95,7 +114,7 @@ type Failed = (Kind, String);
 type Replied = (Reply, Option<Proof>, Bytes);
 
 impl Keepers {
-    pub(super) fn new(replicas: Replicas, spec: &PodSpec) -> Result<Self, SpecError> {
+    pub(super) fn new(replicas: Replicas, spec: &PodSpec, uses_outbox: bool) -> Result<Self, SpecError> {
         let (file, module, rule) = module_of(spec)?;
         let digest = |text: &String| hex::decode(text).and_then(|digest| digest.try_into().ok());
         let environment = file.environment.as_ref().and_then(digest);
@@ -115,8 +134,16 @@ impl Keepers {
             is_successor: set_number(&spec.set) > 0,
         };
         let (paths, calls, spare_side, restored, bell, epoch, ordered, proven) = Default::default();
+        let started_ms = alarms::now_ms();
         Ok(Self {
             replicas,
+            send_to: file.send_to.clone(),
+            variables: file.variables.clone(),
+            uses_outbox,
+            changes: watch::Sender::new(started_ms << 20),
+            started_ms,
+            errands: Errands::default(),
+            running: Running::default(),
             install,
             switches: settings.switch.is_some(),
             bytes_max: settings.bytes_max,
@@ -131,6 +158,10 @@ impl Keepers {
             ordered,
             proven,
         })
+    }
+
+    fn note_change(&self) {
+        self.changes.send_modify(|count| *count += 1);
     }
 
     async fn submit(&self, order: Bytes, options: Options, patience: Duration) -> Result<Replied, Failed> {
@@ -191,7 +222,14 @@ impl Keepers {
 
     /// Asks the replicas to switch to this worker's version, and returns the reason of a refusal.
     async fn install(&self) -> Option<String> {
+        let needs_terms = self.uses_outbox || !self.send_to.is_empty();
         let order = async |install| match self.bytes_max {
+            _ if needs_terms && self.rules < RULES_OF_MESSAGES => Some(UPGRADING.into()),
+            limit if needs_terms => {
+                let terms =
+                    Terms { bytes_max: limit.unwrap_or(STATE_BYTES_MAX), send_to: self.send_to.clone() };
+                self.insist(&Order::InstallWith((install, terms))).await.1
+            }
             None => self.insist(&Order::Install(install)).await.1,
             Some(_) if self.rules < RULES_OF_LINEAGE => Some(UPGRADING.into()),
             Some(limit) => self.insist(&Order::InstallWithin((install, limit))).await.1,
@@ -308,6 +346,13 @@ impl Keepers {
         let (attempt, order) = if is_stale {
             let last = Call { attempt: Attempt::Last, content: None, ..call };
             (last.attempt, Order::Call(last).to_bytes())
+        } else if !self.send_to.is_empty()
+            && self.rules >= RULES_OF_MESSAGES
+            && !asked.traceparent.is_empty()
+            && !asked.receipt
+        {
+            // A receipt proves an order without a trace.
+            (call.attempt, Order::Traced((call.clone(), asked.traceparent.clone())).to_bytes())
         } else {
             (call.attempt, asked.state_call.clone())
         };
@@ -328,7 +373,7 @@ impl Keepers {
             replied.0,
             Reply::Answered(Answered { fate: Fate::Changed, .. }) | Reply::Unanswered(Fate::Changed)
         ) {
-            self.bell.changed.notify_one();
+            self.note_change();
         }
         let head = if let Reply::Answered(answered) = &replied.0 { answered.head } else { None };
         let (epoch, position) = head.map_or((0, 0), |head| (epoch, head.position));

@@ -11,4 +11,5 @@ pub mod function;
 pub mod group;
 pub mod hex;
 pub mod state;
+pub mod target;
 pub mod text;

@@ -7,6 +7,7 @@
 mod failure;
 mod lineage;
 mod lines;
+pub mod outbox;
 #[cfg(test)]
 mod tests;
 
@@ -17,12 +18,13 @@ pub use lines::{Line, StateEntry, read_lines};
 
 use crate::{encoded, encoding::Encoded, function::Answer};
 use bytes::Bytes;
+use outbox::{Batch, Events, Lanes, Letter, News, Post, Progress, Take, Terms};
 use quorate_request::{FunctionLimits, InputKind, Shape};
 use ring::digest::{Context, SHA256};
 
 /// The newest version of the service. Every change of what an order writes or answers, also of fuel and imports, needs
 /// another one.
-pub const RULES: u32 = 4;
+pub const RULES: u32 = 5;
 
 /// The first version of the service that has alarms and the import `previous`.
 pub const RULES_OF_ALARMS: u32 = 2;
@@ -33,6 +35,9 @@ pub const RULES_OF_LINEAGE: u32 = 3;
 /// The first version of the service in which only a change of the state keeps later calls off the fast path, and in which
 /// a program's GET and HEAD requests count apart from its others.
 pub const RULES_OF_KINDS: u32 = 4;
+
+/// The first version of the service that has messages and events.
+pub const RULES_OF_MESSAGES: u32 = 5;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.
 pub const MODULE_PART_BYTES_MAX: usize = 8 << 20;
@@ -94,6 +99,22 @@ encoded! {
         InstallWithin(limited: (Install, u64)) = 37,
         /// Tries a call as a read. It changes nothing even if it is ordered, as every read is whose replies are late or differ.
         Read(call: Call) = 38,
+        /// [`Order::Install`] for a version that may send messages.
+        InstallWith(install: (Install, Terms)) = 39,
+        /// [`Order::Call`] with the `traceparent` that its messages pass on.
+        Traced(call: (Call, String)) = 40,
+        /// Changes the outbox, or executes messages.
+        Post(post: Post) = 41,
+        /// Asks for the [`Lanes`].
+        Lanes = 42,
+        /// Asks for a [`Batch`].
+        Take(take: Take) = 43,
+        /// Lists the messages in the outbox, from the start or from where a list has ended.
+        Letters(from: Bytes) = 44,
+        /// Lists the events after the one with this number.
+        Events(after: u64) = 45,
+        /// Adds records of its outbox and of its received messages to the saved state with this [number](Staged::upload).
+        StageMail(part: (u64, Vec<(Bytes, Bytes)>)) = 46,
     }
 }
 
@@ -331,7 +352,8 @@ encoded! {
         pub is_forced: bool,
         /// What the platform remembers of the state, for a group that has none.
         pub known: Option<Lineage>,
-        /// Whether the function never sees an earlier time than the saved state has.
+        /// Whether the whole platform begins with a backup. Then the function never sees an earlier time than the saved state
+        /// has, and its messages to other functions go on.
         pub keeps_time: bool,
     }
 }
@@ -415,6 +437,18 @@ encoded! {
         FailedAlarms(failed: (u64, Vec<Rung>)) = 29,
         /// The lineage; `None` while the group has no state.
         Lineage(lineage: Option<Lineage>) = 30,
+        /// The outbox at a glance.
+        Lanes(lanes: Lanes) = 31,
+        /// Some messages to send.
+        Batch(batch: Batch) = 32,
+        /// What has become of a batch at its receiver.
+        News(news: News) = 33,
+        /// How far another [`Post`] has come.
+        Progress(progress: Progress) = 34,
+        /// Some messages, and where the list continues.
+        Letters(letters: (Vec<Letter>, Option<Bytes>)) = 35,
+        /// Some events.
+        Events(events: Events) = 36,
     }
 }
 

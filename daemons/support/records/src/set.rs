@@ -15,7 +15,7 @@ use quorate_engines::{
     },
 };
 use quorate_formats::group::{self, Abridged, Replication};
-use quorate_formats::{function::Function, hex};
+use quorate_formats::{function::Function, hex, state::outbox::Backlog};
 use quorate_pbft::{Configuration, ReplicaId, membership::Chain};
 use quorate_process::build_info::BuildInfo;
 use quorate_transport::pod::Switch;
@@ -103,6 +103,9 @@ pub struct SetRecord {
     /// starts them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sleep: Option<Sleep>,
+    /// What its worker has last reported about the outbox, if anything waits there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backlog: Option<Backlog>,
 }
 
 /// What is known about a state whose members have ended because it was idle.
@@ -110,7 +113,7 @@ pub struct SetRecord {
 pub struct Sleep {
     /// When it began, by the clock of the records.
     pub since_ms: u64,
-    /// The time of the earliest alarm, in milliseconds since the Unix epoch.
+    /// The time of the earliest alarm or delayed message, in milliseconds since the Unix epoch.
     pub alarm_ms: Option<u64>,
     /// The agreed time of the last change.
     pub changed_ms: u64,
@@ -175,6 +178,7 @@ impl SetRecord {
             stopped: None,
             is_restored: false,
             sleep: None,
+            backlog: None,
         }
     }
 

@@ -71,6 +71,12 @@ pub struct Settings {
     #[cfg_attr(feature = "flags", arg(long, value_name = "MIB"))]
     #[serde(deserialize_with = "some_or_text", skip_serializing_if = "Option::is_none")]
     pub state_mib: Option<u16>,
+    /// Where a module with state may send messages: functions, origins such as `https://api.example.com`, and queues such
+    /// as `sqs:orders`, separated by commas.
+    #[cfg_attr(feature = "flags", arg(long, value_name = "RECEIVERS", value_delimiter = ','))]
+    #[cfg_attr(feature = "openapi", param(explode = false))]
+    #[serde(deserialize_with = "list_or_text", skip_serializing_if = "Vec::is_empty")]
+    pub send_to: Vec<String>,
 }
 
 impl Settings {
@@ -109,6 +115,20 @@ fn some_or_text<'de, D: Deserializer<'de>, T: Deserialize<'de> + FromStr<Err: Di
     from: D,
 ) -> Result<Option<T>, D::Error> {
     or_text(from).map(Some)
+}
+
+/// Reads a list that JSON has as such, and a query string with commas.
+fn list_or_text<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Written {
+        List(Vec<String>),
+        Text(String),
+    }
+    Ok(match Written::deserialize(from)? {
+        Written::List(list) => list,
+        Written::Text(text) => text.split(',').filter(|item| !item.is_empty()).map(str::to_owned).collect(),
+    })
 }
 
 /// One version of a function that was deployed.

@@ -73,6 +73,8 @@ kinds! {
     Failed = "failed", 422, "Failed";
     TooLarge = "too-large", 422, "Too large";
     FunctionRemoved = "function-removed", 422, "Function removed";
+    OutboxFull = "outbox-full", 422, "The function's outbox is full";
+    UnknownMessage = "unknown-message", 404, "The outbox has no such message or receiver";
 }
 
 /// What an error means for the client. Exit codes and retries follow from it.

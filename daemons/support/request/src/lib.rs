@@ -42,6 +42,9 @@ pub struct Request {
     /// restore may bring those calls back, so it executes none in a later epoch.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub epochs: BTreeMap<String, u64>,
+    /// The header `traceparent` that it came with, which the messages of its calls pass on; empty if it had none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub traceparent: String,
 }
 
 /// An HTTP request to a program. Its headers and its body are its parameters, which are forgotten when it ends.

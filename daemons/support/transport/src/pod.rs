@@ -22,7 +22,7 @@ use quorate_formats::{
     environment::{Environment, StateKey},
     function::Function,
     hex,
-    state::RULES,
+    state::{RULES, outbox::Backlog},
 };
 use quorate_pbft::{
     Configuration, ReplicaId,
@@ -134,6 +134,9 @@ pub struct ModuleFile {
     /// What only a module with state has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<StateSettings>,
+    /// The receivers of such a module's messages.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub send_to: Vec<String>,
     /// The key for the variables in such a state, when it was received.
     #[serde(skip)]
     pub key: Option<StateKey>,
@@ -454,6 +457,11 @@ pub enum FromPod {
     Interprets {
         /// Why it does; `None` if it does not.
         why: Option<String>,
+    },
+    /// A worker has looked at the outbox of its state.
+    Backlog {
+        /// What waits there.
+        backlog: Backlog,
     },
     /// A replica can't use its journal, so it has to be replaced.
     Damaged {

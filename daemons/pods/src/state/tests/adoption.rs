@@ -1,7 +1,7 @@
 //! What travels with a saved state.
 
 use super::*;
-use quorate_formats::state::{Adoption, Lineage, Point, RULES};
+use quorate_formats::state::{Lineage, Point};
 
 const MIGRATE: &str = "(call $add (i32.const 10))";
 
@@ -25,30 +25,6 @@ impl Replica {
             ..replica.installing(version, module, false)
         }));
         replica
-    }
-
-    fn save(&self) -> Vec<u8> {
-        let mut file = Vec::new();
-        Saved::of(self.state.clone(), RULES)
-            .and_then(|saved| saved.write(&mut file))
-            .expect("it has a state");
-        file
-    }
-
-    fn adopt(&mut self, file: &[u8], how: Adoption) -> Option<Refusal> {
-        self.execute(&Order::Tidy);
-        let upload = self.context.sequence.0;
-        let mut stage = |part| {
-            let Order::Stage(part) = part else { panic!("the counter has no alarms") };
-            assert_eq!(refused(self.execute(&Order::Stage(Staged { upload, ..part }))), None);
-            Ok(())
-        };
-        let heritage = snapshot::read(file, Some(&mut stage)).expect("it is intact");
-        refused(self.execute(&Order::Adopt(Box::new(Adoption { upload, heritage, ..how }))))
-    }
-
-    fn restore(&mut self, file: &[u8]) {
-        assert_eq!(self.adopt(file, Adoption::default()), None);
     }
 
     fn lineage(&mut self) -> Lineage {

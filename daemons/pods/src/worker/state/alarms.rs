@@ -12,7 +12,7 @@ use quorate_pbft::Options;
 use quorate_transport::proto::AlarmLog;
 use std::time::{Duration, SystemTime};
 use tokio::{
-    sync::{Mutex, Notify, mpsc},
+    sync::{Mutex, mpsc},
     time::{sleep, timeout},
 };
 use uuid::Uuid;
@@ -21,13 +21,17 @@ use uuid::Uuid;
 const AT_ONCE: u32 = 16;
 /// The pause between two looks at the alarms, unless some have rung.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How many logs of alarms wait for a scheduler. Further alarms wait, too.
+/// How many logs wait for a scheduler. Further alarms and messages wait, too.
 const LOGS_MAX: usize = 256;
 
-/// What a worker needs for the alarms of its state.
+/// The time by this machine's clock, in milliseconds since 1970.
+pub(super) fn now_ms() -> u64 {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The logs of calls that no request has made.
 pub(super) struct Bell {
-    /// Is notified when the state has changed.
-    pub(super) changed: Notify,
     logs: mpsc::Sender<AlarmLog>,
     unsent: Mutex<mpsc::Receiver<AlarmLog>>,
 }
@@ -35,14 +39,22 @@ pub(super) struct Bell {
 impl Default for Bell {
     fn default() -> Self {
         let (logs, unsent) = mpsc::channel(LOGS_MAX);
-        Self { changed: Notify::new(), logs, unsent: Mutex::new(unsent) }
+        Self { logs, unsent: Mutex::new(unsent) }
+    }
+}
+
+impl Bell {
+    pub(super) async fn write(&self, log: AlarmLog) {
+        self.logs.send(log).await.expect("the bell has the receiver");
     }
 }
 
 impl Keepers {
     /// Lets the replicas ring their alarms. Never returns.
     pub(in crate::worker) async fn ring_alarms(&self) {
+        let mut changes = self.changes.subscribe();
         loop {
+            changes.mark_unchanged();
             let Alarms { listed: earliest, time_ms, .. } =
                 match self.order(&Order::Alarms((Alarm::default(), AT_ONCE)), true).await {
                     Ok(Reply::Alarms(alarms)) if alarms.can_ring => alarms,
@@ -56,7 +68,7 @@ impl Keepers {
                         continue;
                     }
                 };
-            let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+            let now = Duration::from_millis(now_ms());
             // If the agreed time is ahead of the clocks, it stands still until they have reached it.
             let wait = |alarm: &Alarm| match alarm.at_ms > time_ms {
                 true => Duration::from_millis(alarm.at_ms).saturating_sub(now),
@@ -71,7 +83,7 @@ impl Keepers {
             let first = earliest.first().map_or(UPKEEP, wait).min(UPKEEP);
             let changed = async {
                 sleep(PAUSE).await;
-                self.bell.changed.notified().await;
+                let _ = changes.changed().await;
             };
             // If the first one is due here, the clocks of the replicas are behind.
             let _ = timeout(if first.is_zero() { PAUSE } else { first }, changed).await;
@@ -84,13 +96,14 @@ impl Keepers {
         let replied = self.submit(Order::Ring(round).to_bytes(), Options::default(), PATIENCE).await;
         drop(in_flight);
         let Ok((Reply::Rung(Some(rung)), _, log)) = replied else { return false };
+        self.note_change();
         if let Some(log) = logged(rung, &log) {
-            self.bell.logs.send(log).await.expect("the bell has the receiver");
+            self.bell.write(log).await;
         }
         true
     }
 
-    /// The next log of an alarm, which only one scheduler receives.
+    /// The next log of an alarm, a message or a reply, which only one scheduler receives.
     pub(in crate::worker) async fn alarm_log(&self) -> AlarmLog {
         self.bell.unsent.lock().await.recv().await.expect("the bell has the sender")
     }

@@ -1,9 +1,9 @@
 //! Tells for how long a state has not been used, and closes its worker before the set sleeps.
 //!
 //! A closed worker never executes a call again. So what it has said about the state stays true, above all the time of the
-//! earliest alarm, whenever the cluster service gets round to ending it.
+//! earliest alarm or delayed message, whenever the cluster service gets round to ending it.
 
-use super::Keepers;
+use super::{Keepers, post::has_work};
 use quorate_formats::{
     encoding::Encoded,
     state::{Alarm, Order, Reply},
@@ -26,7 +26,7 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// Why something needs the replicas.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// A call, an alarm, or a command on the entries.
+    /// A call, an alarm, a message, or a command on the entries.
     Use,
     /// A question about the status, or a checkpoint. Regular backups must not keep a state awake.
     Look,
@@ -137,7 +137,12 @@ impl Keepers {
             return Err(Status::unavailable("the replicas have no state yet"));
         };
         let alarm_ms = alarms.listed.first().filter(|_| alarms.can_ring).map(|alarm| alarm.at_ms);
-        if alarm_ms.is_some_and(|at_ms| at_ms <= request.alarms_after_ms.max(alarms.time_ms)) {
+        // Earlier rules have no outbox.
+        let lanes = if let Reply::Lanes(lanes) = ask(Order::Lanes).await? { Some(lanes) } else { None };
+        let alarm_ms = alarm_ms.into_iter().chain(lanes.as_ref().and_then(|lanes| lanes.due_ms)).min();
+        if alarm_ms.is_some_and(|at_ms| at_ms <= request.alarms_after_ms.max(alarms.time_ms))
+            || lanes.is_some_and(|lanes| lanes.lanes.iter().any(has_work))
+        {
             return later(AGAIN);
         }
         let Ok(sequence) = self.checkpoint().await else { return later(AGAIN) };

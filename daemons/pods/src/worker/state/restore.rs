@@ -5,7 +5,7 @@ use crate::state::snapshot;
 use bytes::Buf;
 use quorate_formats::{
     encoding::Encoded,
-    state::{Adoption, Lineage, Order, RULES_OF_LINEAGE, Reply, Staged, Status as StateStatus},
+    state::{Adoption, Lineage, Order, RULES_OF_LINEAGE, Reply, Status as StateStatus},
 };
 use quorate_transport::proto::RestorePart;
 use std::io::{self, Read};
@@ -36,11 +36,10 @@ impl Keepers {
         let mut pass = move |order| to.blocking_send(order).map_err(|_| io::ErrorKind::BrokenPipe.into());
         let reading = spawn_blocking(move || snapshot::read(file, Some(&mut pass)));
         while let Some(mut part) = parts.recv().await {
-            if let Order::Stage(Staged { upload: number, .. }) | Order::StageAlarms((number, _)) = &mut part {
-                *number = upload;
-            }
+            snapshot::number(&mut part, upload);
             match order(part).await? {
                 (Reply::Done(_), _) => {}
+                (Reply::Invalid, _) => return Err(Status::unavailable(UPGRADING)),
                 refused => return Ok(refused),
             }
         }
@@ -66,7 +65,8 @@ impl Keepers {
             reply
         };
         self.restored.notify_one();
-        self.bell.changed.notify_one();
+        self.running.end(None);
+        self.note_change();
         Ok(match reply? {
             (Reply::Done(status), reason) => {
                 // If too many replicas are lost now, the others must not offer the former state.

@@ -1,14 +1,14 @@
 //! The gRPC service `States`: what the control plane asks of a state besides calls.
 
-use super::{Keepers, idle::Purpose};
+use super::{Keepers, UPKEEP, idle::Purpose};
 use futures::{StreamExt, stream::BoxStream};
 use quorate_formats::{
     encoding::Encoded,
-    state::{Order, Reply},
+    state::{Order, Reply, outbox::Post},
 };
 use quorate_transport::proto::{
-    self, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, RestorePart, StateOrder,
-    StateReply, states_server::States,
+    self, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, RestorePart, StateChanges,
+    StateOrder, StateReply, states_server::States,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
@@ -37,12 +37,12 @@ impl States for StatesService {
     async fn ask(&self, request: Request<StateOrder>) -> Result<Response<StateReply>, Status> {
         let order = Order::from_bytes(request.into_inner().bytes);
         let _visit = match order {
-            // The cluster service asks for this all the time.
-            Some(Order::Lineage) => None,
-            Some(Order::Status) => Some(self.0.activity.enter(Purpose::Look)?),
+            // The cluster service and the followers of events ask for these all the time.
+            Some(Order::Lineage | Order::Events(_)) => None,
+            Some(Order::Status | Order::Lanes) => Some(self.0.activity.enter(Purpose::Look)?),
             _ => Some(self.0.activity.enter(Purpose::Use)?),
         };
-        let reply = match order {
+        let mut reply = match order {
             // A migration may see the time, which is only fresh in an ordered operation.
             Some(Order::Try(install)) => {
                 self.0
@@ -54,11 +54,40 @@ impl States for StatesService {
                 | Order::Lineage
                 | Order::List(_)
                 | Order::Alarms(_)
-                | Order::FailedAlarms),
+                | Order::FailedAlarms
+                | Order::Lanes
+                | Order::Letters(_)
+                | Order::Events(_)),
             ) => self.0.explained(&order, true).await,
             _ => return Err(Status::invalid_argument("this order would change the state")),
         };
+        if let Ok((Reply::Lanes(lanes), _)) = &mut reply {
+            self.0.running.explain(lanes);
+        }
         reply.map(told).map_err(|(_, detail)| Status::unavailable(detail))
+    }
+
+    async fn post(&self, request: Request<StateOrder>) -> Result<Response<StateReply>, Status> {
+        let (keepers, order) = (Arc::clone(&self.0), Order::from_bytes(request.into_inner().bytes));
+        // If its client leaves, the replicas still execute the order, and a backup has to wait for it.
+        let posted = tokio::spawn(async move {
+            let _visit = keepers.activity.enter(Purpose::Use)?;
+            let reply = match order {
+                Some(Order::Post(deliver @ Post::Deliver(_))) => keepers.post(deliver).await,
+                Some(Order::Post(Post::Intervene(intervention))) => keepers.intervene(intervention).await,
+                _ => return Err(Status::invalid_argument("this order is the worker's own")),
+            };
+            reply.map(|reply| told((reply, String::new()))).map_err(|(_, detail)| Status::unavailable(detail))
+        });
+        posted.await.map_err(|error| Status::internal(error.to_string()))?
+    }
+
+    async fn await_change(&self, request: Request<StateChanges>) -> Result<Response<StateChanges>, Status> {
+        let (seen, mut changes) = (request.get_ref().count, self.0.changes.subscribe());
+        // A call that a former worker has submitted can change the state, too.
+        let _ = tokio::time::timeout(UPKEEP, changes.wait_for(|count| *count != seen)).await;
+        let count = *changes.borrow();
+        Ok(Response::new(StateChanges { count }))
     }
 
     async fn checkpoint(

@@ -47,7 +47,7 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         failed: Vec::new(),
     });
     let call = Call { id, accepted_ms: 25, attempt: Attempt::Again, content: Some(content) };
-    let orders = vec![
+    let mut orders = vec![
         Order::Call(call.clone()),
         Order::Install(install.clone()),
         Order::Try(install.clone()),
@@ -69,10 +69,10 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
             keeps_time: false,
         })),
         Order::Lineage,
-        Order::InstallWithin((install, 51)),
-        Order::Read(call),
+        Order::InstallWithin((install.clone(), 51)),
+        Order::Read(call.clone()),
     ];
-    let replies = vec![
+    let mut replies = vec![
         Reply::Answered(Answered { fate, head: Some(head), answer: answer.clone() }),
         Reply::Read(answer),
         Reply::NeedsOrder(true),
@@ -93,6 +93,60 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         Reply::Alarms(Alarms { count: 38, can_ring: true, time_ms: 39, listed: vec![alarm] }),
         Reply::FailedAlarms((41, Vec::new())),
         Reply::Lineage(lineage),
+    ];
+    let (more_orders, more_replies) = of_messages(install, call);
+    orders.extend(more_orders);
+    replies.extend(more_replies);
+    (orders, replies)
+}
+
+fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {
+    use outbox::*;
+    let (pairs, place) = (vec![("n".to_owned(), "v".to_owned())], Place { epoch: 60, number: 61 });
+    let (peer, cause) =
+        (Peer { birth: [62; 16], epoch: 63 }, Cause { request: [64; 16], trace: "t".into(), hops: 65 });
+    let (target, tag, options) = ("a.b".into(), "g".into(), pairs.clone());
+    let message = Message { id: [66; 16], due_ms: 67, cause, target, tag, options, body: "b".into() };
+    let response = Response { status: 402, headers: pairs.clone(), ..Response::new(Outcome::Refused, "no") };
+    let messages = vec![(place, message.clone())];
+    let batch = Batch { sender: "s".into(), epoch: 68, peer: Some(peer), answered: place, messages };
+    let news = News::Responses(vec![(place, response.clone())]);
+    let intervention =
+        Intervention { action: Action::Drop, lane: Some("a".into()), id: Some([69; 16]), from: "f".into() };
+    let orders = vec![
+        Order::InstallWith((install, Terms { bytes_max: 70, send_to: vec!["a".into()] })),
+        Order::Traced((call, "t".into())),
+        Order::Post(Post::Deliver(batch.clone())),
+        Order::Post(Post::Settle(Settlement { lane: "a".into(), epoch: 71, peer: None, news })),
+        Order::Post(Post::Advance),
+        Order::Post(Post::Intervene(intervention)),
+        Order::Lanes,
+        Order::Take(Take { lane: "a".into(), after: place, most: 72 }),
+        Order::Letters("f".into()),
+        Order::Events(73),
+        Order::StageMail((74, vec![("k".into(), "v".into())])),
+    ];
+    let (to, oldest_ms, problem) = ("a".into(), Some(75), None);
+    let lane = LaneStatus {
+        to,
+        waiting: 76,
+        delayed: 77,
+        dead: 78,
+        bytes: 79,
+        oldest_ms,
+        paused: true,
+        allowed: false,
+        problem,
+    };
+    let (lanes, lost) = (vec![lane], vec![("a".into(), Lost { received: 80, sent: 81 })]);
+    let death = Some(Death { response, error: Some("e".into()) });
+    let replies = vec![
+        Reply::Lanes(Lanes { can_send: true, due_ms: Some(82), lane_bytes_max: 83, lanes, lost }),
+        Reply::Batch(batch),
+        Reply::News(News::Moved(peer)),
+        Reply::Progress(Progress { count: 84, next: Some("f".into()) }),
+        Reply::Letters((vec![Letter { shelf: Shelf::Dead, message, bytes: 85, death }], None)),
+        Reply::Events(Events { last: place, gone: 86, changed_ms: 87, listed: pairs }),
     ];
     (orders, replies)
 }

@@ -3,6 +3,8 @@
 pub struct InvokeRequest {
     #[prost(message, repeated, tag = "1")]
     pub operations: ::prost::alloc::vec::Vec<Operation>,
+    #[prost(message, optional, tag = "2")]
+    pub errand: ::core::option::Option<ErrandResult>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Operation {
@@ -52,15 +54,64 @@ pub struct Operation {
     #[prost(uint64, tag = "17")]
     pub epoch_max: u64,
 }
-/// It has either outcomes or the log of an alarm.
+/// It has outcomes, a log or an errand.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InvokeResponse {
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<Outcome>,
     #[prost(message, optional, tag = "2")]
     pub alarm_log: ::core::option::Option<AlarmLog>,
+    #[prost(message, optional, tag = "3")]
+    pub errand: ::core::option::Option<Errand>,
 }
-/// What a function with state has written to its log when an alarm called it.
+/// One attempt at sending something for a function with state. Workers can't reach anybody but their replicas.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Errand {
+    /// Chosen by the worker and unique on its stream. The result has the same tag.
+    #[prost(uint64, tag = "1")]
+    pub tag: u64,
+    /// A `quorate_formats::target::Target`.
+    #[prost(string, tag = "2")]
+    pub target: ::prost::alloc::string::String,
+    /// The method of an HTTP request.
+    #[prost(string, tag = "3")]
+    pub method: ::prost::alloc::string::String,
+    /// The headers of an HTTP request, which may have secrets, or the attributes of a message for a queue.
+    #[prost(message, repeated, tag = "4")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// For a function, the encoded order that delivers a batch.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub body: ::prost::bytes::Bytes,
+    /// The message group and the deduplication id for a FIFO queue.
+    #[prost(string, tag = "6")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Header {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ErrandResult {
+    #[prost(uint64, tag = "1")]
+    pub tag: u64,
+    /// Why there is no response; empty if there is one.
+    #[prost(string, tag = "2")]
+    pub problem: ::prost::alloc::string::String,
+    /// The status and the headers of an HTTP response.
+    #[prost(uint32, tag = "3")]
+    pub status: u32,
+    #[prost(message, repeated, tag = "4")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// The beginning of its body, a function's encoded reply, or the id that a queue has given the message.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub body: ::prost::bytes::Bytes,
+}
+/// What a function with state has written to its log when an alarm, a message or a reply called it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlarmLog {
     #[prost(string, tag = "1")]
@@ -224,6 +275,12 @@ pub struct ReplicaStatusResponse {
     pub sends_backup: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateChanges {
+    /// A number that is different after each change; 0 in the first request.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseRequest {
     /// For how long nothing may have used the state.
     #[prost(uint64, tag = "1")]
@@ -254,7 +311,7 @@ pub struct ClosedState {
     pub status: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "3")]
     pub lineage: ::prost::bytes::Bytes,
-    /// The time of its earliest alarm, if one can ring.
+    /// The time of its earliest alarm or delayed message.
     #[prost(uint64, optional, tag = "4")]
     pub alarm_ms: ::core::option::Option<u64>,
 }
@@ -296,7 +353,7 @@ pub struct RestorePart {
     /// The function whose state the file has to be; empty if any file will do.
     #[prost(string, tag = "7")]
     pub function: ::prost::alloc::string::String,
-    /// Whether the function must not see an earlier time than the saved state has.
+    /// Whether the whole platform begins with the backup that has this state.
     #[prost(bool, tag = "8")]
     pub keeps_time: bool,
 }
@@ -1438,6 +1495,47 @@ pub mod states_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Close"));
             self.inner.unary(req, path, codec).await
         }
+        /// Passes on an order that delivers messages, or with which an operator changes the outbox.
+        pub async fn post(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StateOrder>,
+        ) -> std::result::Result<tonic::Response<super::StateReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.States/Post");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Post"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Waits some seconds at most until the state has changed since an earlier response. It keeps no state awake.
+        pub async fn await_change(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StateChanges>,
+        ) -> std::result::Result<tonic::Response<super::StateChanges>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.v1.States/AwaitChange",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.v1.States", "AwaitChange"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1484,6 +1582,16 @@ pub mod states_server {
             &self,
             request: tonic::Request<super::CloseRequest>,
         ) -> std::result::Result<tonic::Response<super::CloseResponse>, tonic::Status>;
+        /// Passes on an order that delivers messages, or with which an operator changes the outbox.
+        async fn post(
+            &self,
+            request: tonic::Request<super::StateOrder>,
+        ) -> std::result::Result<tonic::Response<super::StateReply>, tonic::Status>;
+        /// Waits some seconds at most until the state has changed since an earlier response. It keeps no state awake.
+        async fn await_change(
+            &self,
+            request: tonic::Request<super::StateChanges>,
+        ) -> std::result::Result<tonic::Response<super::StateChanges>, tonic::Status>;
     }
     /// The worker of a module that keeps state.
     #[derive(Debug)]
@@ -1767,6 +1875,92 @@ pub mod states_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CloseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.States/Post" => {
+                    #[allow(non_camel_case_types)]
+                    struct PostSvc<T: States>(pub Arc<T>);
+                    impl<T: States> tonic::server::UnaryService<super::StateOrder>
+                    for PostSvc<T> {
+                        type Response = super::StateReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StateOrder>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as States>::post(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PostSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.States/AwaitChange" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitChangeSvc<T: States>(pub Arc<T>);
+                    impl<T: States> tonic::server::UnaryService<super::StateChanges>
+                    for AwaitChangeSvc<T> {
+                        type Response = super::StateChanges;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StateChanges>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as States>::await_change(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitChangeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,0 +1,324 @@
+//! Where the outbox of a state is, and what the state remembers of the messages that it has received.
+//!
+//! All of it is in one sorted map, so a saved state carries it as plain records. There are two such maps: one is live, and a
+//! restore fills the other one. They are apart from the sides of the entries, because an import of entries keeps the mail.
+
+use super::books::{CODE, MAIL, MAIL_SIDE, SEND_TO, bytes_max};
+use bytes::Bytes;
+use quorate_formats::{
+    encoded,
+    encoding::Encoded,
+    state::outbox::{Death, Lost, Message, Peer, Place, Response, Shelf},
+};
+use quorate_pbft::{SortedMap, State};
+
+/// What begins the keys of each kind of record.
+const LANE: u8 = b'l';
+const MARK: u8 = b'k';
+const LOST: u8 = b'x';
+const BIRTH: u8 = b'b';
+const RESTORED: u8 = b'r';
+/// The shelves, in the order in which operators see them.
+const SHELVES: [(u8, Shelf); 3] = [(b'1', Shelf::Dead), (b'2', Shelf::Waiting), (b'3', Shelf::Delayed)];
+
+/// The most bytes of an outbox: an eighth of the state's limit, within these bounds.
+pub(super) fn outbox_bytes_max(state: &State) -> u64 {
+    (bytes_max(state) / 8).clamp(1 << 20, 64 << 20)
+}
+
+/// The most bytes for one receiver, so that a dead one leaves room for the others.
+pub(super) fn lane_bytes_max(state: &State) -> u64 {
+    outbox_bytes_max(state) / 4
+}
+
+/// The receivers that the current version lists.
+pub(super) fn send_to(state: &State) -> Vec<String> {
+    CODE.get(state, SEND_TO).and_then(|listed| Vec::from_slice(&listed)).unwrap_or_default()
+}
+
+pub(super) fn set_send_to(receivers: &Vec<String>, state: &mut State) {
+    if *receivers != send_to(state) {
+        CODE.insert(state, SEND_TO, &receivers.to_bytes());
+    }
+}
+
+encoded! {
+    /// The numbers about the messages for one receiver.
+    #[derive(Copy, Default)]
+    pub(super) struct Lane {
+        /// See [`Batch`](quorate_formats::state::outbox::Batch).
+        pub(super) peer: Option<Peer>,
+        pub(super) answered: Place,
+        /// The last place that a message has got.
+        pub(super) last: Place,
+        /// The messages up to this place end as unknown.
+        pub(super) given_up: Option<(Place, Reason)>,
+        /// How many messages it has had in all.
+        pub(super) sent: u64,
+        /// How many are on each shelf, and what they take.
+        pub(super) waiting: u64, pub(super) delayed: u64, pub(super) dead: u64, pub(super) bytes: u64,
+        pub(super) is_paused: bool,
+    }
+}
+
+encoded! {
+    /// Why a message was given up.
+    #[derive(Copy)]
+    pub(super) enum Reason {
+        Dropped = 0,
+        Restored = 1,
+        Replaced = 2,
+    }
+}
+
+encoded! {
+    /// What a receiver knows about one epoch of a sender. It never expires, unlike the answers to calls.
+    #[derive(Default)]
+    pub(super) struct Mark {
+        /// No message up to this number is executed any more.
+        pub(super) last: u64,
+        /// The same in the state that the last restore has replaced. The messages between count as lost.
+        pub(super) undone: u64,
+        /// The replies that the sender may still ask for, by the numbers of their messages.
+        pub(super) replies: Vec<(u64, Response)>,
+    }
+}
+
+/// A message with its key, and with its end if it is a dead letter.
+pub(super) struct Shelved {
+    pub(super) key: Vec<u8>,
+    pub(super) shelf: Shelf,
+    pub(super) lane: String,
+    pub(super) message: Message,
+    pub(super) death: Option<Death>,
+}
+
+impl Shelved {
+    fn of(key: &[u8], value: &[u8]) -> Option<Self> {
+        let (_, shelf) = SHELVES.into_iter().find(|(kind, _)| key.first() == Some(kind))?;
+        // Delayed messages are sorted by their time first.
+        let name = key.get(if shelf == Shelf::Delayed { 1 + size_of::<u64>() } else { 1 }..)?;
+        let lane = String::read(&mut Bytes::copy_from_slice(name))?;
+        let (message, death) = Encoded::from_slice(value)?;
+        Some(Self { key: key.to_vec(), shelf, lane, message, death })
+    }
+
+    /// The place of a waiting message.
+    pub(super) fn place(&self) -> Place {
+        Place::from_slice(&self.key[self.key.len().saturating_sub(2 * size_of::<u64>())..])
+            .unwrap_or_default()
+    }
+
+    fn bytes(&self) -> u64 {
+        self.message.bytes() + self.death.as_ref().map_or(0, Death::bytes)
+    }
+}
+
+fn key(kind: u8, name: &str, rest: &impl Encoded) -> Vec<u8> {
+    let mut key = vec![kind];
+    name.to_owned().write(&mut key);
+    rest.write(&mut key);
+    key
+}
+
+const fn kind_of(shelf: Shelf) -> u8 {
+    SHELVES[shelf as usize].0
+}
+
+impl Lane {
+    const fn count(&mut self, shelf: Shelf) -> &mut u64 {
+        match shelf {
+            Shelf::Dead => &mut self.dead,
+            Shelf::Waiting => &mut self.waiting,
+            Shelf::Delayed => &mut self.delayed,
+        }
+    }
+
+    /// Why the message at a place was given up, if it was.
+    pub(super) fn reason_for(&self, place: Place) -> Option<Reason> {
+        self.given_up.filter(|(until, _)| place <= *until).map(|(_, reason)| reason)
+    }
+}
+
+/// One of the two maps.
+#[derive(Clone, Copy)]
+pub(super) struct Mail(SortedMap);
+
+impl Mail {
+    pub(super) fn live(state: &State) -> Self {
+        Self(MAIL[usize::from(state.page(MAIL_SIDE) == [1])])
+    }
+
+    pub(super) fn spare(state: &State) -> Self {
+        Self(MAIL[usize::from(state.page(MAIL_SIDE) != [1])])
+    }
+
+    /// Makes the spare map the live one.
+    pub(super) fn swap(state: &mut State) {
+        state.write(MAIL_SIDE, &[u8::from(state.page(MAIL_SIDE) != [1])]);
+    }
+
+    /// All its records, for a saved state.
+    pub(super) fn records(self, state: &State) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let records = self.0.range(state, ..);
+        records.map(|record| (Bytes::copy_from_slice(record.key()), record.value().into_owned().into()))
+    }
+
+    pub(super) fn stage(self, records: &[(Bytes, Bytes)], state: &mut State) {
+        records.iter().for_each(|(key, value)| self.0.insert(state, key, value));
+    }
+
+    pub(super) fn is_empty(self, state: &State) -> bool {
+        self.0.after(state, &[]).is_none()
+    }
+
+    /// Removes at most this number of records.
+    pub(super) fn clear_some(self, most: usize, state: &mut State) {
+        let keys: Vec<_> = self.0.range(state, ..).take(most).map(|record| record.key().to_vec()).collect();
+        keys.iter().for_each(|key| _ = self.0.remove(state, key));
+    }
+
+    fn get<T: Encoded>(self, key: &[u8], state: &State) -> Option<T> {
+        T::from_slice(&self.0.get(state, key)?)
+    }
+
+    /// The records of a kind, each with the rest of its key.
+    fn all<K: Encoded, V: Encoded>(self, kind: u8, state: &State) -> Vec<(K, V)> {
+        let records = self.0.range(state, &[kind][..]..&[kind + 1][..]);
+        records.filter_map(|one| K::from_slice(&one.key()[1..]).zip(V::from_slice(&one.value()))).collect()
+    }
+
+    pub(super) fn lane(self, name: &str, state: &State) -> Lane {
+        self.get(&key(LANE, name, &[]), state).unwrap_or_default()
+    }
+
+    pub(super) fn lanes(self, state: &State) -> Vec<(String, Lane)> {
+        self.all(LANE, state)
+    }
+
+    /// The names of the lanes that exist or that the current version lists.
+    pub(super) fn lane_names(self, state: &State) -> std::collections::BTreeSet<String> {
+        self.lanes(state).into_iter().map(|(name, _)| name).chain(send_to(state)).collect()
+    }
+
+    pub(super) fn change_lane<T>(
+        self,
+        name: &str,
+        state: &mut State,
+        change: impl FnOnce(&mut Lane) -> T,
+    ) -> T {
+        let mut lane = self.lane(name, state);
+        let changed = change(&mut lane);
+        self.0.insert(state, &key(LANE, name, &[]), &lane.to_bytes());
+        changed
+    }
+
+    /// Puts a message on a shelf of its lane. A waiting one gets the next place in this epoch.
+    pub(super) fn put(
+        self,
+        (name, shelf): (&str, Shelf),
+        record: &(Message, Option<Death>),
+        epoch: u64,
+        state: &mut State,
+    ) {
+        let (message, kind) = (&record.0, kind_of(shelf));
+        let key = self.change_lane(name, state, |lane| {
+            *lane.count(shelf) += 1;
+            lane.bytes += message.bytes() + record.1.as_ref().map_or(0, Death::bytes);
+            match shelf {
+                Shelf::Dead => key(kind, name, &(message.due_ms, message.id)),
+                Shelf::Waiting => {
+                    let before = if lane.last.epoch == epoch { lane.last.number } else { 0 };
+                    lane.last = Place { epoch, number: before + 1 };
+                    key(kind, name, &lane.last)
+                }
+                Shelf::Delayed => {
+                    [&[kind], &message.due_ms.to_be_bytes()[..], &key(kind, name, &lane.sent)[1..]].concat()
+                }
+            }
+        });
+        self.0.insert(state, &key, &record.to_bytes());
+    }
+
+    pub(super) fn remove(self, shelved: &Shelved, state: &mut State) {
+        self.0.remove(state, &shelved.key);
+        self.change_lane(&shelved.lane, state, |lane| {
+            *lane.count(shelved.shelf) = lane.count(shelved.shelf).saturating_sub(1);
+            lane.bytes = lane.bytes.saturating_sub(shelved.bytes());
+        });
+    }
+
+    /// The messages from a key on, shelf after shelf.
+    pub(super) fn messages<'a>(
+        self,
+        from: &[u8],
+        state: &'a State,
+    ) -> impl Iterator<Item = Shelved> + use<'a> {
+        self.0.range(state, from..).map_while(|record| Shelved::of(record.key(), &record.value()))
+    }
+
+    /// The waiting messages of a lane after a place.
+    pub(super) fn waiting<'a>(
+        self,
+        name: &'a str,
+        after: Place,
+        state: &'a State,
+    ) -> impl Iterator<Item = Shelved> + use<'a> {
+        let from = key(kind_of(Shelf::Waiting), name, &(after, 0u8));
+        self.messages(&from, state).take_while(move |one| one.shelf == Shelf::Waiting && one.lane == name)
+    }
+
+    pub(super) fn waiting_at(self, name: &str, place: Place, state: &State) -> Option<Shelved> {
+        let key = key(kind_of(Shelf::Waiting), name, &place);
+        Shelved::of(&key, &self.0.get(state, &key)?)
+    }
+
+    pub(super) fn earliest_delayed(self, state: &State) -> Option<Shelved> {
+        self.messages(&[kind_of(Shelf::Delayed)], state).next()
+    }
+
+    pub(super) fn mark(self, sender: &str, epoch: u64, state: &State) -> Mark {
+        self.get(&key(MARK, sender, &epoch), state).unwrap_or_default()
+    }
+
+    pub(super) fn marks(self, state: &State) -> Vec<((String, u64), Mark)> {
+        self.all(MARK, state)
+    }
+
+    pub(super) fn set_mark(self, sender: &str, epoch: u64, mark: &Mark, state: &mut State) {
+        self.0.insert(state, &key(MARK, sender, &epoch), &mark.to_bytes());
+    }
+
+    pub(super) fn lost(self, state: &State) -> Vec<(String, Lost)> {
+        self.all(LOST, state)
+    }
+
+    pub(super) fn change_lost(self, partner: &str, state: &mut State, change: impl FnOnce(&mut Lost)) {
+        let key = key(LOST, partner, &[]);
+        let mut lost = self.get(&key, state).unwrap_or_default();
+        change(&mut lost);
+        if lost == Lost::default() {
+            self.0.remove(state, &key);
+        } else {
+            self.0.insert(state, &key, &lost.to_bytes());
+        }
+    }
+
+    /// The birth of a state that has lost its marks; that of any other one is its id.
+    pub(super) fn birth(self, state: &State) -> Option<[u8; 16]> {
+        self.get(&[BIRTH], state)
+    }
+
+    pub(super) fn set_birth(self, birth: [u8; 16], state: &mut State) {
+        self.0.insert(state, &[BIRTH], &birth);
+    }
+
+    /// The time of the last restore. The state that it has replaced may have sent all messages that were due by then.
+    pub(super) fn restored_ms(self, state: &State) -> u64 {
+        self.get(&[RESTORED], state).unwrap_or(0)
+    }
+
+    pub(super) fn set_restored_ms(self, time_ms: u64, state: &mut State) {
+        self.0.insert(state, &[RESTORED], &time_ms.to_bytes());
+    }
+}

@@ -1,0 +1,65 @@
+//! What a restore does to the mail of a state.
+//!
+//! Saved messages keep their epoch and their number, so their receiver recognises those that it has executed. A function that has
+//! gone back alone repeats its alarms and replies, which send *new* messages. So its lanes wait for an operator.
+
+use super::{
+    books::Books,
+    mail::{Mail, Reason},
+};
+use quorate_formats::{
+    encoding::Encoded,
+    state::{Adoption, Lineage, outbox::Lost},
+    target::is_function,
+};
+use quorate_pbft::State;
+use sha2::{Digest as _, Sha256};
+
+/// `lineage` and `books` are those after and before the restore.
+pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state: &mut State) {
+    let (live, saved) = (Mail::live(state), Mail::spare(state));
+    let heritage = adoption.heritage.as_ref();
+    // Bare entries and the state of another function say nothing about the messages of this one.
+    if heritage.is_none_or(|heritage| heritage.lineage.as_ref().is_some_and(|its| its.name != lineage.name)) {
+        if books.is_waiting {
+            let digest = Sha256::digest(lineage.to_bytes());
+            live.set_birth(*digest.first_chunk().expect("a digest is longer"), state);
+        }
+        return;
+    }
+    let is_alone = !adoption.keeps_time;
+    for name in saved.lane_names(state) {
+        saved.change_lane(&name, state, |lane| {
+            // The platform of which the backup was taken may still send the same requests.
+            lane.is_paused |= is_alone || !is_function(&name);
+            // Any state of the receiver may have executed them.
+            if is_alone && is_function(&name) && lane.peer.is_none() {
+                lane.given_up = Some((lane.last, Reason::Restored));
+            }
+        });
+    }
+    if is_alone {
+        if saved.earliest_delayed(state).is_some() {
+            saved.set_restored_ms(books.time_ms, state);
+        }
+        count_losses(live, saved, state);
+    }
+    Mail::swap(state);
+}
+
+/// A group that waits for its state has nothing to compare. It learns of lost messages with their senders' next batches.
+fn count_losses(live: Mail, saved: Mail, state: &mut State) {
+    for (partner, _) in saved.lost(state) {
+        saved.change_lost(&partner, state, |lost| *lost = Lost::default());
+    }
+    for ((sender, epoch), former) in live.marks(state) {
+        let mut mark = saved.mark(&sender, epoch, state);
+        mark.undone = former.last;
+        saved.change_lost(&sender, state, |lost| lost.received += former.last.saturating_sub(mark.last));
+        saved.set_mark(&sender, epoch, &mark, state);
+    }
+    for (name, former) in live.lanes(state) {
+        let undone = former.sent.saturating_sub(saved.lane(&name, state).sent);
+        saved.change_lost(&name, state, |lost| lost.sent = undone);
+    }
+}

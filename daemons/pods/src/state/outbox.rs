@@ -1,0 +1,174 @@
+//! What workers and operators see of an outbox, and what operators can do with it.
+
+use super::{
+    StateModule,
+    adoption::lineage,
+    books::Books,
+    mail::{Mail, Reason, Shelved, lane_bytes_max, send_to},
+    round::Round,
+    sending::queue,
+    settlement::given_up,
+};
+use bytes::Bytes;
+use quorate_formats::state::{
+    Reply,
+    outbox::{
+        Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Place, Post,
+        Progress, Shelf, Take,
+    },
+};
+use quorate_pbft::{Context, State};
+
+/// Once a batch is this long, it has no more messages.
+const BATCH_BYTES: u64 = 256 << 10;
+/// How many messages an operator sees at once, and how much of each body.
+const LETTERS_MAX: usize = 100;
+const EXCERPT_BYTES: usize = 200;
+/// How many messages one intervention looks at.
+const LOOKS_MAX: usize = 10_000;
+
+impl StateModule {
+    pub(super) fn post(
+        &self,
+        context: &Context,
+        post: Post,
+        books: &mut Books,
+        state: &mut State,
+    ) -> (Reply, Bytes) {
+        let Some(mut round) = Round::begin(self, context, books, state) else {
+            return (Reply::Closed, Bytes::new());
+        };
+        let reply = match post {
+            Post::Deliver(batch) => Reply::News(round.deliver(&batch)),
+            Post::Settle(settlement) => Reply::Progress(round.settle(settlement)),
+            Post::Advance => Reply::Progress(round.advance()),
+            Post::Intervene(intervention) => Reply::Progress(round.intervene(&intervention)),
+        };
+        (reply, round.end())
+    }
+
+    pub(super) fn lanes(&self, books: &Books, state: &State) -> Lanes {
+        let (mail, allowed) = (Mail::live(state), send_to(state));
+        let status = |to: String| {
+            let (lane, allowed) = (mail.lane(&to, state), allowed.contains(&to));
+            let oldest_ms =
+                mail.waiting(&to, Place::default(), state).next().map(|first| first.message.due_ms);
+            let (waiting, delayed, dead, bytes, paused) =
+                (lane.waiting, lane.delayed, lane.dead, lane.bytes, lane.is_paused);
+            (allowed || bytes > 0).then_some(LaneStatus {
+                to,
+                waiting,
+                delayed,
+                dead,
+                bytes,
+                oldest_ms,
+                paused,
+                allowed,
+                problem: None,
+            })
+        };
+        let delayed_ms = || mail.earliest_delayed(state).map(|earliest| earliest.message.due_ms);
+        let due_ms = given_up(state).map(|_| 0).or_else(delayed_ms);
+        Lanes {
+            can_send: self.current(books, state).is_some_and(|(_, module)| module.uses_outbox()),
+            due_ms: due_ms.map(|due_ms| if due_ms <= books.time_ms { 0 } else { due_ms }),
+            lane_bytes_max: lane_bytes_max(state),
+            lanes: mail.lane_names(state).into_iter().filter_map(status).collect(),
+            lost: mail.lost(state),
+        }
+    }
+}
+
+/// A lane that is paused yields nothing, nor does one whose first message was given up.
+pub(super) fn take(Take { lane: name, after, most }: &Take, state: &State) -> Batch {
+    let (mail, lineage) = (Mail::live(state), lineage(state).unwrap_or_default());
+    let (lane, mut messages, mut bytes) = (mail.lane(name, state), Vec::<(Place, Message)>::new(), 0);
+    for shelved in mail.waiting(name, *after, state).take(BATCH_MAX.min(*most) as usize) {
+        let place = shelved.place();
+        let is_other_epoch = messages.first().is_some_and(|(first, _)| first.epoch != place.epoch);
+        if lane.is_paused || lane.reason_for(place).is_some() || is_other_epoch || bytes >= BATCH_BYTES {
+            break;
+        }
+        bytes += shelved.message.bytes();
+        messages.push((place, shelved.message));
+    }
+    Batch { sender: lineage.name, epoch: lineage.epoch, peer: lane.peer, answered: lane.answered, messages }
+}
+
+pub(super) fn letters(from: &[u8], state: &State) -> (Vec<Letter>, Option<Bytes>) {
+    let mut all = Mail::live(state).messages(from, state);
+    let letter = |Shelved { shelf, mut message, death, .. }| {
+        let bytes = message.body.len() as u64;
+        message.body.truncate(EXCERPT_BYTES);
+        message.options.clear();
+        let death = death.map(|mut death| {
+            death.response.headers.clear();
+            Death { response: death.response.within(EXCERPT_BYTES), ..death }
+        });
+        Letter { shelf, message, bytes, death }
+    };
+    (all.by_ref().take(LETTERS_MAX).map(letter).collect(), all.next().map(|next| next.key.into()))
+}
+
+impl Round<'_> {
+    /// The count is that of the lanes for a pause and its end, and otherwise that of the messages.
+    fn intervene(&mut self, wish: &Intervention) -> Progress {
+        if wish.id.is_some() || matches!(wish.action, Action::Retry | Action::Discard) {
+            return self.intervene_in_messages(wish);
+        }
+        let mut count = 0;
+        for name in self.mail.lane_names(self.state) {
+            if wish.lane.as_ref().is_none_or(|lane| *lane == name) {
+                self.step();
+                count += self.mail.change_lane(&name, self.state, |lane| {
+                    if wish.action == Action::Drop {
+                        lane.given_up = Some((lane.last, Reason::Dropped));
+                        return lane.waiting;
+                    }
+                    let is_paused = wish.action == Action::Pause;
+                    u64::from(std::mem::replace(&mut lane.is_paused, is_paused) != is_paused)
+                });
+            }
+        }
+        Progress { count, next: None }
+    }
+
+    fn intervene_in_messages(&mut self, wish: &Intervention) -> Progress {
+        let (before, mut count) = (self.state.clone(), 0);
+        let all = self.mail.messages(&wish.from, &before);
+        let concerned = all.take_while(|one| wish.id.is_some() || one.shelf == Shelf::Dead);
+        for (looks, mut shelved) in concerned.enumerate() {
+            if self.is_over() || looks >= LOOKS_MAX {
+                return Progress { count, next: Some(shelved.key.into()) };
+            }
+            if wish.id.is_some_and(|id| id != shelved.message.id)
+                || wish.lane.as_ref().is_some_and(|lane| *lane != shelved.lane)
+            {
+                continue;
+            }
+            match (wish.action, shelved.death.clone()) {
+                (Action::Drop, None) => self.give_up(shelved, Reason::Dropped),
+                (Action::Retry, Some(Death { response, error: Some(_) })) => {
+                    self.end_message(shelved, response)
+                }
+                (Action::Retry | Action::Discard, Some(_)) => {
+                    self.step();
+                    self.mail.remove(&shelved, self.state);
+                    if wish.action == Action::Retry {
+                        let now_ms = self.books.time_ms;
+                        shelved.message.due_ms = now_ms;
+                        queue(&shelved.lane, shelved.message, (self.lineage.epoch, now_ms), self.state);
+                    }
+                }
+                // Its worker ends the wait for the next attempt.
+                (Action::Retry, None) if shelved.shelf == Shelf::Waiting => {}
+                _ => continue,
+            }
+            count += 1;
+            if wish.id.is_some() {
+                break;
+            }
+        }
+        Progress { count, next: None }
+    }
+}

@@ -1,0 +1,157 @@
+//! Ends each message once: one operation removes it from the outbox and calls `_reply`.
+//!
+//! If `_reply` fails, or nobody hears that the message has, it becomes a dead letter, and its lane goes on.
+
+use super::{
+    mail::{Mail, Reason, Shelved, lane_bytes_max},
+    round::{Envelope, Round},
+};
+use crate::call::reason;
+use quorate_formats::{
+    state::outbox::{Death, Message, News, Outcome, Place, Progress, Response, Settlement, Shelf},
+    target::is_function,
+};
+use quorate_pbft::State;
+use quorate_wasm::Handler;
+use uuid::Uuid;
+
+/// How much of a reply a dead letter keeps if its lane is full, or if there is no `_reply` to try again.
+const EXCERPT_BYTES: usize = 200;
+
+impl Reason {
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Dropped => "an operator has dropped the message",
+            Self::Restored => "this function was restored, and may have sent the message before",
+            Self::Replaced => "the receiver has another state now, which does not know what it has executed",
+        }
+    }
+}
+
+/// The first message that was given up and has not ended yet.
+pub(super) fn given_up(state: &State) -> Option<(Shelved, Reason)> {
+    let mail = Mail::live(state);
+    mail.lanes(state).into_iter().filter(|(_, lane)| lane.given_up.is_some()).find_map(|(name, lane)| {
+        let first = mail.waiting(&name, Place::default(), state).next()?;
+        lane.reason_for(first.place()).map(|reason| (first, reason))
+    })
+}
+
+/// What the import `reply` returns.
+fn reply_fields(message: &Message, response: &Response) -> Vec<(String, String)> {
+    let own = [
+        (":id", Some(Uuid::from_bytes(message.id).to_string())),
+        (":target", Some(message.target.clone())),
+        (":tag", Some(message.tag.clone())),
+        (":outcome", Some(response.outcome.as_str().into())),
+        (":status", (response.status != 0).then(|| response.status.to_string())),
+        (":truncated", response.is_truncated.then(|| "1".into())),
+    ];
+    let own = own.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
+    own.chain(response.headers.iter().cloned()).collect()
+}
+
+impl Round<'_> {
+    /// The count says how many of the responses need not be brought again.
+    pub(super) fn settle(&mut self, Settlement { lane: name, epoch, peer, news }: Settlement) -> Progress {
+        let lane = self.mail.lane(&name, self.state);
+        let is_current = (epoch, peer) == (self.lineage.epoch, lane.peer);
+        let mut count = 0;
+        match news {
+            News::Moved(new) if is_current => {
+                self.step();
+                self.mail.change_lane(&name, self.state, |lane| {
+                    if lane.peer.replace(new).is_some_and(|former| former.birth != new.birth) {
+                        (lane.given_up, lane.answered) =
+                            (Some((lane.last, Reason::Replaced)), Place::default());
+                    }
+                });
+            }
+            News::Moved(_) => {}
+            News::Responses(responses) => {
+                let mut answered = lane.answered;
+                for (place, response) in responses {
+                    if self.is_over() {
+                        break;
+                    }
+                    if let Some(shelved) =
+                        self.mail.waiting_at(&name, place, self.state).filter(|_| is_current)
+                    {
+                        answered = answered.max(place);
+                        self.end_message(shelved, response);
+                    }
+                    count += 1;
+                }
+                if answered != lane.answered {
+                    self.mail.change_lane(&name, self.state, |lane| lane.answered = answered);
+                }
+            }
+        }
+        Progress { count, next: None }
+    }
+
+    pub(super) fn advance(&mut self) -> Progress {
+        let mut count = 0;
+        while !self.is_over() {
+            let due = || {
+                self.mail.earliest_delayed(self.state).filter(|one| one.message.due_ms <= self.books.time_ms)
+            };
+            if let Some((shelved, reason)) = given_up(self.state) {
+                self.give_up(shelved, reason);
+            } else if let Some(due) = due() {
+                // It had no number yet, so its receiver could not tell a repeat.
+                if is_function(&due.lane) && due.message.due_ms <= self.mail.restored_ms(self.state) {
+                    self.give_up(due, Reason::Restored);
+                } else {
+                    self.step();
+                    self.mail.remove(&due, self.state);
+                    self.mail.put(
+                        (&due.lane, Shelf::Waiting),
+                        &(due.message, None),
+                        self.lineage.epoch,
+                        self.state,
+                    );
+                }
+            } else {
+                break;
+            }
+            count += 1;
+        }
+        Progress { count, next: None }
+    }
+
+    pub(super) fn give_up(&mut self, shelved: Shelved, reason: Reason) {
+        if reason == Reason::Dropped && !self.module.has_reply() {
+            self.step();
+            return self.mail.remove(&shelved, self.state);
+        }
+        self.end_message(shelved, Response::new(Outcome::Unknown, reason.as_str()));
+    }
+
+    /// Removes a message or a dead letter, and tells the module about it.
+    pub(super) fn end_message(&mut self, shelved: Shelved, response: Response) {
+        self.step();
+        self.mail.remove(&shelved, self.state);
+        let Shelved { lane, message, .. } = shelved;
+        let (error, why) = if self.module.has_reply() {
+            let reply = reply_fields(&message, &response);
+            let envelope = Envelope { cause: &message.cause, caller: String::new(), request: None, reply };
+            let Err(error) = self.call(Handler::Reply(&response.body), envelope) else { return };
+            let (kind, detail) = reason(&error);
+            (Some(error), format!("`_reply` has failed: {detail} ({kind})"))
+        } else if response.outcome == Outcome::Ok {
+            return;
+        } else {
+            (None, format!("its outcome is `{}`, and the module has no `_reply`", response.outcome.as_str()))
+        };
+        let line =
+            format!("the message {} to {lane} is a dead letter: {why}\n", Uuid::from_bytes(message.id));
+        self.write(&message.cause, line.as_bytes());
+        let mut death = Death { response, error };
+        let bytes = self.mail.lane(&lane, self.state).bytes + message.bytes() + death.bytes();
+        if death.error.is_none() || bytes > lane_bytes_max(self.state) {
+            death.response = Response { headers: Vec::new(), ..death.response.within(EXCERPT_BYTES) };
+        }
+        self.mail.put((&lane, Shelf::Dead), &(message, Some(death)), self.lineage.epoch, self.state);
+    }
+}

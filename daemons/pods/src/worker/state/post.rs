@@ -1,0 +1,174 @@
+//! Watches the outbox, and keeps a task running for each lane that has messages to send.
+//!
+//! The tasks know only what may be lost: when to try again, and why the last attempt has failed.
+
+use super::{Failed, Keepers, PATIENCE, UPKEEP, alarms::now_ms, idle::Visit};
+use bytes::Bytes;
+use quorate_formats::{
+    encoding::Encoded,
+    state::{
+        Order, RULES_OF_MESSAGES, Reply,
+        outbox::{Backlog, Intervention, LaneStatus, Lanes, Logged, Post},
+    },
+    target::is_function,
+};
+use quorate_pbft::Options;
+use quorate_transport::{pod::FromPod, proto::AlarmLog};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+use tokio::{
+    task::{AbortHandle, JoinSet},
+    time::sleep,
+};
+use uuid::Uuid;
+
+/// The pause after a look that has found nothing new, so that a busy function is not asked after each call.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The pause after the replicas have not responded.
+pub(super) const AGAIN: Duration = Duration::from_millis(200);
+/// A lane counts as a backlog when its first message has waited this long. A backlog is reported at most this often.
+const SLOW: Duration = Duration::from_secs(3);
+
+/// The lanes whose messages are being sent.
+#[derive(Default)]
+pub(super) struct Running(Mutex<BTreeMap<String, (AbortHandle, Option<String>)>>);
+
+impl Running {
+    fn lanes(&self) -> MutexGuard<'_, BTreeMap<String, (AbortHandle, Option<String>)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes why the last attempt in a lane has failed, or that it has not.
+    pub(super) fn note(&self, lane: &str, problem: Option<String>) {
+        self.lanes().get_mut(lane).into_iter().for_each(|(_, known)| known.clone_from(&problem));
+    }
+
+    /// Ends the task of one lane or of all. The next one begins with what the replicas say, and without a wait.
+    pub(super) fn end(&self, lane: Option<&str>) {
+        let lanes = self.lanes();
+        let concerned = lanes.iter().filter(|(name, _)| lane.is_none_or(|lane| lane == *name));
+        concerned.for_each(|(_, (task, _))| task.abort());
+    }
+
+    pub(super) fn explain(&self, lanes: &mut Lanes) {
+        for lane in lanes.lanes.iter_mut().filter(|lane| has_work(lane)) {
+            lane.problem = self.lanes().get(&lane.to).and_then(|(_, problem)| problem.clone());
+        }
+    }
+}
+
+pub(super) const fn has_work(lane: &LaneStatus) -> bool {
+    lane.waiting > 0 && !lane.paused
+}
+
+fn backlog(lanes: &Lanes) -> Backlog {
+    let (mut backlog, now_ms) = (Backlog::default(), now_ms());
+    for lane in &lanes.lanes {
+        let is_slow =
+            |since_ms: &u64| lane.paused || Duration::from_millis(now_ms.saturating_sub(*since_ms)) >= SLOW;
+        if let Some(since_ms) = lane.oldest_ms.filter(is_slow) {
+            backlog.waiting += lane.waiting;
+            backlog.oldest_ms = Some(since_ms.min(backlog.oldest_ms.unwrap_or(u64::MAX)));
+        }
+        (backlog.dead, backlog.paused) = (backlog.dead + lane.dead, backlog.paused + u64::from(lane.paused));
+    }
+    backlog
+}
+
+impl Keepers {
+    /// Sends the messages of the state, and reports those that wait. Never returns.
+    pub(in crate::worker) async fn send_messages(self: &Arc<Self>, send: impl Fn(&FromPod)) {
+        if self.rules < RULES_OF_MESSAGES {
+            return std::future::pending().await;
+        }
+        let (mut tasks, mut changes) = (JoinSet::new(), self.changes.subscribe());
+        let (mut reported, mut awake) = (None::<(Backlog, Instant)>, None::<Visit<'_>>);
+        loop {
+            changes.mark_unchanged();
+            while tasks.try_join_next().is_some() {}
+            self.running.lanes().retain(|_, (task, _)| !task.is_finished());
+            let Ok(Reply::Lanes(lanes)) = self.order(&Order::Lanes, true).await else {
+                sleep(AGAIN).await;
+                continue;
+            };
+            let is_new = self.start_lanes(&lanes, &mut tasks);
+            let backlog = backlog(&lanes);
+            if reported.is_none_or(|(former, at)| former != backlog && at.elapsed() >= SLOW) {
+                send(&FromPod::Backlog { backlog });
+                reported = Some((backlog, Instant::now()));
+            }
+            // The record of a sleeper has to be true.
+            let is_busy = !tasks.is_empty() || reported.is_some_and(|(former, _)| former != backlog);
+            if is_busy != awake.is_some() {
+                awake = if is_busy { Some(self.activity.enter_to_call().await) } else { None };
+            }
+            let mut wait =
+                lanes.due_ms.map_or(UPKEEP, |at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms())));
+            if wait.is_zero() {
+                let _visit = self.activity.enter_to_call().await;
+                match self.post(Post::Advance).await {
+                    Ok(Reply::Progress(progress)) if progress.count > 0 => continue,
+                    // The clocks of the replicas are behind.
+                    _ => wait = 5 * PAUSE,
+                }
+            }
+            let changed = async {
+                sleep(if is_new { Duration::ZERO } else { PAUSE }).await;
+                // Another version comes with another worker, unless a former one has asked for it.
+                if !lanes.can_send && lanes.lanes.is_empty() {
+                    sleep(UPKEEP).await;
+                }
+                let _ = changes.changed().await;
+            };
+            tokio::select! {
+                () = changed => {}
+                Some(_) = tasks.join_next() => {}
+                () = sleep(wait.min(if is_busy { SLOW } else { UPKEEP })) => {}
+            }
+        }
+    }
+
+    /// Returns whether any lane has needed a task.
+    fn start_lanes(self: &Arc<Self>, lanes: &Lanes, tasks: &mut JoinSet<()>) -> bool {
+        let (mut running, before) = (self.running.lanes(), tasks.len());
+        for LaneStatus { to, allowed, .. } in lanes.lanes.iter().filter(|lane| has_work(lane)) {
+            let (keepers, lane, is_allowed) = (Arc::clone(self), to.clone(), *allowed);
+            let work = async move {
+                if is_function(&lane) {
+                    keepers.send_to_function(&lane).await;
+                } else {
+                    keepers.send_outside(&lane, is_allowed).await;
+                }
+            };
+            running.entry(to.clone()).or_insert_with(|| (tasks.spawn(work), None));
+        }
+        tasks.len() > before
+    }
+
+    /// Submits an order about messages, and passes its log on. A backup holds it back like a call.
+    pub(super) async fn post(&self, post: Post) -> Result<Reply, Failed> {
+        let in_flight = self.calls.read().await;
+        let replied = self.submit(Order::Post(post).to_bytes(), Options::default(), PATIENCE).await;
+        drop(in_flight);
+        self.note_change();
+        let (reply, _, log) = replied?;
+        for Logged { request, version, text } in Vec::from_bytes(log).unwrap_or_default() {
+            self.log(request, version, text).await;
+        }
+        Ok(reply)
+    }
+
+    pub(super) async fn log(&self, request: [u8; 16], version: u32, text: Bytes) {
+        self.bell.write(AlarmLog { request: Uuid::from_bytes(request).to_string(), version, text }).await;
+    }
+
+    pub(super) async fn intervene(&self, intervention: Intervention) -> Result<Reply, Failed> {
+        let lane = intervention.lane.clone();
+        let reply = self.post(Post::Intervene(intervention)).await;
+        self.running.end(lane.as_deref());
+        reply
+    }
+}
