@@ -6,6 +6,7 @@ mod functions;
 mod workers;
 
 use super::{
+    courier::Courier,
     dispatch::{Action, Answered, Dispatch, Item, Settings, Tag, Verdict, WorkerId},
     event::{Event, Job, LayerMessage, OperationInput, PlannedRun, TakenOperation},
     expected_work::DueNodes,
@@ -59,6 +60,7 @@ const EVENTS: usize = 512;
 
 /// The parts of the scheduler that the event loop uses.
 pub(super) struct Context {
+    pub(super) courier: Arc<Courier>,
     pub(super) config: Arc<Config>,
     pub(super) network: Network,
     /// The address for reports to this scheduler.

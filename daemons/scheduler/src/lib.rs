@@ -7,7 +7,8 @@
 //!    └─conclude──┴──────────ended runs──────┘ └─◀──▶ Layers ◀──▶ layer queues, other schedulers
 //! ```
 //!
-//! A gateway can also hand a request to `Inbound` without a message, which is the direct path.
+//! A gateway can also hand a request to `Inbound` without a message, which is the direct path. A `Link` also brings the
+//! errands of a stateful function's outbox to the `Courier`.
 //!
 //! A single task, the event loop, owns the mutable state: the runs and the dispatcher. All other tasks wait
 //! for a queue, a connection or the store and send events to the event loop. Executing an operation therefore
@@ -18,6 +19,7 @@
 //! first one finishes the record. The progress of long requests is stored (`progress`).
 
 mod api;
+mod courier;
 mod dispatch;
 mod event;
 mod event_loop;
@@ -39,6 +41,7 @@ mod sweep;
 mod work;
 
 use self::{
+    courier::Courier,
     event_loop::{Context, EventLoop},
     inbound::Inbound,
     layers::Layers,
@@ -135,7 +138,9 @@ async fn work(
     let incoming = network.listen(listener, "scheduler", &[Role::Control])?;
     let server =
         api::serve(Arc::clone(&config), Arc::clone(&inbound), Arc::clone(&meters), events.clone(), incoming);
+    let courier = Courier::new(Arc::clone(&config), Arc::clone(&engine), network.clone(), scale.clone());
     let around = Context {
+        courier: Arc::new(courier),
         config,
         network,
         me,

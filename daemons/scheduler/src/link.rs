@@ -1,7 +1,7 @@
 //! The connection to a worker: a stream of operations and a stream of outcomes. It is re-established after
 //! failures as long as the worker is needed.
 
-use super::{dispatch::WorkerId, event::Event};
+use super::{courier::Courier, dispatch::WorkerId, event::Event};
 use quorate_transport::{
     network::Network,
     proto::{self, InvokeRequest, MESSAGE_BYTES_MAX, function_client::FunctionClient},
@@ -14,7 +14,10 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{sync::mpsc, task::JoinHandle};
+use tokio::{
+    sync::mpsc,
+    task::{JoinHandle, JoinSet},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
@@ -67,12 +70,13 @@ impl Link {
         generation: u64,
         to: WorkerAddress,
         ids: WorkerIds,
+        courier: Arc<Courier>,
         events: mpsc::Sender<Event>,
     ) -> Self {
         Self(tokio::spawn(async move {
             let mut pause = BACKOFF;
             loop {
-                let (up, ended) = live(&set, generation, &to, &ids, &events).await;
+                let (up, ended) = live(&set, generation, &to, &ids, &courier, &events).await;
                 tracing::debug!(%set, address = to.address, up, "the connection to a worker ended: {ended}");
                 pause = if up { BACKOFF } else { (pause * 2).min(BACKOFF_MAX) };
                 let jitter = 0.5 + fastrand::f64() / 2.0;
@@ -88,6 +92,7 @@ async fn live(
     generation: u64,
     to: &WorkerAddress,
     ids: &WorkerIds,
+    courier: &Arc<Courier>,
     events: &mpsc::Sender<Event>,
 ) -> (bool, tonic::Status) {
     let (requests, stream) = mpsc::channel(REQUESTS);
@@ -104,15 +109,25 @@ async fn live(
     let send = async {
         while let Some(batch) = batches.recv().await {
             for operations in proto::split(batch, proto::Operation::bytes) {
-                if requests.send(InvokeRequest { operations }).await.is_err() {
+                if requests.send(InvokeRequest { operations, errand: None }).await.is_err() {
                     return;
                 }
             }
         }
     };
     let receive = async {
+        // They end with the connection. The worker limits their number.
+        let mut errands = JoinSet::new();
         loop {
             match outcomes.message().await {
+                Ok(Some(proto::InvokeResponse { errand: Some(errand), .. })) => {
+                    let (courier, requests) = (Arc::clone(courier), requests.clone());
+                    while errands.try_join_next().is_some() {}
+                    errands.spawn(async move {
+                        let errand = Some(courier.run(errand).await);
+                        let _ = requests.send(InvokeRequest { operations: Vec::new(), errand }).await;
+                    });
+                }
                 Ok(Some(response)) => {
                     let event = match response.alarm_log {
                         Some(log) => Event::AlarmLog { set: Arc::clone(set), log },

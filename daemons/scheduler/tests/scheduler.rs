@@ -173,8 +173,9 @@ impl Platform {
                     result: Some(proto::outcome::Result::Value(one.clone().into())),
                     ..proto::Outcome::default()
                 });
-                let _ =
-                    answers.send(Ok(InvokeResponse { outcomes: outcomes.collect(), alarm_log: None })).await;
+                let _ = answers
+                    .send(Ok(InvokeResponse { outcomes: outcomes.collect(), ..InvokeResponse::default() }))
+                    .await;
             }
         };
         self.scripted_worker(function, Scripted(slow)).await

@@ -111,7 +111,8 @@ impl EventLoop {
                 let network = self.context.network.clone();
                 let to =
                     WorkerAddress { network, pod: Name::of_pod(&record.worker.pod), address: to.clone() };
-                set.link = Some(Link::open(Arc::clone(&set.name), set.generation, to, ids, events));
+                let courier = Arc::clone(&self.context.courier);
+                set.link = Some(Link::open(Arc::clone(&set.name), set.generation, to, ids, courier, events));
             }
             set.address = address;
             if let Some(worker) = lost {

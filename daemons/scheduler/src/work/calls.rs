@@ -124,6 +124,7 @@ impl Work {
             Call { id: CallId { request: id.into_bytes(), node: node.get() }, accepted_ms, attempt, content };
         proto::Operation {
             state_call: Order::Call(call).to_bytes(),
+            traceparent: self.request.traceparent.clone(),
             alone: self.calls.fates.len() == 1,
             receipt: self.wants_receipt(),
             epoch_max: self

@@ -3,6 +3,7 @@
 use super::{
     Config, ConfigErrorKind, FunctionConfig, FunctionLimits, Replication, Toleration, TriggerConfig,
     choice::{Choice, listed},
+    outbound,
     pods::is_key,
     triggers,
 };
@@ -79,6 +80,9 @@ keys! {
         "backup.restore" => Optional(backup.restore, TextRule::WORD), "the backup in S3 with which an empty cluster begins: its name, or `latest`";
         "backup.every" => Time(backup.every, seconds(1, 365 * DAY)), "time between two scheduled backups";
         "backup.keep" => Count(backup.keep, 1..=10_000), "number of scheduled backups that are kept; the last complete copy of each state is always kept, too";
+        "outbound.allow" => List(outbound.allow, outbound::RECEIVERS), "origins and queues to which functions may [send](messages.md#allow-a-receiver); `https://*`, `http://*` and `sqs:*` allow all of a kind";
+        "outbound.private_ranges" => List(outbound.private_ranges, outbound::RANGES), "loopback and private addresses to which the names of those origins may resolve";
+        "outbound.ca" => File(outbound.ca), "PEM file with the CAs of those origins; by default those of the operating system";
         "engines.queues" => Engine(engines.queues, Part::Queues), "engine for queues";
         "engines.records" => Engine(engines.records, Part::Records), "engine for requests and results";
         "engines.store" => Engine(engines.store, Part::Store), "engine for metadata and leader election";

@@ -9,6 +9,7 @@ pub mod excerpt;
 pub mod expression;
 mod keys;
 mod load;
+mod outbound;
 mod pods;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ mod triggers;
 pub use error::{ConfigError, ConfigErrorKind, ConfigErrors, ValueSource};
 pub use keys::{parse_time, quantity};
 pub use load::{EffectiveSetting, FILE, LoadedConfig, Sources};
+pub use outbound::Outbound;
 pub use pods::{Kubernetes, PodBackend, Spread, Toleration, Upgrades};
 pub use quorate_engines::{Durability, registry::Engines};
 pub use quorate_formats::group::Replication;
@@ -71,6 +73,9 @@ pub struct Config {
     /// The queues of applications that call functions, by the trigger's name.
     #[serde(default)]
     pub triggers: BTreeMap<String, TriggerConfig>,
+    /// What functions may reach outside the platform.
+    #[serde(default)]
+    pub outbound: Outbound,
 }
 
 /// Backups that the platform takes by itself.
@@ -122,6 +127,7 @@ impl Default for Config {
             tls: Tls::default(),
             backup: BackupSchedule::default(),
             triggers: BTreeMap::new(),
+            outbound: Outbound::default(),
         }
     }
 }

@@ -64,6 +64,10 @@ fn every_key_can_be_set_in_the_file() {
         every = "6h"
         keep = 3
         key = "backup.key"
+        [outbound]
+        allow = ["https://api.example.com"]
+        private_ranges = ["10.0.0.0/8"]
+        ca = "partners.pem"
         [gateway]
         access = "tokens"
         tokens = "/tokens"

@@ -27,6 +27,22 @@ pub trait ExternalQueue: Send + Sync {
 
     /// Sends the reply to a message of another queue. In a FIFO queue, it gets that message's group.
     async fn reply(&self, to: &Delivery, correlation_id: &str, body: &str) -> Result<(), Failure>;
+
+    /// Sends a message, and returns the id that SQS has given it.
+    async fn send(&self, message: NewMessage<'_>) -> Result<String, Failure>;
+}
+
+/// A message for a queue.
+#[derive(Clone, Copy, Debug)]
+pub struct NewMessage<'a> {
+    /// Its body.
+    pub body: &'a str,
+    /// Its message attributes.
+    pub attributes: &'a [(&'a str, &'a str)],
+    /// Its message group, if the queue is a FIFO queue.
+    pub group: &'a str,
+    /// Its deduplication id there.
+    pub unique: &'a str,
 }
 
 /// The settings and the backlog of a queue.

@@ -10,7 +10,7 @@ use crate::{
     aws,
     queue::{
         Handle,
-        external::{Delivery, Description, ExternalQueue, split_address},
+        external::{Delivery, Description, ExternalQueue, NewMessage, split_address},
     },
 };
 use async_trait::async_trait;
@@ -120,23 +120,26 @@ impl ExternalQueue for External {
     }
 
     async fn reply(&self, to: &Delivery, correlation_id: &str, body: &str) -> Result<(), Cause> {
-        let attribute =
-            MessageAttributeValue::builder().data_type("String").string_value(correlation_id).build()?;
-        let mut request = self
-            .sqs
-            .client
-            .send_message()
-            .queue_url(&*self.url)
-            .message_body(body)
-            .message_attributes("CorrelationId", attribute);
-        if self.is_fifo {
-            // A later delivery may succeed where this one has failed.
-            let unique = format!("{}-{}", to.id, to.receives);
-            request = request
-                .message_group_id(to.group.as_ref().unwrap_or(&to.id))
-                .message_deduplication_id(unique);
+        // A later delivery may succeed where this one has failed.
+        let (unique, group) = (&format!("{}-{}", to.id, to.receives), to.group.as_ref().unwrap_or(&to.id));
+        self.send(NewMessage { body, attributes: &[("CorrelationId", correlation_id)], group, unique })
+            .await
+            .map(drop)
+    }
+
+    async fn send(
+        &self,
+        NewMessage { body, attributes, group, unique }: NewMessage<'_>,
+    ) -> Result<String, Cause> {
+        let mut request = self.sqs.client.send_message().queue_url(&*self.url).message_body(body);
+        for (name, value) in attributes {
+            let value = MessageAttributeValue::builder().data_type("String").string_value(*value).build()?;
+            request = request.message_attributes(*name, value);
         }
-        request.send().await.map_err(|error| self.sqs.explain("SendMessage", &error))?;
-        Ok(())
+        if self.is_fifo {
+            request = request.message_group_id(group).message_deduplication_id(unique);
+        }
+        let sent = request.send().await.map_err(|error| self.sqs.explain("SendMessage", &error))?;
+        Ok(sent.message_id.unwrap_or_default())
     }
 }

@@ -1,0 +1,174 @@
+//! Makes the attempts at sending messages that workers ask for: to another function, over HTTP, or to a queue.
+//!
+//! It keeps nothing that matters. The outbox is in the sender's replicas, and its worker decides when to try again.
+
+mod addresses;
+mod web;
+
+use quorate_config::Config;
+use quorate_engines::{
+    Engine,
+    queue::external::{ExternalQueue, NewMessage},
+    registry::open_external_queue,
+};
+use quorate_formats::{function::Function, target::Target};
+use quorate_process::retry::AGAIN;
+use quorate_records::{
+    deployed::KnownFunctions,
+    set::{SetRecord, SetState},
+    states::{States, newest_set},
+};
+use quorate_transport::{
+    network::Network,
+    proto::{Errand, ErrandResult, StateOrder},
+};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+use tokio::{sync::mpsc, time::timeout};
+use web::Web;
+
+/// How long an attempt may take.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// How long an attempt waits for a function that is waking.
+const WAKING: Duration = Duration::from_secs(3);
+/// The most receivers of each kind that are remembered.
+const KNOWN_MAX: usize = 1024;
+
+pub(super) struct Courier {
+    config: Arc<Config>,
+    engine: Arc<Engine>,
+    states: States,
+    /// Asks the cluster service for the set of a function.
+    wake: mpsc::UnboundedSender<Function>,
+    web: Web,
+    functions: KnownFunctions,
+    /// The sets and queues that have worked last time.
+    sets: Mutex<HashMap<String, Arc<SetRecord>>>,
+    queues: Mutex<HashMap<String, Arc<dyn ExternalQueue>>>,
+}
+
+fn locked<T>(known: &Mutex<HashMap<String, T>>) -> MutexGuard<'_, HashMap<String, T>> {
+    let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+    if known.len() > KNOWN_MAX {
+        known.clear();
+    }
+    known
+}
+
+impl Courier {
+    pub(super) fn new(
+        config: Arc<Config>,
+        engine: Arc<Engine>,
+        network: Network,
+        wake: mpsc::UnboundedSender<Function>,
+    ) -> Self {
+        metrics::describe_counter!(
+            "quorate_outbox_attempts_total",
+            "Attempts at an HTTP request, a message for SQS or a batch for a function, by kind and by their response"
+        );
+        let (functions, sets, queues) = Default::default();
+        let (states, web) = (States::new(network), Web::new(config.outbound.clone()));
+        Self { config, engine, states, wake, web, functions, sets, queues }
+    }
+
+    pub(super) async fn run(&self, errand: Errand) -> ErrandResult {
+        let (tag, target) = (errand.tag, Target::parse(&errand.target));
+        let kind = match &target {
+            Ok(Target::Web { .. }) => "http",
+            Ok(Target::Queue(_)) => "sqs",
+            _ => "function",
+        };
+        let attempt = async {
+            let target = target?;
+            if !matches!(target, Target::Function { .. }) {
+                self.config.outbound.check(&target.receiver())?;
+            }
+            match target {
+                Target::Function { name, .. } => self.deliver(&name, errand).await,
+                Target::Web { origin, path } => self.web.request(&origin, &path, errand).await,
+                Target::Queue(name) => self.enqueue(&name, &errand).await,
+            }
+        };
+        let result = timeout(PATIENCE, attempt).await;
+        let result = result.unwrap_or_else(|_| Err(format!("there was no response within {PATIENCE:?}")));
+        let response = match &result {
+            Ok(ErrandResult { status: 0, .. }) => "ok".to_owned(),
+            Ok(ErrandResult { status, .. }) => format!("{}xx", status / 100),
+            Err(_) => "none".to_owned(),
+        };
+        metrics::counter!("quorate_outbox_attempts_total", "kind" => kind, "response" => response)
+            .increment(1);
+        ErrandResult {
+            tag,
+            ..result.unwrap_or_else(|problem| ErrandResult { problem, ..ErrandResult::default() })
+        }
+    }
+
+    async fn deliver(&self, name: &str, errand: Errand) -> Result<ErrandResult, String> {
+        let mut known = locked(&self.sets).remove(name);
+        loop {
+            let is_fresh = known.is_none();
+            let set = match known.take() {
+                Some(set) => set,
+                None => Arc::new(self.awake(name).await?),
+            };
+            let posted =
+                async { self.states.worker_of(&set)?.post(StateOrder { bytes: errand.body.clone() }).await };
+            match posted.await {
+                Ok(reply) => {
+                    locked(&self.sets).insert(name.to_owned(), set);
+                    return Ok(ErrandResult { body: reply.into_inner().bytes, ..ErrandResult::default() });
+                }
+                Err(status) if is_fresh => {
+                    return Err(format!("`{name}` does not respond: {}", status.message()));
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// The set of a function, as soon as it is ready.
+    async fn awake(&self, name: &str) -> Result<SetRecord, String> {
+        let store = self.engine.store();
+        let deployed = self.functions.find(store, name).await.map_err(|error| error.to_string())?;
+        let deployed = deployed.ok_or_else(|| format!("`{name}` is not deployed"))?;
+        let function = deployed.function().filter(|function| function.keeps_state());
+        let function =
+            function.ok_or_else(|| format!("`{name}` keeps no state, so it can't receive messages"))?;
+        if deployed.stopped.is_some() {
+            return Err(format!("`{name}` has stopped, and waits for an operator"));
+        }
+        let (end, mut is_asked) = (Instant::now() + WAKING, false);
+        while Instant::now() < end {
+            match newest_set(store, function).await {
+                Ok(set) if set.state == SetState::Ready => return Ok(set),
+                // Without the other end, the scheduler is ending.
+                _ if !std::mem::replace(&mut is_asked, true) => _ = self.wake.send(function),
+                _ => {}
+            }
+            tokio::time::sleep(AGAIN).await;
+        }
+        Err(format!("the worker set of `{name}` is not ready"))
+    }
+
+    async fn enqueue(&self, name: &str, errand: &Errand) -> Result<ErrandResult, String> {
+        let known = locked(&self.queues).get(name).cloned();
+        let queue = match known {
+            Some(queue) => queue,
+            None => {
+                let opened = open_external_queue(&self.config.engines.settings, name).await;
+                let queue = Arc::from(opened.map_err(|error| error.to_string())?);
+                locked(&self.queues).entry(name.to_owned()).or_insert(queue).clone()
+            }
+        };
+        let attributes: Vec<_> =
+            errand.headers.iter().map(|header| (&*header.name, &*header.value)).collect();
+        let (body, unique) = (&String::from_utf8_lossy(&errand.body), &errand.id);
+        let group = if errand.group.is_empty() { "default" } else { &errand.group };
+        let id = queue.send(NewMessage { body, attributes: &attributes, group, unique }).await;
+        Ok(ErrandResult { body: id.map_err(|error| error.to_string())?.into(), ..ErrandResult::default() })
+    }
+}
