@@ -1,10 +1,16 @@
 //! The bodies of the gateway's HTTP API, for server and client. The OpenAPI document is generated from these
 //! types.
 
+mod outbox;
+
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
+pub use outbox::{
+    Action, Backlog, LaneStatus, Lost, MessagePart, OutboxChange, OutboxChanged, OutboxMessage, OutboxStatus,
+    Shelf,
+};
 pub use quorate_formats::state::{Alarm, StateEntry};
 pub use quorate_process::build_info::BuildInfo;
 pub use quorate_records::{
@@ -240,6 +246,9 @@ pub struct ProcessStatus {
     /// For the worker of a state, why its replicas can't answer until an operator acts, and what to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
+    /// For the worker of a state, the messages that are stuck in its outbox, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backlog: Option<Backlog>,
     /// Why it will never compile its function to machine code, if that is so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interprets: Option<String>,
@@ -406,6 +415,9 @@ pub struct Amendment {
     /// The most MiB of a module's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_mib: Option<u16>,
+    /// The functions, origins and queues to which a module with state may send messages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub send_to: Option<Vec<String>>,
     /// Fuel for each call.
     pub fuel: Option<u32>,
     /// Bytes of memory for each call.
@@ -532,6 +544,9 @@ pub struct Restored {
     /// The name of the copy that has the former state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
+    /// The outbox, if the function sends messages or the restore has lost some.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outbox: Option<OutboxStatus>,
 }
 
 /// How a module is deployed.
@@ -573,13 +588,14 @@ impl Deployment {
     /// The same deployment with the settings and limits that an amendment has.
     #[must_use]
     pub fn amended(self, changes: &Amendment) -> Self {
-        let Settings { content_type, public, answers_mib, state_mib } = self.settings;
+        let Settings { content_type, public, answers_mib, state_mib, send_to } = self.settings;
         Self {
             settings: Settings {
                 content_type: changes.content_type.clone().or(content_type).filter(|given| !given.is_empty()),
                 public: changes.public.unwrap_or(public),
                 answers_mib: changes.answers_mib.or(answers_mib),
                 state_mib: changes.state_mib.or(state_mib),
+                send_to: changes.send_to.clone().unwrap_or(send_to),
             },
             fuel: changes.fuel.or(self.fuel),
             memory: changes.memory.or(self.memory),

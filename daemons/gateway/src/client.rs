@@ -2,6 +2,7 @@
 
 mod error;
 mod functions;
+mod outbox;
 mod states;
 
 pub use error::ClientError;
@@ -542,6 +543,10 @@ fn query(options: &impl serde::Serialize) -> String {
     let option = |(key, value): (&String, &serde_json::Value)| match value {
         serde_json::Value::Null => None,
         serde_json::Value::String(text) => Some(format!("{key}={}", escaped(text))),
+        serde_json::Value::Array(items) => {
+            let items: Vec<_> = items.iter().filter_map(serde_json::Value::as_str).map(escaped).collect();
+            Some(format!("{key}={}", items.join(",")))
+        }
         other => Some(format!("{key}={other}")),
     };
     options.as_object().into_iter().flatten().filter_map(option).collect::<Vec<_>>().join("&")

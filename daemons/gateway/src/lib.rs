@@ -16,6 +16,7 @@ mod callees;
 pub mod client;
 mod direct;
 mod extract;
+mod feeds;
 mod forwarded;
 mod gateway;
 mod guard;
@@ -45,6 +46,7 @@ use bodies::Bodies;
 use builds::Builds;
 use callees::Callees;
 use direct::DirectPath;
+use feeds::Feeds;
 use gateway::Gateway;
 use history::ScalingHistory;
 use metrics::Metrics;
@@ -151,6 +153,7 @@ async fn prepare(
         storage: Storage::default(),
         bodies: Bodies::new(config.limits.body_bytes),
         callees: Callees::default(),
+        feeds: Feeds::new(serve::connections_max()),
         cors: origins::cors(&config.gateway.origins),
         metrics: Metrics::new(),
         direct: Arc::new(DirectPath::new(

@@ -3,11 +3,11 @@
 use metrics::{
     Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
-use quorate_engines::queue::Depth;
-use quorate_formats::function::Function;
+use quorate_engines::{clock, queue::Depth};
+use quorate_formats::{function::Function, state::outbox::Backlog};
 use quorate_request::Record;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -18,6 +18,8 @@ pub(super) struct Metrics {
     failed: Histogram,
     /// By status, method and route, of which there is a fixed number.
     responses: Mutex<BTreeMap<(u16, &'static str), BTreeMap<String, Counter>>>,
+    /// The functions that had a backlog at the last look.
+    backlogged: Mutex<BTreeSet<String>>,
 }
 
 impl Metrics {
@@ -41,6 +43,17 @@ impl Metrics {
         describe_gauge!("quorate_expressions_accepted", "Requests that are accepted and not finished");
         describe_gauge!("quorate_states_stopped", "Stateful functions that wait for an operator");
         describe_gauge!(
+            "quorate_outbox_waiting",
+            "Messages of a function that are paused or have waited for some seconds"
+        );
+        describe_gauge!(
+            "quorate_outbox_oldest_seconds",
+            Unit::Seconds,
+            "How long the oldest of them has waited"
+        );
+        describe_gauge!("quorate_outbox_dead_letters", "Dead letters in a function's outbox");
+        describe_gauge!("quorate_outbox_paused", "Receivers for which a function's messages are paused");
+        describe_gauge!(
             "quorate_backup_timestamp_seconds",
             Unit::Seconds,
             "When the newest complete backup was taken; 0 if a schedule has taken none"
@@ -54,11 +67,27 @@ impl Metrics {
             done: histogram!("quorate_expression_duration_seconds", "outcome" => "done"),
             failed: histogram!("quorate_expression_duration_seconds", "outcome" => "failed"),
             responses: Mutex::default(),
+            backlogged: Mutex::default(),
         }
     }
 
     pub(super) fn stopped(&self, states: usize) {
         gauge!("quorate_states_stopped").set(states as f64);
+    }
+
+    /// The gauges of a function go back to 0 with its backlog.
+    pub(super) fn backlogs(&self, all: BTreeMap<String, Backlog>) {
+        let mut backlogged = self.backlogged.lock().unwrap_or_else(PoisonError::into_inner);
+        let former = std::mem::replace(&mut *backlogged, all.keys().cloned().collect());
+        for name in former.union(&backlogged) {
+            let Backlog { waiting, oldest_ms, dead, paused } = all.get(name).copied().unwrap_or_default();
+            let age_ms = oldest_ms.map_or(0, |since_ms| clock::epoch_ms().saturating_sub(since_ms));
+            gauge!("quorate_outbox_waiting", "function" => name.clone()).set(float(waiting));
+            gauge!("quorate_outbox_oldest_seconds", "function" => name.clone())
+                .set(Duration::from_millis(age_ms));
+            gauge!("quorate_outbox_dead_letters", "function" => name.clone()).set(float(dead));
+            gauge!("quorate_outbox_paused", "function" => name.clone()).set(float(paused));
+        }
     }
 
     pub(super) fn backup(&self, taken: Duration, every: Duration) {

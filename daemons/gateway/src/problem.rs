@@ -7,9 +7,10 @@ use axum::{
 };
 use quorate_dag::ErrorKind;
 use quorate_engines::{StepError, queue::QueueError, records::RecordsError, store::StoreError};
+use quorate_formats::state::outbox::reason_of;
 use quorate_records::table::Unreadable;
 use quorate_request::{Failure, ProblemKind};
-use quorate_wasm::ModuleError;
+use quorate_wasm::{CallError, ModuleError};
 
 /// Makes the problem document of a kind.
 pub(super) trait WithDetail {
@@ -37,6 +38,11 @@ pub(super) fn of_module(error: &ModuleError) -> Problem {
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
     about(error.as_str(), status, error.to_string())
+}
+
+/// The kind and the description of a call's encoded error.
+pub(super) fn of_call(error: &[u8]) -> (String, String) {
+    reason_of(error, |error| CallError::from_bytes(error).map(|error| (error.as_str(), error.to_string())))
 }
 
 fn about(kind: &str, status: StatusCode, detail: String) -> Problem {

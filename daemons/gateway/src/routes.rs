@@ -7,10 +7,12 @@ mod copies;
 pub(crate) mod deployment;
 mod document;
 mod environment;
+mod events;
 pub(crate) mod expressions;
 mod faults;
 mod functions;
 mod logs;
+mod outbox;
 mod page;
 mod platform;
 mod play;
@@ -71,6 +73,9 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
         routes!(logs::logs),
         routes!(state::state),
         routes!(state::alarms),
+        routes!(outbox::outbox, outbox::change_outbox),
+        routes!(outbox::outbox_messages),
+        routes!(events::follow_events),
         routes!(backups::save, backups::restore),
         routes!(copies::states),
         routes!(copies::discard),

@@ -5,7 +5,7 @@ use axum::{
     Router,
     body::Body,
     extract::Request,
-    http::{StatusCode, header},
+    http::{Method, StatusCode, header},
 };
 use hyper::{Response, body::Incoming};
 use quorate_config::GatewayConfig;
@@ -79,6 +79,10 @@ impl Front for Routed {
     async fn respond(&self, request: Request<Incoming>, peer: &Peer, requests: &Requests) -> Response<Body> {
         let (mut head, body) = request.into_parts();
         head.extensions.insert(*peer);
+        if head.method == Method::GET {
+            // A stream of events ends the connection of a client that has stopped reading.
+            head.extensions.insert(requests.clone());
+        }
         let body = ArrivingBody::new(&head.headers, body, requests.clone());
         let Ok(mut response) = self.router.clone().oneshot(Request::from_parts(head, Body::new(body))).await;
         // The router gives each empty body a length, which these must not have (RFC 9110, section 8.6).

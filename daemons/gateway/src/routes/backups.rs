@@ -270,6 +270,11 @@ pub(super) async fn restore(
         size,
         changed_ms: Some(status.changed_ms).filter(|changed_ms| *changed_ms > 0),
         set_aside,
+        outbox: gateway
+            .outbox(&name)
+            .await
+            .ok()
+            .filter(|outbox| !(outbox.lanes.is_empty() && outbox.lost.is_empty())),
     }))
 }
 

@@ -3,7 +3,8 @@
 //! A call is a request like any other, whose expression calls the function with the body: `greet(input)`.
 
 use super::requests::{
-    Identity, accepted, identity, location, meant, seconds, submit, take_result, text_of, unknown, waiting,
+    Identity, accepted, identity, location, meant, seconds, submit, take_result, text_of, traceparent,
+    unknown, waiting,
 };
 use crate::api::{Parameter, Problem};
 use crate::{
@@ -78,7 +79,11 @@ pub(super) async fn call(
     let name = normal_name(&name);
     let callee = callee(&gateway, &identity, &name).await?;
     let body = gateway.bodies.read(&headers, body, input_limit(&gateway, &callee)).await?;
-    let request = Request { caller, ..request(&gateway, &name, callee, &body, options.receipt)? };
+    let request = Request {
+        caller,
+        traceparent: traceparent(&headers),
+        ..request(&gateway, &name, callee, &body, options.receipt)?
+    };
     let mut record = submit(&gateway, identity, request, wait, None).await?;
     if record.outcome.is_none() {
         return Ok(accepted(&gateway, &headers, &record));

@@ -4,6 +4,10 @@ use crate::api::{FunctionLimits, SettingChange, Settings};
 use quorate_formats::state::STATE_BYTES_MAX;
 use quorate_records::deployed::{NewVersion, Version};
 
+fn listed(names: &[String]) -> String {
+    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+}
+
 /// What a version has besides its module.
 pub(super) struct Described<'a> {
     settings: &'a Settings,
@@ -25,14 +29,15 @@ impl<'a> Described<'a> {
     }
 
     /// Each setting with its value.
-    fn values(&self) -> [(&'static str, String); 8] {
-        let Settings { content_type, public, answers_mib: _, state_mib } = self.settings;
+    fn values(&self) -> [(&'static str, String); 9] {
+        let Settings { content_type, public, answers_mib: _, state_mib, send_to } = self.settings;
         let FunctionLimits { fuel, memory, input, output } = self.limits;
         [
             ("public", public.to_string()),
             ("content_type", content_type.as_deref().unwrap_or("none").to_owned()),
             ("answers_mib", (self.settings.answer_bytes_max() >> 20).to_string()),
             ("state_mib", state_mib.map_or(STATE_BYTES_MAX >> 20, u64::from).to_string()),
+            ("send_to", listed(send_to)),
             ("fuel", fuel.to_string()),
             ("memory", memory.to_string()),
             ("input", input.to_string()),
@@ -51,8 +56,6 @@ impl<'a> Described<'a> {
         let pairs = self.values().into_iter().zip(next.values()).filter(|(from, to)| from != to);
         let mut changes: Vec<_> = pairs.map(|((setting, from), (_, to))| change(setting, from, to)).collect();
         if self.variables != next.variables {
-            let listed =
-                |names: &[String]| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
             let values = self
                 .names()
                 .iter()

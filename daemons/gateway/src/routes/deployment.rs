@@ -20,9 +20,9 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use check::{CheckedModule, check};
+use check::{CheckedModule, check, receivers};
 use quorate_engines::store::StoreError;
-use quorate_formats::environment::VariableChanges;
+use quorate_formats::{environment::VariableChanges, target::is_function};
 use quorate_records::deployed::{self, FunctionRecord, NewEnvironment, NewVersion, Version};
 use quorate_request::ProblemKind;
 use quorate_transport::pod::Switch;
@@ -163,6 +163,11 @@ async fn follow(
              another name"
         )));
     }
+    // An operator who has withdrawn a receiver must still be able to change the function.
+    let allowed = before.version(before.current).map_or(&[][..], |current| &current.settings.send_to);
+    for receiver in new.settings.send_to.iter().filter(|to| !is_function(to) && !allowed.contains(to)) {
+        gateway.config.outbound.check(receiver).map_err(|why| ProblemKind::NotDeployable.with(why))?;
+    }
     let is_bare = gateway.lacks_state(&before).await?;
     new.environment = gateway.new_environment(name, before.environment(), changes).await?;
     let former = before.version(before.current).map(Described::of);
@@ -201,8 +206,9 @@ async fn checked<'a>(
     gateway: &Gateway,
     module: &'a Bytes,
     rule: Rule,
-    how: Deployment,
+    mut how: Deployment,
 ) -> Result<(String, NewVersion<'a>), Problem> {
+    how.settings.send_to = receivers(&how.settings.send_to)?;
     let (switch, settings) = (Switch { is_forced: how.skip_migration }, how.settings.clone());
     let (bytes, config) = (module.clone(), Arc::clone(&gateway.config));
     // Compiling a large module takes long and would delay other requests.

@@ -2,7 +2,7 @@
 
 use super::requests::{
     Identity, LOOK_EVERY, accepted, existing, finished, identity, meant, seconds, submit, text_of,
-    unfinished, waiting,
+    traceparent, unfinished, waiting,
 };
 use crate::api::{Answer, Problem, Status, VerifiedReceipt};
 use crate::{
@@ -92,7 +92,11 @@ pub(super) async fn calculate_expression(
     let identity = identity(&headers)?;
     let body =
         gateway.bodies.read(&headers, body, (gateway.config.limits.body_bytes, "limits.body_bytes")).await?;
-    let request = Request { caller, ..read_request(&gateway, &identity, &body).await? };
+    let request = Request {
+        caller,
+        traceparent: traceparent(&headers),
+        ..read_request(&gateway, &identity, &body).await?
+    };
     drop(body);
     let record = submit(&gateway, identity, request, wait, None).await?;
     if record.outcome.is_none() {

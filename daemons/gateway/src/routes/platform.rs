@@ -107,7 +107,11 @@ fn of_member(daemon: &str, set: &SetRecord, member: &Member) -> ProcessStatus {
 
 /// The status of a set's worker. A healthy worker has the state of its set.
 fn of_worker(set: &SetRecord) -> ProcessStatus {
-    let mut status = ProcessStatus { stopped: set.stopped.clone(), ..of_member("worker", set, &set.worker) };
+    let mut status = ProcessStatus {
+        stopped: set.stopped.clone(),
+        backlog: set.backlog,
+        ..of_member("worker", set, &set.worker)
+    };
     if set.worker.state == MemberState::Ready {
         status.state = match set.state {
             SetState::Starting => "starting",
@@ -124,6 +128,7 @@ fn of_sleeper(set: &SetRecord) -> ProcessStatus {
     ProcessStatus {
         state: "asleep".into(),
         incarnation: None,
+        backlog: set.backlog,
         state_bytes: set.sleep.map(|sleep| sleep.bytes),
         answer_bytes: set.sleep.map(|sleep| sleep.answer_bytes),
         answer_bytes_max: set.deployed.as_ref().map(|code| code.version.settings.answer_bytes_max()),
@@ -369,6 +374,10 @@ impl Gateway {
     async fn measure_states(&self) {
         if let Ok(states) = self.all_states().await {
             self.metrics.stopped(states.iter().filter(|state| state.stopped.is_some()).count());
+        }
+        if let Ok(sets) = SetRecord::table(self.engine.store()).list().await {
+            let backlog = |set: SetRecord| set.function.version().map(|(name, _)| name).zip(set.backlog);
+            self.metrics.backlogs(sets.readable.into_values().filter_map(backlog).collect());
         }
         // A schedule that has never succeeded must raise the alert, too.
         if let Ok(taken_ms) = backup_times(self.engine.store()).get(COMPLETE).await

@@ -13,8 +13,11 @@ mod variables;
 pub(crate) use address::Address;
 pub use variables::program_variables;
 
+use super::events::{if_followed, patient};
 use super::repeats::{BODY, VARIABLES, digests};
-use super::requests::{accepted, existing, identity, location, submit, take_result, text_of, unknown};
+use super::requests::{
+    accepted, existing, identity, location, submit, take_result, text_of, traceparent, unknown,
+};
 use crate::api::Problem;
 use crate::{
     access::Caller,
@@ -89,6 +92,15 @@ pub(crate) async fn run(
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
+    patient(&head, exchange(gateway, address, &head, body).await)
+}
+
+async fn exchange(
+    gateway: &Arc<Gateway>,
+    address: &Address,
+    head: &Parts,
+    body: axum::body::Body,
+) -> Result<Response, Problem> {
     let name = &address.name;
     if !is_free_name(module_of(name)) {
         return Err(unknown(name));
@@ -96,7 +108,7 @@ pub(crate) async fn run(
     let deployed = gateway.callees.record(gateway.engine.store(), name).await?;
     let version = deployed.as_ref().and_then(|deployed| deployed.version(deployed.current));
     let exchange =
-        Exchange::admit(gateway, address, &head, version.is_some_and(|version| version.settings.public))?;
+        Exchange::admit(gateway, address, head, version.is_some_and(|version| version.settings.public))?;
     let callee = deployed.as_ref().and_then(|deployed| deployed.callee(name));
     let (callee, version) = callee.zip(version).ok_or_else(|| unknown(name))?;
     if callee.shape.export != "_start" {
@@ -104,7 +116,10 @@ pub(crate) async fn run(
     }
     match address.path.strip_prefix(ANSWERS) {
         Some(ticket) => exchange.respond(exchange.stored(ticket).await?),
-        None => exchange.respond(exchange.submit(callee, version, body).await?),
+        None => {
+            let response = exchange.respond(exchange.submit(callee, version, body).await?)?;
+            if_followed(gateway, name, head, response).await
+        }
     }
 }
 
@@ -187,6 +202,7 @@ impl<'a> Exchange<'a> {
             .into(),
             caller: caller.clone(),
             visit: Some(visit),
+            traceparent: traceparent(&head.headers),
             ..quorate_request::Request::default()
         })
     }

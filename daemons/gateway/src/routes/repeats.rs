@@ -61,8 +61,17 @@ pub(super) fn digests(key: &str, variables: &str, body: &[u8], stranger: Option<
 
 /// In what a request differs from the stored one, in words; `None` if it is a repeat.
 pub(super) fn difference(stored: &Request, request: &Request, key: &str) -> Option<&'static str> {
-    let Request { expression, parameters, digits, receipt, visit, functions: _, caller: _, epochs: _ } =
-        request;
+    let Request {
+        expression,
+        parameters,
+        digits,
+        receipt,
+        visit,
+        functions: _,
+        caller: _,
+        epochs: _,
+        traceparent: _,
+    } = request;
     if (expression, digits, receipt) != (&stored.expression, &stored.digits, &stored.receipt) {
         return Some(OTHER_BODY);
     }

@@ -214,6 +214,23 @@ pub(super) fn identity(headers: &HeaderMap) -> Result<Identity, Problem> {
     Ok(Identity { id, key: Some(key) })
 }
 
+/// The header `traceparent` of W3C Trace Context. A malformed one is ignored, as that standard demands.
+pub(super) fn traceparent(headers: &HeaderMap) -> String {
+    let is_field = |field: &str, digits| {
+        field.len() == digits && field.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+    };
+    let is_id = |id: &str, digits| is_field(id, digits) && id.bytes().any(|digit| digit != b'0');
+    let Some(text) = headers.get("traceparent").and_then(|value| value.to_str().ok()) else {
+        return String::new();
+    };
+    match text.split('-').collect::<Vec<_>>()[..] {
+        ["00", trace, parent, flags] if is_id(trace, 32) && is_id(parent, 16) && is_field(flags, 2) => {
+            text.into()
+        }
+        _ => String::new(),
+    }
+}
+
 /// The content of a string in quotes, as structured headers have it (RFC 8941, section 3.3.3).
 fn unquoted(text: &str) -> Option<String> {
     let mut rest = text.strip_prefix('"')?.strip_suffix('"')?.chars();

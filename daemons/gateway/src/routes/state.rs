@@ -5,7 +5,7 @@ use crate::api::{Alarm, AlarmPart, FailedAlarm, Problem, StateEntry, StatePart, 
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
-    problem::{WithDetail, of_replicas},
+    problem::{WithDetail, of_call, of_replicas},
 };
 use axum::{Json, extract::State};
 use bytes::Bytes;
@@ -27,7 +27,6 @@ use quorate_records::{
 };
 use quorate_request::ProblemKind;
 use quorate_transport::proto::ScaleRequest;
-use quorate_wasm::CallError;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -68,8 +67,7 @@ pub(super) async fn state(
     let (deployed, function) = gateway.state_of(&name).await?;
     let from = match from.as_deref() {
         None => prefix.clone().into_bytes(),
-        Some(from) => hex::decode(from)
-            .ok_or_else(|| ProblemKind::MalformedQuery.with("`from` is no `next` of an answer"))?,
+        Some(from) => hex::decode(from).ok_or_else(malformed_from)?,
     };
     match gateway.ask(&deployed, function, &Order::List(from.into())).await? {
         (Reply::Entries(listed), _) => Ok(Json(part(listed, prefix.as_bytes()))),
@@ -81,17 +79,21 @@ pub(super) async fn state(
 #[derive(Clone, Debug, Default, Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(super) struct AlarmOptions {
+pub(super) struct PartOptions {
     /// Continues after an earlier answer, whose `next` this is.
     #[serde(default)]
-    from: Option<String>,
+    pub(super) from: Option<String>,
+}
+
+pub(super) fn malformed_from() -> Problem {
+    ProblemKind::MalformedQuery.with("`from` is no `next` of an answer")
 }
 
 /// Returns the alarms of a module's state.
 #[utoipa::path(
     get, path = "/v1/functions/{function}/alarms", security(("token" = ["deploy"]), ("token" = ["read"])),
     tag = "functions",
-    params(("function" = String, Path, description = "Its name"), AlarmOptions),
+    params(("function" = String, Path, description = "Its name"), PartOptions),
     responses(
         (status = 200, description = "The earliest alarms", body = AlarmPart),
         (status = 404, description = "No such function, or it keeps no state", body = Problem, content_type = "application/problem+json"),
@@ -101,12 +103,12 @@ pub(super) struct AlarmOptions {
 pub(super) async fn alarms(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
-    Query(AlarmOptions { from }): Query<AlarmOptions>,
+    Query(PartOptions { from }): Query<PartOptions>,
 ) -> Result<Json<AlarmPart>, Problem> {
     let (deployed, function) = gateway.state_of(&name).await?;
     let is_first = from.is_none();
     let from = from.map_or(Some(Alarm::default()), |from| Alarm::from_slice(&hex::decode(&from)?));
-    let from = from.ok_or_else(|| ProblemKind::MalformedQuery.with("`from` is no `next` of an answer"))?;
+    let from = from.ok_or_else(malformed_from)?;
     let (Reply::Alarms(Alarms { count, can_ring, listed: mut alarms, .. }), _) =
         gateway.ask(&deployed, function, &Order::Alarms((from, ALARMS_LISTED_MAX))).await?
     else {
@@ -124,8 +126,8 @@ pub(super) async fn alarms(
 }
 
 fn failure(Rung { alarm: Alarm { name, at_ms }, version, error, .. }: Rung) -> Option<FailedAlarm> {
-    let error = CallError::from_bytes(&error?)?;
-    Some(FailedAlarm { name, at_ms, version, kind: error.as_str().into(), detail: error.to_string() })
+    let (kind, detail) = of_call(&error?);
+    Some(FailedAlarm { name, at_ms, version, kind, detail })
 }
 
 fn part(listed: StateEntries, prefix: &[u8]) -> StatePart {
@@ -140,7 +142,7 @@ fn part(listed: StateEntries, prefix: &[u8]) -> StatePart {
 
 impl Gateway {
     /// The record of a function that keeps state, and its sets.
-    pub(super) async fn state_of(&self, name: &str) -> Result<(FunctionRecord, Function), Problem> {
+    pub(crate) async fn state_of(&self, name: &str) -> Result<(FunctionRecord, Function), Problem> {
         let deployed = deployed::find(self.engine.store(), name).await?.ok_or_else(|| unknown(name))?;
         let function = deployed.function().filter(|function| function.keeps_state());
         Ok((
@@ -150,7 +152,7 @@ impl Gateway {
     }
 
     /// Asks the cluster service for the set of a state. Until its first use, it has none.
-    async fn wake(&self, function: Function) {
+    pub(crate) async fn wake(&self, function: Function) {
         let request = ScaleRequest {
             function: function.name().into(),
             desired: 1,
@@ -204,7 +206,7 @@ impl Gateway {
     }
 
     /// The reply to an order that changes nothing.
-    async fn ask(
+    pub(super) async fn ask(
         &self,
         deployed: &FunctionRecord,
         function: Function,

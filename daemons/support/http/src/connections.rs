@@ -154,6 +154,11 @@ impl Requests {
         self.rest(&mut self.all.known());
     }
 
+    /// Closes the connection, even if its client reads nothing.
+    pub fn hang_up(&self) {
+        self.end.notify_one();
+    }
+
     /// Marks the connection as busy again.
     pub fn go_on(&self) {
         self.stir(&mut self.all.known());

@@ -142,7 +142,7 @@ impl<F: Front> Conversation<F> {
         tokio::select! {
             // Clients make mistakes, and report them to their users.
             ended = run => ended.unwrap_or_else(|error| tracing::debug!(%error, "a connection failed")),
-            () = self.connection.ended() => tracing::debug!("closed an idle connection to make room for a new one"),
+            () = self.connection.ended() => tracing::debug!("closed a connection that was idle or stalled"),
         }
     }
 

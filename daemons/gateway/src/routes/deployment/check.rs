@@ -8,11 +8,13 @@ use bytes::Bytes;
 use quorate_config::Config;
 use quorate_formats::{
     function::{ALL_FUNCTIONS, NAME_MAX, is_free_name, state::MIGRATE},
-    state::STATE_BYTES_MAX,
+    state::{STATE_BYTES_MAX, outbox::RECEIVERS_MAX},
+    target::{Target, is_function},
 };
 use quorate_records::deployed::ExportedFunction;
 use quorate_request::{ProblemKind, Shape};
 use quorate_wasm::{Module, Rule, Signature};
+use std::collections::BTreeSet;
 
 /// The most room for kept answers. The memory and the disk of a replica have to hold them beside the entries.
 const ANSWERS_MIB_MAX: u16 = 512;
@@ -41,6 +43,24 @@ fn limits(how: &Deployment, default: FunctionLimits) -> Result<FunctionLimits, P
         input: limit("input", how.input, default.input, most.input)?,
         output: limit("output", how.output, default.output, most.output)?,
     })
+}
+
+/// The entries of `send_to` in their one spelling and order. An empty one stands for none.
+pub(super) fn receivers(listed: &[String]) -> Result<Vec<String>, Problem> {
+    let receiver = |entry: &String| match Target::listed(entry)? {
+        name if is_function(&name) && !is_free_name(&name) => {
+            Err(format!("no function can have the name `{name:.80}`"))
+        }
+        receiver => Ok(receiver),
+    };
+    let all: Result<BTreeSet<_>, _> =
+        listed.iter().filter(|entry| !entry.trim().is_empty()).map(receiver).collect();
+    match all {
+        Ok(all) if all.len() <= RECEIVERS_MAX => Ok(Vec::from_iter(all)),
+        Ok(all) => Err(format!("there are {} receivers, but at most {RECEIVERS_MAX} are allowed", all.len())),
+        Err(why) => Err(why),
+    }
+    .map_err(|why| ProblemKind::NotDeployable.with(format!("in `send_to` (`--send-to`), {why}")))
 }
 
 /// Whether a text is a media type, such as `text/plain; charset=utf-8`.
@@ -112,6 +132,10 @@ pub(super) fn check(
             let detail = format!("{name} is for modules that keep state, and must be from 1 to {most}");
             return Err(ProblemKind::NotDeployable.with(detail));
         }
+    }
+    if !how.settings.send_to.is_empty() && !module.keeps_state() {
+        return Err(ProblemKind::NotDeployable
+            .with("send_to is for modules that keep state, as all do that send messages"));
     }
     if let Some(content_type) = &how.settings.content_type {
         let returns_text =
