@@ -61,7 +61,13 @@ fn check_module(module: &[u8]) -> Result<(), Error> {
             MODULE_BYTES_MAX >> 20
         )));
     }
-    Module::new(module).map(drop).map_err(|error| Error::Invalid(error.to_string()))
+    if Module::new(module).map_err(|error| Error::Invalid(error.to_string()))?.uses_outbox() {
+        return Err(Error::Invalid(
+            "the module imports `send`, `reply`, `emit` or `cursor`, but a group has neither messages nor events; only a platform has"
+                .into(),
+        ));
+    }
+    Ok(())
 }
 
 /// Passes on the lines of an exported state in parts and in one spelling, and returns their digest.

@@ -3,6 +3,7 @@
 //! Commands print results on standard output and everything else on standard error, so that a pipe receives
 //! only results. The exit code says how a command ended ([`Exit`]).
 
+mod application;
 mod audit;
 mod backup;
 mod backups;
@@ -31,6 +32,7 @@ mod logs;
 mod member;
 mod new;
 mod options;
+mod outbox;
 mod output;
 mod plan;
 mod platform;
@@ -168,6 +170,8 @@ enum Command {
     Logs(logs::Logs),
     /// Shows the state that a deployed function keeps.
     State(state::State),
+    /// Shows the messages of a function that wait, and pauses, retries or drops them.
+    Outbox(outbox::Outbox),
     /// Sets a function's number of worker sets.
     Scale(scale::Scale),
     /// Compares scaling policies on recorded loads by cost and waiting times.
@@ -249,7 +253,10 @@ fn run(cli: Cli) -> Result<(), Failure> {
     match command {
         Command::New(new) => new.run(&global),
         Command::Dev(dev) => wait_for(dev.run(global)),
-        Command::Test { arguments } => wait_for(async { project::Project::find()?.test(&arguments).await }),
+        Command::Test { arguments } => {
+            wait_for(async { application::Application::find()?.test(&arguments).await })
+        }
+        Command::Outbox(outbox) => wait_for(outbox.run(&global)),
         Command::Call(call) => wait_for(call.run(&global)),
         Command::Set(set) => wait_for(set.run(&global)),
         Command::Eval(eval) => wait_for(eval.run(global)),

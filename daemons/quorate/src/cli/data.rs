@@ -1,6 +1,6 @@
 //! The data folder that a command means if none was chosen: that of a project's `quorate dev`, or the default one.
 
-use super::project::Project;
+use super::application::Application;
 use crate::data_lock::DataLock;
 use std::{
     cmp::Reverse,
@@ -42,7 +42,7 @@ pub(super) fn announce(default: &Path, data: &Path) {
 
 pub(super) fn meant(default: PathBuf) -> PathBuf {
     // A command in one project must not reach the platform of another one.
-    let other = match Project::folder().map(|project| of_project(&project)) {
+    let other = match Application::root().ok().map(|project| of_project(&project)) {
         Some(own) => Some(own).filter(|own| is_running(own) || own.exists() && !is_running(&default)),
         None if is_running(&default) => None,
         None => links(&default)

@@ -1,13 +1,14 @@
 //! `quorate deploy` and `quorate set`: make a new version of a function.
 
 use super::{
+    application::Application,
     failure::Failure,
     input::{read_module, size},
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::{Platform, progress},
-    project::Project,
-    project_error::{FILE, ProjectError},
+    project::{Project, resolve_receivers},
+    project_error::{FILE, LIST, ProjectError},
     variables::{Variables, warn_unless_read},
 };
 use clap::Args;
@@ -46,6 +47,9 @@ state is deployed with all of its functions, and a new version continues the sta
 The settings are those in function.toml and in the options, which override it. The command names each
 one that differs from the former version. `quorate set` changes some, and keeps all others. A limit
 that is not set is that of the platform's configuration.
+
+In the folder of a project.toml, the command builds all of its functions, and deploys them in their
+order. Each gets those of the given variables that its function.toml names.
 
 A new version keeps the environment variables of the current one. --env, --env-file and --secret add
 and replace some, and --unset removes one. Without a terminal, a single --secret is read from the
@@ -105,7 +109,7 @@ struct Changes {
 impl Changes {
     fn amendment(&self) -> Amendment {
         let Self {
-            settings: Settings { ref content_type, public, answers_mib, state_mib },
+            settings: Settings { ref content_type, public, answers_mib, state_mib, ref send_to },
             private,
             fuel,
             memory,
@@ -119,6 +123,7 @@ impl Changes {
             public,
             answers_mib,
             state_mib,
+            send_to: Some(send_to.clone()).filter(|listed| !listed.is_empty()),
             fuel,
             memory,
             input,
@@ -136,33 +141,76 @@ impl Changes {
 
 impl Deploy {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let project = match &self.file {
-            None => Project::find()?,
-            Some(folder) if folder.join(FILE).exists() => Project::at(folder)?,
-            Some(file) if file.ends_with(FILE) => Project::at(&file.with_file_name("."))?,
+        let application = match &self.file {
+            None => Application::find()?,
+            Some(folder) if Application::is_at(folder) => Application::at(folder)?,
+            Some(file) if file.ends_with(FILE) || file.ends_with(LIST) => {
+                Application::at(&file.with_file_name("."))?
+            }
             Some(file) => return self.deploy_file(file, global).await,
         };
         // A wrong address or a missing secret is reported before a build that takes minutes.
         let mut platform = Platform::find(&self.at).await?;
-        let (how, mut variables) = (self.overriding(project.deployment()), project.variables()?);
-        variables.extend(self.changes.variables()?);
-        let former = match platform.client().function(how.name.as_ref().unwrap_or(&project.name)).await {
-            Err(ClientError::Problem(problem)) if problem.status == 404 => None,
-            found => Some(found?),
-        };
-        if let Some(name) =
-            project.lacking_secret(former.as_ref().map_or(&[], DeployedFunction::variables), &variables)
-        {
-            let advice = format!("`--secret {name}` asks for one, and later deployments keep it");
-            return Err(ProjectError::NoSecret { name, advice }.into());
+        let (given, functions) = (self.changes.variables()?, &application.functions);
+        if functions.len() > 1 {
+            self.check_for_several(functions, &given)?;
         }
-        let module = project.build().await?;
+        let mut planned = Vec::new();
+        for project in functions {
+            let mut variables = project.variables()?;
+            let own = given.iter().filter(|(name, _)| functions.len() == 1 || project.names(name));
+            variables.extend(own.map(|(name, value)| (name.to_owned(), value.map(str::to_owned))).collect());
+            planned.push((self.plan(project, &variables, platform.client()).await?, variables));
+        }
+        // A function that does not compile keeps all of them from being deployed.
+        let mut modules = Vec::new();
+        for project in functions {
+            modules.push(project.build().await?);
+        }
         // The gateway may have closed the connection meanwhile.
         let mut platform = Platform::find(&self.at).await?;
         if !global.json {
             eprintln!("deploying to {}", platform.client().url());
         }
-        report(&deploy(platform.client(), module, &how, &variables).await?, how.dry_run, global)
+        for (module, (how, variables)) in modules.into_iter().zip(planned) {
+            report(&deploy(platform.client(), module, &how, &variables).await?, how.dry_run, global)?;
+        }
+        Ok(())
+    }
+
+    /// Refuses options of which nobody can tell to which function they belong.
+    fn check_for_several(&self, functions: &[Project], given: &VariableChanges) -> Result<(), ProjectError> {
+        if self.name.is_some() || self.export.is_some() || self.changes.amendment() != Amendment::default() {
+            return Err(ProjectError::ForOne("a name, a setting or a limit".into()));
+        }
+        match given.iter().find(|(name, _)| !functions.iter().any(|function| function.names(name))) {
+            Some((name, _)) => {
+                Err(ProjectError::ForOne(format!("the variable `{name}`, which no {FILE} names,")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// How a function is deployed, if it has all that it needs.
+    async fn plan(
+        &self,
+        project: &Project,
+        variables: &VariableChanges,
+        client: &mut Client,
+    ) -> Result<Deployment, Failure> {
+        let mut how = self.overriding(project.deployment());
+        resolve_receivers(&mut how, variables)?;
+        let former = match client.function(how.name.as_ref().unwrap_or(&project.name)).await {
+            Err(ClientError::Problem(problem)) if problem.status == 404 => None,
+            found => Some(found?),
+        };
+        if let Some(name) =
+            project.lacking_secret(former.as_ref().map_or(&[], DeployedFunction::variables), variables)
+        {
+            let advice = format!("`--secret {name}` asks for one, and later deployments keep it");
+            return Err(ProjectError::NoSecret { name, advice }.into());
+        }
+        Ok(how)
     }
 
     async fn deploy_file(&self, file: &Path, global: &GlobalOptions) -> Result<(), Failure> {
@@ -191,6 +239,7 @@ Examples:
   quorate set hook --secret API_KEY          asks for the new value
   quorate set hook --env MODE=live --unset DEBUG
   quorate set hook --private
+  quorate set shop --send-to stock,https://api.example.com      --send-to '' allows nothing
   quorate set thumbnail --memory 256Mi
 
 The result is a new version with the module of the current one, and with all settings and variables

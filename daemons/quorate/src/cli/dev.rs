@@ -6,6 +6,7 @@
 mod watch;
 
 use super::{
+    application::Application,
     data,
     deploy::{deploy, line},
     failure::Failure,
@@ -13,13 +14,14 @@ use super::{
     options::GlobalOptions,
     output::print,
     platform::Up,
-    project::Project,
+    project::{Project, resolve_receivers},
     project_error::ProjectError,
     up::{UpCommand, serve},
     variables::read_file,
 };
 use clap::Args;
-use quorate_config::{Config, excerpt::tame};
+use futures::future::select_all;
+use quorate_config::{Config, Outbound, excerpt::tame};
 use quorate_engines::clock::epoch_ms;
 use quorate_formats::environment::VariableChanges;
 use quorate_gateway::{
@@ -29,6 +31,7 @@ use quorate_gateway::{
 use quorate_process::retry::until;
 use quorate_transport::token::{Scope, Tokens};
 use std::{
+    collections::BTreeMap,
     net::TcpListener,
     path::{self, PathBuf},
     time::Duration,
@@ -46,7 +49,10 @@ Examples:
 The command starts a platform, builds the project of this folder, deploys the function and prints its
 log. It builds and deploys again whenever you save a file. Other commands find this platform by
 themselves. The variables in .env are set, too. The state is in .quorate/; to begin again, end the
-command and delete that folder.";
+command and delete that folder.
+
+A project.toml lists several functions, which all run. Functions may send to whatever their `send_to`
+lists, also on this machine. In .env, {gateway} stands for the URL of the platform.";
 
 /// The file with the variables that are only for development.
 const ENV: &str = ".env";
@@ -62,7 +68,7 @@ pub(crate) struct Dev {
 
 impl Dev {
     pub(super) async fn run(self, global: GlobalOptions) -> Result<(), Failure> {
-        let project = Project::find()?;
+        let project = Application::at(&Application::root()?)?;
         let ((program, mut config), usual) = (self.up.prepare(&global)?, Config::default());
         if config.data == usual.data {
             config.data = data::of_project(&project.folder);
@@ -73,11 +79,19 @@ impl Dev {
         {
             config.listen.set_port(0);
         }
+        if config.outbound.allow.is_empty() {
+            allow_everything(&mut config.outbound);
+        }
         let (data, tokens) =
             (path::absolute(&config.data).map_err(Failure::Runtime)?, config.gateway.tokens(&config.data));
         serve("dev", program, config, async |up| {
             data::announce(&usual.data, &data);
-            eprintln!("the platform runs at {}, where a browser shows it; building {}", up.url, project.name);
+            let names: Vec<_> = project.all().map(|function| &*function.name).collect();
+            eprintln!(
+                "the platform runs at {}, where a browser shows it; building {}",
+                up.url,
+                names.join(", ")
+            );
             Session { project, up, data, tokens, token: Zeroizing::default(), json: global.json }
                 .develop()
                 .await
@@ -86,9 +100,15 @@ impl Dev {
     }
 }
 
+/// The author is the operator, so `send_to` decides alone.
+fn allow_everything(outbound: &mut Outbound) {
+    outbound.allow = ["https://*", "http://*", "sqs:*"].map(String::from).into();
+    outbound.private_ranges.extend(["127.0.0.0/8", "::1"].map(String::from));
+}
+
 /// A project and its running platform.
 struct Session {
-    project: Project,
+    project: Application,
     up: Up,
     data: PathBuf,
     /// The file of the platform's tokens, and the one of this command, if there is such a file.
@@ -100,34 +120,38 @@ struct Session {
 impl Session {
     /// Deploys the project whenever it changes, and prints its log.
     async fn develop(mut self) -> Result<(), Failure> {
-        let (mut log, mut has_run) = (Log { since_ms: epoch_ms(), after: 0, json: self.json }, false);
+        let (mut logs, since_ms, mut has_run) = (BTreeMap::new(), epoch_ms(), false);
         loop {
             // A file that is saved during the build causes another one.
             let before = Stamps::of(&self.project, &self.data);
-            let read = Project::at(&self.project.folder)
-                .map(|project| std::mem::replace(&mut self.project, project).name);
-            if let Ok(former) = read.as_ref()
-                && *former != self.project.name
+            let read = Application::at(&self.project.folder)
+                .map(|project| std::mem::replace(&mut self.project, project));
+            let names: Vec<_> = self.project.all().map(|function| function.name.clone()).collect();
+            for Project { name, .. } in
+                read.iter().flat_map(Application::all).filter(|former| !names.contains(&former.name))
             {
                 eprintln!(
-                    "note: {former} stays deployed, with its state; `quorate functions remove {former}` removes it"
+                    "note: {name} stays deployed, with its state; `quorate functions remove {name}` removes it"
                 );
+                logs.remove(name);
             }
-            let (mut client, mut reader) = (self.client().await?, self.client().await?);
+            for name in names {
+                logs.entry(name).or_insert(Log { since_ms, after: 0, json: self.json });
+            }
+            let (mut client, mut followed) = (self.client().await?, Vec::new());
+            for (name, log) in &mut logs {
+                followed.push(Box::pin(log.follow(self.client().await?, name, self.project.has_several())));
+            }
             let round = async {
-                let deployed = async {
-                    read.map(drop)?;
-                    self.deploy(&mut client, has_run).await
-                }
-                .await;
-                has_run = deployed.inspect_err(|failure| self.explain(failure)).is_ok();
+                has_run = read.inspect_err(|failure| self.explain(failure, "")).is_ok()
+                    && self.deploy_all(&mut client, has_run).await;
                 let changed = before.changed(&self.project, &self.data).await?;
                 eprintln!("{} has changed", tame(&changed.display().to_string()));
                 Ok::<_, Failure>(())
             };
             tokio::select! {
                 ended = round => ended?,
-                failure = log.follow(&mut reader, &self.project.name) => return Err(failure),
+                (failure, ..) = select_all(followed) => return Err(failure),
             }
         }
     }
@@ -146,9 +170,19 @@ impl Session {
         Ok(client()?)
     }
 
-    /// Builds and deploys the project. `has_run` tells whether the last attempt has succeeded.
-    async fn deploy(&self, client: &mut Client, has_run: bool) -> Result<(), Failure> {
-        let project = &self.project;
+    /// Builds and deploys the functions up to the first failure, and returns whether there was none.
+    async fn deploy_all(&self, client: &mut Client, has_run: bool) -> bool {
+        for function in self.project.all() {
+            if let Err(failure) = self.deploy(function, client, has_run).await {
+                self.explain(&failure, &function.name);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Builds and deploys a function. `has_run` tells whether the last attempt has succeeded.
+    async fn deploy(&self, project: &Project, client: &mut Client, has_run: bool) -> Result<(), Failure> {
         let module = project.build().await?;
         // The two files have all variables, so one that they no longer have is removed.
         let former = client.function(&project.name).await.ok();
@@ -157,13 +191,18 @@ impl Session {
         variables.extend(project.variables()?);
         let own = project.folder.join(ENV);
         if own.exists() {
-            read_file(&own, &mut variables)?;
+            let mut read = VariableChanges::default();
+            read_file(&own, &mut read)?;
+            let filled = |value: &str| value.replace("{gateway}", &self.up.url);
+            variables.extend(read.iter().map(|(name, value)| (name.to_owned(), value.map(filled))).collect());
         }
         if let Some(name) = project.lacking_secret(&[], &variables) {
             let advice = format!("add a line {name}=… to {ENV}");
             return Err(ProjectError::NoSecret { name, advice }.into());
         }
-        let function = deploy(client, module, &project.deployment(), &variables).await?;
+        let mut how = project.deployment();
+        resolve_receivers(&mut how, &variables)?;
+        let function = deploy(client, module, &how, &variables).await?;
         if has_run && former.is_some_and(|former| former.current == function.current) {
             eprintln!("{} is the same as before", function.name);
             return Ok(());
@@ -178,22 +217,21 @@ impl Session {
         Ok(())
     }
 
-    fn explain(&self, failure: &Failure) {
+    fn explain(&self, failure: &Failure, name: &str) {
         failure.print(self.json);
         let said = failure.to_string();
         if said.contains("can't continue the state")
             || said.contains("keeps state, and this module would not")
         {
             eprintln!(
-                "to begin without that state, run `quorate functions remove {} --delete-state`, and save a file",
-                self.project.name
+                "to begin without that state, run `quorate functions remove {name} --delete-state`, and save a file"
             );
         }
         eprintln!("waiting for a change");
     }
 }
 
-/// How much of the log was printed.
+/// How much of a function's log was printed.
 struct Log {
     since_ms: u64,
     after: u64,
@@ -202,7 +240,7 @@ struct Log {
 
 impl Log {
     /// Prints what a function writes, until that fails.
-    async fn follow(&mut self, client: &mut Client, name: &str) -> Failure {
+    async fn follow(&mut self, mut client: Client, name: &str, has_siblings: bool) -> Failure {
         loop {
             // The function may not be deployed yet.
             let Ok(part) = client.logs(name, self.after, Duration::MAX).await else {
@@ -211,7 +249,12 @@ impl Log {
             };
             self.after = part.next;
             for entry in part.entries.iter().filter(|entry| entry.at_ms >= self.since_ms) {
-                if let Err(failure) = print(&logs::shown(entry, self.json)) {
+                let shown = if has_siblings {
+                    logs::shown_of(name, entry, self.json)
+                } else {
+                    logs::shown(entry, self.json)
+                };
+                if let Err(failure) = print(&shown) {
                     return failure;
                 }
             }

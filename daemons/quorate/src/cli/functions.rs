@@ -204,6 +204,11 @@ fn show(function: &DeployedFunction, global: &GlobalOptions) -> Result<(), Failu
     let limits = function.versions.iter().filter_map(|version| {
         Some(format!("version {} limits its state to {} MiB\n", version.version, version.settings.state_mib?))
     });
+    let limits = limits.chain(
+        function.versions.iter().filter(|version| !version.settings.send_to.is_empty()).map(|version| {
+            format!("version {} may send to {}\n", version.version, version.settings.send_to.join(", "))
+        }),
+    );
     let types = function.versions.iter().filter_map(|version| {
         Some(format!(
             "version {} answers with {}\n",

@@ -11,7 +11,7 @@ const START: &str = "
 
 const GROUPS: &[(&str, &[&str])] = &[
     ("Write a function", &["new", "dev", "test", "call", "run"]),
-    ("Deploy it", &["deploy", "set", "functions", "logs", "state"]),
+    ("Deploy it", &["deploy", "set", "functions", "logs", "state", "outbox"]),
     ("Compute expressions", &["eval", "plan"]),
     ("Prove results", &["verify", "audit", "keys"]),
     ("Share it with other owners", &["group", "member"]),

@@ -22,6 +22,7 @@ static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
 const AFTER_HELP: &str = "\
 Examples:
   quorate new shop                                       a ledger in Rust
+  quorate new shop --template checkout                   a whole application
   quorate new site --template http --language go
   quorate new hook --template webhook --language javascript
 
@@ -49,6 +50,8 @@ enum Template {
     Http,
     /// A program that checks the signature of what it receives
     Webhook,
+    /// A ticket shop of several functions, with messages, a payment API and a live page; only in Rust
+    Checkout,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -86,7 +89,8 @@ impl New {
         if there.any(|entry| entry.file_name() != ".git") {
             return Err(NewError::NotEmpty(self.folder).into());
         }
-        let files = files(self.language, self.template, &name);
+        let files = files(self.language, self.template, &name)
+            .ok_or_else(|| NewError::NoSuchLanguage { template: name_of(&self.template) })?;
         for (path, text) in &files {
             let path = self.folder.join(path);
             let written =
@@ -115,12 +119,12 @@ fn name_of(choice: &impl ValueEnum) -> String {
     choice.to_possible_value().expect("none is hidden").get_name().to_owned()
 }
 
-/// The texts of a new project, by their paths in it.
-fn files(language: Language, template: Template, name: &str) -> BTreeMap<PathBuf, String> {
+/// The texts of a new project, by their paths in it; `None` if the language lacks the template.
+fn files(language: Language, template: Template, name: &str) -> Option<BTreeMap<PathBuf, String>> {
     let mut files = BTreeMap::new();
     for layer in ["common".to_owned(), name_of(&template)] {
         let root = Path::new(&name_of(&language)).join(layer);
-        let mut folders = Vec::from_iter(TEMPLATES.get_dir(&root));
+        let mut folders = vec![TEMPLATES.get_dir(&root)?];
         while let Some(folder) = folders.pop() {
             folders.extend(folder.dirs());
             for file in folder.files() {
@@ -129,7 +133,7 @@ fn files(language: Language, template: Template, name: &str) -> BTreeMap<PathBuf
             }
         }
     }
-    files
+    Some(files)
 }
 
 /// Cargo and Git would act on some files of a template if they had their real names.
@@ -150,12 +154,17 @@ mod tests {
     fn each_template_is_a_project_in_each_language() {
         for &language in Language::value_variants() {
             for &template in Template::value_variants() {
-                let files = files(language, template, "shop");
-                let project = Project::parse(files[Path::new(FILE)].as_bytes());
-                assert_eq!(
-                    project.map(|project| project.name),
-                    Ok("shop".into()),
-                    "{language:?} {template:?}"
+                let Some(files) = files(language, template, "shop") else {
+                    assert!(matches!(template, Template::Checkout) && !matches!(language, Language::Rust));
+                    continue;
+                };
+                let projects = files.iter().filter(|(path, _)| path.ends_with(FILE));
+                let names: Result<Vec<_>, _> = projects
+                    .map(|(_, text)| Project::parse(text.as_bytes()).map(|project| project.name))
+                    .collect();
+                assert!(
+                    names.as_ref().is_ok_and(|names| names.contains(&"shop".into())),
+                    "{template:?}: {names:?}"
                 );
                 assert!(
                     files[Path::new(".gitignore")].contains(".quorate")

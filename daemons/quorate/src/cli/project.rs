@@ -1,4 +1,4 @@
-//! A project: a folder whose `function.toml` says how its function is built, tested and deployed.
+//! The project of one function: a folder whose `function.toml` says how it is built, tested and deployed.
 
 use super::{
     failure::Failure,
@@ -10,10 +10,14 @@ use quorate_config::{excerpt::Excerpt, nearest};
 use quorate_formats::{
     environment::VariableChanges,
     function::{NAME_MAX, is_free_name},
+    target::Target,
     text::utf8,
 };
 use quorate_gateway::api::{Deployment, Settings};
-use serde::{Deserialize, Deserializer, de::Error as _};
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeOwned, Error as _},
+};
 use std::{
     collections::BTreeMap,
     fs::{self, File, TryLockError},
@@ -25,10 +29,10 @@ use std::{
 use tokio::process::Command;
 
 /// The largest [`FILE`].
-const FILE_BYTES_MAX: u64 = 1 << 20;
+pub(super) const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The keys that stand before its sections.
-const KEYS: [&str; 10] = [
+const KEYS: [&str; 11] = [
     "name",
     "build",
     "test",
@@ -38,6 +42,7 @@ const KEYS: [&str; 10] = [
     "content_type",
     "answers_mib",
     "state_mib",
+    "send_to",
     "secrets",
 ];
 /// How often a build looks whether another one has ended.
@@ -60,6 +65,9 @@ pub(super) struct Project {
     content_type: Option<String>,
     answers_mib: Option<u16>,
     state_mib: Option<u16>,
+    /// An entry `$NAME` stands for the receiver in that variable.
+    #[serde(default, alias = "send-to")]
+    send_to: Vec<String>,
     /// The variables that a deployment has to have, although their values are not in the file.
     #[serde(default)]
     secrets: Vec<String>,
@@ -90,23 +98,41 @@ fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
     size(&text).map(Some).map_err(D::Error::custom)
 }
 
+pub(super) fn text_of(file: &[u8]) -> Result<String, String> {
+    if file.len() as u64 > FILE_BYTES_MAX {
+        return Err(format!("the file has over {FILE_BYTES_MAX} bytes"));
+    }
+    Ok(String::from_utf8(utf8(file).into_owned()).map_err(|_| "save the file in UTF-8")?)
+}
+
+pub(super) fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    toml::from_str(text).map_err(|error| {
+        let excerpt =
+            error.span().filter(|span| span.end > 0 && !error.message().starts_with("missing field"));
+        let excerpt = excerpt.map(|span| format!("\n{}", Excerpt::new(text, span)));
+        advised(error.message()) + &excerpt.unwrap_or_default()
+    })
+}
+
+fn variable_in(entry: &str) -> Option<&str> {
+    Some(entry.strip_prefix('$')?.trim_matches(['{', '}']))
+}
+
+/// Replaces each `$NAME` in `send_to` by the receiver of the URL or the name in that variable.
+pub(super) fn resolve_receivers(
+    how: &mut Deployment,
+    variables: &VariableChanges,
+) -> Result<(), ProjectError> {
+    for entry in &mut how.settings.send_to {
+        let Some(name) = variable_in(entry) else { continue };
+        let value = variables.iter().find(|(known, _)| *known == name).and_then(|(_, value)| value);
+        let target = value.and_then(|value| Target::parse(value.trim()).ok());
+        *entry = target.ok_or_else(|| ProjectError::NoReceiver { name: name.into() })?.receiver();
+    }
+    Ok(())
+}
+
 impl Project {
-    /// The project that the working directory belongs to.
-    pub(super) fn find() -> Result<Self, Failure> {
-        let missing =
-            || ProjectError::Missing { folder: std::env::current_dir().unwrap_or_else(|_| ".".into()) };
-        Self::at(&Self::folder().ok_or_else(missing)?)
-    }
-
-    /// Its folder.
-    pub(super) fn folder() -> Option<PathBuf> {
-        std::env::current_dir()
-            .ok()?
-            .ancestors()
-            .find(|folder| folder.join(FILE).is_file())
-            .map(Path::to_owned)
-    }
-
     pub(super) fn at(folder: &Path) -> Result<Self, Failure> {
         let path = folder.join(FILE);
         let parsed = Self::parse(&read_at_most(&path, FILE_BYTES_MAX + 1)?);
@@ -117,10 +143,7 @@ impl Project {
     }
 
     pub(super) fn parse(file: &[u8]) -> Result<Self, String> {
-        if file.len() as u64 > FILE_BYTES_MAX {
-            return Err(format!("the file has over {FILE_BYTES_MAX} bytes"));
-        }
-        let text = String::from_utf8(utf8(file).into_owned()).map_err(|_| "save the file in UTF-8")?;
+        let text = text_of(file)?;
         let table: toml::Table = text.parse().unwrap_or_default();
         let below = |section| {
             Some((section, table.get(section)?.as_table()?.keys().find(|key| KEYS.contains(&key.as_str()))?))
@@ -128,12 +151,7 @@ impl Project {
         if let Some((section, key)) = below("limits").or_else(|| below("variables")) {
             return Err(format!("`{key}` stands below [{section}]; move it above the first section"));
         }
-        let project: Self = toml::from_str(&text).map_err(|error| {
-            let excerpt =
-                error.span().filter(|span| span.end > 0 && !error.message().starts_with("missing field"));
-            let excerpt = excerpt.map(|span| format!("\n{}", Excerpt::new(&text, span)));
-            advised(error.message()) + &excerpt.unwrap_or_default()
-        })?;
+        let project: Self = from_toml(&text)?;
         if !is_free_name(&project.name) {
             return Err(format!(
                 "`{:.80}` can't name a function: use up to {NAME_MAX} small letters, digits and `_`, and not the name of a \
@@ -154,6 +172,15 @@ impl Project {
         self.folder.join(&self.module)
     }
 
+    /// The files that a build writes, as far as they are known.
+    pub(super) fn products(&self) -> [PathBuf; 2] {
+        [self.module(), Aside::path_of(&self.module())]
+    }
+
+    pub(super) const fn has_test(&self) -> bool {
+        self.test.is_some()
+    }
+
     pub(super) const fn is_prebuilt(&self) -> bool {
         self.build.is_none()
     }
@@ -162,7 +189,13 @@ impl Project {
         let Limits { fuel, memory, input, output } = self.limits;
         let (content_type, public, answers_mib) = (self.content_type.clone(), self.public, self.answers_mib);
         let (name, export) = (Some(self.name.clone()), self.export.clone());
-        let settings = Settings { content_type, public, answers_mib, state_mib: self.state_mib };
+        let settings = Settings {
+            content_type,
+            public,
+            answers_mib,
+            state_mib: self.state_mib,
+            send_to: self.send_to.clone(),
+        };
         Deployment { name, export, settings, fuel, memory, input, output, ..Deployment::default() }
     }
 
@@ -170,6 +203,13 @@ impl Project {
         let mut changes = VariableChanges::default();
         self.variables.iter().try_for_each(|(name, value)| changes.set(name, value.clone().into()))?;
         Ok(changes)
+    }
+
+    /// Whether the file mentions a variable.
+    pub(super) fn names(&self, variable: &str) -> bool {
+        self.variables.contains_key(variable)
+            || self.secrets.iter().any(|secret| secret == variable)
+            || self.send_to.iter().any(|entry| variable_in(entry) == Some(variable))
     }
 
     /// A secret that a version would lack after these changes to the variables that it `has`. CI systems pass one that they don't
@@ -244,24 +284,6 @@ impl Project {
             None => ProjectError::Failed { command, status },
         }
         .into())
-    }
-
-    /// The files that its author writes: all that `.gitignore` does not exclude, but for the module and the folder `data`.
-    pub(super) fn sources(&self, data: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-        let mut walk = ignore::WalkBuilder::new(&self.folder);
-        // The rules of a repository around the project may exclude all of it.
-        walk.require_git(false).parents(false).git_global(false).follow_links(true);
-        let others = [self.module(), Aside::path_of(&self.module()), data.to_owned()];
-        walk.filter_entry(move |entry| {
-            let name = entry.file_name().to_string_lossy();
-            let is_written = matches!(&*name, "target" | "node_modules")
-                || name.ends_with(['~', '#'])
-                || name.ends_with(".log");
-            !is_written && !others.iter().any(|other| other == entry.path())
-        });
-        let files =
-            walk.build().flatten().filter(|entry| entry.file_type().is_some_and(|kind| kind.is_file()));
-        files.map(ignore::DirEntry::into_path)
     }
 }
 

@@ -4,8 +4,9 @@ use super::tools;
 use quorate_formats::function::NAME_MAX;
 use std::{path::PathBuf, process::ExitStatus};
 
-/// The name of a project's file.
+/// The name of a function's file, and of the one that lists the functions of a project with several.
 pub(super) const FILE: &str = "function.toml";
+pub(super) const LIST: &str = "project.toml";
 
 /// Why a project can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +27,13 @@ pub(crate) enum ProjectError {
     DataGone { data: PathBuf },
     #[error("{FILE} lists the secret `{name}`, which has no value; {advice}")]
     NoSecret { name: String, advice: String },
+    #[error(
+        "`send_to` lists `${name}`, but the deployment sets no URL in that variable; set one below [variables], with `--env {name}=…`, \
+         or in .env for `quorate dev`"
+    )]
+    NoReceiver { name: String },
+    #[error("{LIST} lists several functions, and {0} is for one; name the folder of that function")]
+    ForOne(String),
 }
 
 /// Why there is no new project.
@@ -38,4 +46,6 @@ pub(crate) enum NewError {
     Name(String),
     #[error("{} is not empty; choose another name", .0.display())]
     NotEmpty(PathBuf),
+    #[error("the template `{template}` is not available in this language; use `--language rust`")]
+    NoSuchLanguage { template: String },
 }

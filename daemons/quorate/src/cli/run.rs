@@ -1,5 +1,6 @@
 //! `quorate run`: runs a function of a WebAssembly module on this machine without a platform.
 
+mod messages;
 mod request;
 mod state_file;
 
@@ -14,7 +15,10 @@ use clap::Args;
 use quorate_dag::{Limits as Digits, Value};
 use quorate_formats::hex;
 use quorate_pods::program::here_and_now;
-use quorate_wasm::{ALARM, Call, CallLimits, Input, Module, Output, Signature, Surroundings};
+use quorate_wasm::{
+    ALARM, Call, CallError, CallLimits, Correspondence, Handler, Input, Module, Output, REPLY, Signature,
+    Surroundings,
+};
 use request::Request;
 use state_file::StateFile;
 use std::{path::PathBuf, time::Instant};
@@ -32,6 +36,8 @@ Examples:
                                                           a function that keeps state, here in a file
   echo hold/7 | quorate run seats.wasm _alarm --state seats.jsonl
                                                           rings an alarm of that state now
+  echo paid | quorate run shop.wasm _reply --reply :tag=order/7 --state shop.jsonl
+                                                          brings a reply; messages are only printed
 
 The function runs with the engine of a platform and its default limits, so the result is the same
 there. The used fuel and the elapsed time are printed on standard error.";
@@ -64,6 +70,9 @@ pub(crate) struct Run {
     /// Who calls, for functions that ask for it. On a platform, this is the name of a token.
     #[arg(long, value_name = "NAME", default_value = "")]
     caller: String,
+    /// A field of the reply that `_reply` gets, such as `:tag=7`, `:outcome=refused` or `:status=402`; the outcome is `ok` by default.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = messages::field)]
+    reply: Vec<(String, String)>,
     #[command(flatten)]
     request: Request,
     #[command(flatten)]
@@ -103,6 +112,15 @@ impl Run {
                 &module,
                 ALARM,
                 Input::Bytes(standard_input(self.input.into())?.trim_ascii_end()),
+                &limits,
+                global,
+            );
+        }
+        if function == REPLY && module.has_reply() {
+            return self.call(
+                &module,
+                REPLY,
+                Input::Bytes(&standard_input(self.input.into())?),
                 &limits,
                 global,
             );
@@ -176,12 +194,27 @@ impl Run {
         let (caller, request) = (self.caller.clone(), uuid::Uuid::now_v7().to_string());
         let around = Surroundings { entries: file.as_ref().map(StateFile::before), caller, request };
         let start = Instant::now();
-        let Call { outcome, fuel, log, changes, alarms, .. } = match &alarm {
-            Some(name) => module.ring(&here_and_now(), name, limits, around),
-            None => module.call_within(&here_and_now(), function, input, limits, around),
+        let mut correspondence = Correspondence::default();
+        let handler = match (&alarm, input) {
+            (Some(name), _) => Handler::Alarm(name),
+            (None, Input::Bytes(body)) if function == REPLY => {
+                correspondence.reply = messages::fields(&self.reply);
+                Handler::Reply(body)
+            }
+            _ => Handler::Export(function, input),
         };
+        let world = here_and_now();
+        let (Call { mut outcome, fuel, log, mut changes, mut alarms, .. }, outgoing) =
+            module.handle(&world, handler, limits, around, &correspondence);
         let elapsed_ms = start.elapsed().as_secs_f64() * 1e3;
         eprint!("{}", String::from_utf8_lossy(&log));
+        match messages::described(outgoing, world.time / 1_000_000) {
+            Ok(lines) => eprint!("{lines}"),
+            Err(why) => {
+                (outcome, changes, alarms) =
+                    (Err(CallError::Failed(why)), Default::default(), Default::default())
+            }
+        }
         if !global.json {
             eprintln!("{fuel} units of fuel, {elapsed_ms:.3} ms");
         }

@@ -322,10 +322,17 @@ fn tell(name: &str, source: &str, restored: &Restored, global: &GlobalOptions) -
             "\nThe former state was set aside; `quorate functions save {name} FILE --copy {copy}` saves it."
         )
     });
+    let messages = restored.outbox.as_ref().map(|outbox| {
+        let paused = outbox.lanes.iter().any(|lane| lane.paused).then(|| {
+            format!("\nIts messages are paused, because it may repeat some. Check `quorate outbox {name} list`, and go on with `quorate outbox {name} resume`.")
+        });
+        super::outbox::losses(outbox) + &paused.unwrap_or_default()
+    });
     let (count, bytes) = (restored.size.count, size_of(restored.size.bytes));
     print(&format!(
-        "{name} has the state from {source}: {count} entries, {bytes}{}{}",
+        "{name} has the state from {source}: {count} entries, {bytes}{}{}{}",
         lost.unwrap_or_default(),
-        aside.unwrap_or_default()
+        aside.unwrap_or_default(),
+        messages.unwrap_or_default()
     ))
 }

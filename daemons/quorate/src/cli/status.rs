@@ -4,12 +4,14 @@ use super::{
     copies::of_copies,
     failure::Failure,
     options::{GlobalOptions, PlatformOptions},
+    outbox::{counted, since},
     output::{print, print_json},
     platform::Platform,
-    table::{columns, size_of, table},
+    table::{age, columns, size_of, table},
 };
 use clap::Args;
-use quorate_gateway::api::{BuildInfo, ProcessStatus, QueueStatus};
+use quorate_formats::function::version_in;
+use quorate_gateway::api::{Backlog, BuildInfo, ProcessStatus, QueueStatus};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -35,13 +37,14 @@ impl Status {
             processes.iter().map(|process| &process.stopped).chain(states.iter().map(|state| &state.stopped));
         let stops: BTreeSet<_> = stops.chain([&unready]).flatten().map(|why| format!("\n{why}.\n")).collect();
         print(&format!(
-            "platform at {}\n\n{}\n{}\n{}{}{}{}{}",
+            "platform at {}\n\n{}\n{}\n{}{}{}{}{}{}",
             client.url(),
             of_processes(&processes),
             of_queues(&queues),
             of_builds(&processes),
             of_times(&processes),
             of_interpreters(&processes),
+            of_backlogs(&processes),
             of_copies(&states),
             String::from_iter(stops)
         ))
@@ -114,11 +117,21 @@ fn of_builds(processes: &[ProcessStatus]) -> String {
     builds.iter().enumerate().map(line).collect()
 }
 
-/// A time in the largest unit of which it has at least two.
-fn age(seconds: u64) -> String {
-    let unit = [(86_400, "d"), (3600, "h"), (60, "min")].into_iter().find(|(size, _)| seconds >= 2 * size);
-    let (size, unit) = unit.unwrap_or((1, "s"));
-    format!("{} {unit}", seconds / size)
+/// A line for each function whose messages are stuck.
+fn of_backlogs(processes: &[ProcessStatus]) -> String {
+    let line = |process: &ProcessStatus| {
+        let (Backlog { waiting, oldest_ms, dead, paused }, (name, _)) =
+            (process.backlog?, version_in(process.function.as_ref()?)?);
+        let parts = [
+            oldest_ms
+                .map(|at_ms| format!("{} waiting for up to {}", counted(waiting, "message"), since(at_ms))),
+            (dead > 0).then(|| counted(dead, "dead letter")),
+            (paused > 0).then(|| counted(paused, "paused receiver")),
+        ];
+        let parts = Vec::from_iter(parts.into_iter().flatten()).join(", ");
+        Some(format!("\nThe outbox of {name} has {parts}; see `quorate outbox {name}`.\n"))
+    };
+    processes.iter().filter_map(line).collect()
 }
 
 /// A line for each set whose agreed time is ahead of the clocks.

@@ -6,10 +6,9 @@ use super::{
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::Platform,
-    table::table,
+    table::{cell, table},
 };
 use clap::Subcommand;
-use quorate_config::excerpt::tame;
 use quorate_gateway::api::{FailedMessage, TriggerStatus};
 
 pub(super) const AFTER_HELP: &str = "\
@@ -47,11 +46,6 @@ pub(crate) enum Triggers {
         #[command(flatten)]
         at: PlatformOptions,
     },
-}
-
-/// A sender's text, without anything that a terminal would act on.
-fn cell(text: &str) -> String {
-    tame(text).replace('\n', " ")
 }
 
 fn trigger_row(trigger: TriggerStatus) -> [String; 5] {

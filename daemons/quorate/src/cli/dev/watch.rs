@@ -5,6 +5,7 @@
 
 use super::ENV;
 use crate::cli::{
+    application::Application,
     project::Project,
     project_error::{FILE, ProjectError},
 };
@@ -23,19 +24,20 @@ pub(super) struct Stamps(BTreeMap<PathBuf, (SystemTime, u64)>);
 
 impl Stamps {
     /// Those of a project whose platform has this data folder.
-    pub(super) fn of(project: &Project, data: &Path) -> Self {
+    pub(super) fn of(project: &Application, data: &Path) -> Self {
         let stamped = |path: PathBuf| {
             let about = path.metadata().ok()?;
             Some((path, (about.modified().ok()?, about.len())))
         };
         // Without a build, something else writes the module.
-        let module = project.is_prebuilt().then(|| project.module());
-        let others = [FILE, ENV].map(|name| project.folder.join(name)).into_iter().chain(module);
+        let modules = project.all().filter(|one| one.is_prebuilt()).map(Project::module);
+        let others =
+            project.all().flat_map(|one| [FILE, ENV].map(|name| one.folder.join(name))).chain(modules);
         Self(project.sources(data).chain(others).filter_map(stamped).collect())
     }
 
     /// Returns a file that differs from these, when an editor has finished writing it.
-    pub(super) async fn changed(&self, project: &Project, data: &Path) -> Result<PathBuf, ProjectError> {
+    pub(super) async fn changed(&self, project: &Application, data: &Path) -> Result<PathBuf, ProjectError> {
         let mut last = self.clone();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;

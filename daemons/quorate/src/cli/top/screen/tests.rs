@@ -37,6 +37,7 @@ fn process(set: &str, daemon: &str, index: Option<u32>, state: &str) -> ProcessS
         stopped: None,
         build: None,
         interprets: None,
+        backlog: None,
     }
 }
 

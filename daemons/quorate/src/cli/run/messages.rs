@@ -1,0 +1,44 @@
+//! Shows the messages and events of a call, which `quorate run` does not send, and makes up replies.
+
+use crate::cli::table::cell;
+use quorate_formats::state::outbox::Cause;
+use quorate_pods::state::checked;
+use quorate_wasm::Outgoing;
+use uuid::Uuid;
+
+/// Reads `NAME=VALUE`.
+pub(super) fn field(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("expected such as :tag=7")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// The given fields of a reply, and after them those that each one has.
+pub(super) fn fields(given: &[(String, String)]) -> Vec<(String, String)> {
+    let usual = [
+        (":id", Uuid::nil().to_string()),
+        (":outcome", "ok".into()),
+        (":tag", String::new()),
+        (":target", String::new()),
+    ];
+    given.iter().cloned().chain(usual.map(|(name, value)| (name.to_owned(), value))).collect()
+}
+
+/// A line for each message and event, or why a platform would refuse the call.
+pub(super) fn described(outgoing: Outgoing, now_ms: u64) -> Result<String, String> {
+    let mut lines = String::new();
+    for sent in outgoing.messages {
+        let (_, message) = checked(sent, &Cause::default(), now_ms)?;
+        let tag =
+            if message.tag.is_empty() { String::new() } else { format!(" with the tag {:?}", message.tag) };
+        let delay = Some(message.due_ms - now_ms)
+            .filter(|ms| *ms > 0)
+            .map(|ms| format!(" in {ms} ms"))
+            .unwrap_or_default();
+        let (target, body) = (cell(&message.target), cell(&String::from_utf8_lossy(&message.body)));
+        lines += &format!("would send to {target}{tag}{delay}: {body}\n");
+    }
+    for (topic, data) in outgoing.events {
+        lines += &format!("would emit {topic}: {}\n", cell(&data));
+    }
+    Ok(lines)
+}
