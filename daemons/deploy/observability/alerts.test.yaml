@@ -261,3 +261,53 @@ tests:
             exp_annotations:
               summary: The messages of the trigger orders make no progress
               description: "`quorate triggers list` says why. SQS deletes messages at the end of their retention period."
+  - name: a receiver fails for a while, a restore pauses an outbox, and a busy one keeps up
+    interval: 1m
+    input_series:
+      - series: quorate_outbox_oldest_seconds{function="shop", instance="gateway-0"}
+        values: 0+60x15 0x10
+      - series: quorate_outbox_oldest_seconds{function="shop", instance="gateway-1"}
+        values: 0+60x15 0x10
+      - series: quorate_outbox_oldest_seconds{function="restored", instance="gateway-0"}
+        values: 0+60x25
+      - series: quorate_outbox_paused{function="restored", instance="gateway-0"}
+        values: 1x25
+      - series: quorate_outbox_oldest_seconds{function="busy", instance="gateway-0"}
+        values: 30x25
+    alert_rule_test:
+      - {eval_time: 11m, alertname: QuorateOutboxWaits, exp_alerts: []}
+      - eval_time: 13m
+        alertname: QuorateOutboxWaits
+        exp_alerts:
+          - exp_labels: {severity: warning, function: shop}
+            exp_annotations:
+              summary: A message of shop has waited for 13m 0s
+              description: "`quorate outbox shop` says why. The receiver fails, or the messages are paused, as after a restore; `quorate outbox shop resume` ends a pause."
+          - exp_labels: {severity: warning, function: restored}
+            exp_annotations:
+              summary: A message of restored has waited for 13m 0s
+              description: "`quorate outbox restored` says why. The receiver fails, or the messages are paused, as after a restore; `quorate outbox restored resume` ends a pause."
+      - eval_time: 20m
+        alertname: QuorateOutboxWaits
+        exp_alerts:
+          - exp_labels: {severity: warning, function: restored}
+            exp_annotations:
+              summary: A message of restored has waited for 20m 0s
+              description: "`quorate outbox restored` says why. The receiver fails, or the messages are paused, as after a restore; `quorate outbox restored resume` ends a pause."
+  - name: an outbox has dead letters until they are retried, as two gateways see it
+    interval: 1m
+    input_series:
+      - series: quorate_outbox_dead_letters{function="shop", instance="gateway-0"}
+        values: 0x2 3x2 0x2
+      - series: quorate_outbox_dead_letters{function="shop", instance="gateway-1"}
+        values: 0x2 3x2 0x2
+    alert_rule_test:
+      - {eval_time: 2m, alertname: QuorateOutboxDeadLetters, exp_alerts: []}
+      - eval_time: 4m
+        alertname: QuorateOutboxDeadLetters
+        exp_alerts:
+          - exp_labels: {severity: warning, function: shop}
+            exp_annotations:
+              summary: 3 dead letters in the outbox of shop
+              description: "`quorate outbox shop list` has their reasons. Mend the cause and run `quorate outbox shop retry`, or delete them with `quorate outbox shop discard --all`."
+      - {eval_time: 7m, alertname: QuorateOutboxDeadLetters, exp_alerts: []}

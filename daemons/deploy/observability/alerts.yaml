@@ -1,8 +1,8 @@
 # Prometheus alerts on the daemons' metrics, for `rule_files`. They need a scrape job `quorate-gateway` for
 # the gateways, and another one for the other daemons if those are separate processes.
 #
-# Every gateway reports the same depths of the queues, so the rules take their maximum and not their sum. The
-# metrics of the last group come from the schedulers, the autoscaler and the leading instances.
+# Every gateway reports the same depths of the queues and outboxes, so the rules take their maximum and not their
+# sum. The metrics of the last group come from the schedulers, the autoscaler and the leading instances.
 groups:
   - name: quorate-gateways
     rules:
@@ -76,6 +76,21 @@ groups:
         annotations:
           summary: "{{ $value }} dead letters of queue {{ $labels.queue }}"
           description: They were received too often without success. See `quorate dlq list`, and retry with `quorate dlq redrive`.
+      - alert: QuorateOutboxWaits
+        expr: max by (function) (quorate_outbox_oldest_seconds) > 600
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A message of {{ $labels.function }} has waited for {{ $value | humanizeDuration }}
+          description: "`quorate outbox {{ $labels.function }}` says why. The receiver fails, or the messages are paused, as after a restore; `quorate outbox {{ $labels.function }} resume` ends a pause."
+      - alert: QuorateOutboxDeadLetters
+        expr: max by (function) (quorate_outbox_dead_letters) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} dead letters in the outbox of {{ $labels.function }}"
+          description: "`quorate outbox {{ $labels.function }} list` has their reasons. Mend the cause and run `quorate outbox {{ $labels.function }} retry`, or delete them with `quorate outbox {{ $labels.function }} discard --all`."
 
   - name: quorate-daemons
     rules:
