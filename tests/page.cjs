@@ -3,6 +3,7 @@
 const assert = require("node:assert/strict");
 const { execFileSync, spawn } = require("node:child_process");
 const fs = require("node:fs");
+const http = require("node:http");
 const os = require("node:os");
 const path = require("node:path");
 const readline = require("node:readline");
@@ -246,7 +247,7 @@ test("a call says that a replica lied and was outvoted, and the liar is not gree
   const page = await open(own);
   await page.getByRole("row", { name: "bob 100" }).waitFor();
   let [reads, quietLooks] = [new Set(), 0];
-  page.on("request", (sent) => /\/(state|alarms)\b/.test(sent.url()) && reads.add(sent));
+  page.on("request", (sent) => /\/(state|alarms|outbox)\b/.test(sent.url()) && reads.add(sent));
   page.on("requestfinished", (sent) => reads.delete(sent) && (quietLooks = 0));
   await call(page, "account.open", "ada");
   await page.getByRole("row", { name: "ada 100" }).waitFor();
@@ -271,6 +272,186 @@ test("a call says that a replica lied and was outvoted, and the liar is not gree
   await page.getByRole("row", { name: "bob 130" }).waitFor();
   await picture(page, "page", false);
   await close(page);
+});
+
+/** Deploys a module that sends what its input says. A deaf one has no `_reply`. */
+async function postman(on, query, { isDeaf = false, headers } = {}) {
+  const text = fs.readFileSync(path.join(__dirname, "../daemons/pods/src/state/tests/postman.wat"), "utf8");
+  const module = execFileSync("wat2wasm", ["-", "--output=-"], { input: isDeaf ? text.replace('"_reply"', '"unused"') : text });
+  const response = await post(on, `/v1/functions?${query}`, module, headers);
+  assert.equal(response.status, 201, await response.text());
+}
+
+/** Lets a postman send messages, each a target, a body and options. */
+async function send(on, name, messages, headers) {
+  const framed = (part) => {
+    const length = Buffer.alloc(4);
+    length.writeUInt32LE(Buffer.byteLength(part));
+    return Buffer.concat([length, Buffer.from(part)]);
+  };
+  const parts = messages.flatMap(([target, body, options = {}]) => [target, body, Buffer.concat(Object.entries(options).flat().map(framed))]);
+  const response = await post(on, `/v1/functions/${name}.send?wait=30`, Buffer.concat(parts.map(framed)), headers);
+  assert.equal(response.status, 200, await response.text());
+}
+
+/** The parts of a function's outbox. */
+function outboxOf(page, name) {
+  const card = page.locator(".function", { has: page.locator("summary strong", { hasText: name }) });
+  const outbox = card.getByRole("group", { name: "Outbox" });
+  return {
+    card,
+    outbox,
+    summary: card.locator("> summary"),
+    lane: (to) => outbox.locator(".lanes li", { hasText: to }),
+    message: (state, text) => outbox.locator(`.messages li[data-state=${state}]`, { hasText: text }),
+  };
+}
+
+const press = (within, name) => within.getByRole("button", { name, exact: true }).click();
+
+const LATER = { ":at": String(Date.UTC(2100, 0, 15)) };
+
+test("an outbox shows what waits and why, and an operator pauses, retries, drops and discards", async (t) => {
+  const server = http.createServer((asked, response) => response.writeHead(asked.url === "/refuse" ? 400 : 503).end(MARKUP));
+  await new Promise((done) => server.listen(0, "127.0.0.1", done));
+  t.after(() => server.close());
+  const origin = `http://127.0.0.1:${server.address().port}`;
+  const own = await up("outbox", "--set", `outbound.allow=${origin}`, "--set", "outbound.private_ranges=127.0.0.1");
+  t.after(own.stop);
+  await postman(own, `name=stock&send_to=${origin}`, { isDeaf: true });
+  await postman(own, `name=shop&send_to=stock,${origin}`);
+  const page = await open(own);
+  const { card, outbox, summary, lane, message } = outboxOf(page, "shop");
+  const question = page.getByRole("alertdialog");
+  await outbox.getByText("It holds no message.").waitFor();
+  await card.getByRole("row", { name: `sends to ${origin}, stock` }).waitFor();
+
+  await press(lane("stock"), "Pause");
+  await lane("stock").getByText("paused").waitFor();
+  const tagged = (tag) => ["stock.note", MARKUP, { ":tag": tag }];
+  await send(own, "shop", [tagged(`!first ${MARKUP}`), tagged("!second"), tagged("third"), ["stock.note", "", LATER], [`${origin}/busy`, "{}"]]);
+  await lane("stock").getByText(/^3 waiting, the oldest for \d+ s; 1 delayed; /).waitFor();
+  await lane(origin).getByText(/The last attempt has failed: .*503/).waitFor();
+  await summary.getByText("4 messages waiting").waitFor();
+  await summary.getByText("1 receiver paused").waitFor();
+  await message("waiting", `tag !first ${MARKUP}`).locator("summary").click();
+  await message("waiting", "!first").getByText(MARKUP, { exact: true }).waitFor();
+
+  // The first key that a hasty visitor presses cancels.
+  for (const key of ["Enter", "Escape"]) {
+    await press(lane("stock"), "Drop waiting");
+    await question.getByText("all messages that wait for stock (now 3)").waitFor();
+    await picture(page, "outbox-question", false);
+    await page.keyboard.press(key);
+    await question.waitFor({ state: "detached" });
+  }
+  await press(message("waiting", "third"), "Drop");
+  await press(question, "Drop");
+  await outbox.getByText("Dropped 1 message.").waitFor();
+  await card.getByRole("row", { name: /^heard third unknown/ }).waitFor();
+  await press(lane("stock"), "Resume");
+  await message("dead", "!second").getByText("Outcome “ok”; `_reply` has failed").waitFor();
+  await summary.getByText("2 dead letters").waitFor();
+  for (const [width, colorScheme] of [[360, "dark"], [360, "light"], [1280, "dark"], [1280, "light"]]) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.emulateMedia({ colorScheme });
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+    await picture(page, `outbox-${width}-${colorScheme}`);
+  }
+
+  await press(message("dead", "!second"), "Discard");
+  await press(question, "Discard");
+  await outbox.locator(":focus", { hasText: "Discarded 1 dead letter." }).waitFor();
+  await post(own, "/v1/functions/shop.mend?wait=30", "");
+  await press(message("dead", "!first"), "Retry");
+  await card.getByRole("row", { name: `!first ${MARKUP} ok` }).waitFor();
+  await press(lane(origin), "Retry");
+  await outbox.getByText("Retried the waiting messages and 0 dead letters.").waitFor();
+  await press(lane(origin), "Drop waiting");
+  await press(question, "Drop");
+  await lane(origin).getByText("idle").waitFor();
+  await press(message("delayed", "2100"), "Drop");
+  await press(question, "Drop");
+  await outbox.getByText("It holds no message.").waitFor();
+  await summary.getByText(/waiting|paused|dead/).first().waitFor({ state: "detached" });
+
+  // A closed function is marked, too.
+  const stock = outboxOf(page, "stock");
+  await send(own, "stock", [[`${origin}/refuse`, ""]]);
+  await stock.summary.getByText("1 dead letter").click();
+  await stock.message("dead", `Outcome “refused”; status 400: ${MARKUP}`).waitFor();
+  await press(stock.lane(origin), "Discard dead");
+  await press(question, "Discard");
+  await stock.outbox.getByText("It holds no message.").waitFor();
+  await close(page);
+});
+
+test("an outbox is paged, follows a message that comes due, and says what a restore has lost", async (t) => {
+  const own = await up("restored");
+  t.after(own.stop);
+  await postman(own, "name=stock");
+  await postman(own, "name=shop&send_to=stock,shop");
+  const backups = {};
+  for (const name of ["shop", "stock"]) backups[name] = await (await fetch(`${own.url}/v1/functions/${name}/backup`)).arrayBuffer();
+  const page = await open(own);
+  const { card, outbox, lane, message } = outboxOf(page, "shop");
+  await outbox.getByText("It holds no message.").waitFor();
+  await send(own, "shop", [["stock.note", "soon", { ":at": String(Date.now() + 5000) }], ...Array(101).fill(["stock.note", "", LATER])]);
+  await card.getByRole("row", { name: /^heard ok soon/ }).waitFor();
+  await outbox.getByText("Page 1: 100 of 101 messages").waitFor();
+  await press(outbox, "Next messages");
+  await outbox.getByText("Page 2: 1 of 101 messages").waitFor();
+  await press(message("delayed"), "Drop");
+  await press(page.getByRole("alertdialog"), "Drop");
+  await outbox.getByText("100 messages", { exact: true }).waitFor();
+  for (const [name, body] of Object.entries(backups)) {
+    const response = await fetch(`${own.url}/v1/functions/${name}/backup`, { method: "PUT", body });
+    assert.equal(response.status, 200, await response.text());
+  }
+  await outbox.getByText(/The last restore has undone the calls that sent \d+ messages? to stock/).waitFor();
+  await lane("stock").getByText("paused").waitFor();
+  const stock = outboxOf(page, "stock");
+  await stock.summary.click();
+  await stock.outbox.getByText("The last restore has undone the effects of 1 message from shop.").waitFor();
+  await picture(page, "outbox-restored");
+  await press(outbox, "Resume all");
+  for (const to of ["stock", "shop"]) await lane(to).getByText("idle").waitFor();
+  await close(page);
+});
+
+test("an open outbox lets its function sleep, and only the scope deploy changes it", async (t) => {
+  const make = (scope) => execFileSync(quorate, ["tokens", "make", scope, "--scope", scope, "--data", path.join(folder, "sleepy")], { encoding: "utf8", cwd: folder });
+  const tokens = Object.fromEntries(["admin", "read", "deploy"].map((scope) => [scope, make(scope).trim()]));
+  const own = await up("sleepy", "--set", "functions.default.keep_alive=3s");
+  t.after(own.stop);
+  const headers = { authorization: `Bearer ${tokens.admin}` };
+  await postman(own, "name=shop&send_to=shop", { headers });
+  await post(own, "/v1/functions/shop/outbox", '{"action": "pause"}', headers);
+  await send(own, "shop", [["shop.note", "now"], ["shop.note", "later", LATER]], headers);
+  const [reader, deployer] = await Promise.all(["read", "deploy"].map(async (scope) => {
+    const page = await open(own);
+    page.on("response", (response) => response.status() === 403 && page.wrong.push(`${scope}: ${response.url()}`));
+    await page.getByLabel("Token", { exact: true }).fill(tokens[scope]);
+    await press(page, "Use it");
+    await outboxOf(page, "shop").message("waiting").waitFor();
+    return page;
+  }));
+  const { outbox, summary, lane } = outboxOf(reader, "shop");
+  assert.deepEqual(await outbox.getByRole("button").allTextContents(), ["Refresh"]);
+  await outbox.getByText("Changes need a token with the scope deploy.").waitFor();
+  await pod(reader, "shop", "asleep").waitFor();
+  const [reads, before] = [[], await lane("shop").textContent()];
+  // These are more looks than lie between two of those that read what seldom changes.
+  await Promise.all([reader, deployer].map(async (page) => {
+    page.on("request", (sent) => /\/(state|alarms|outbox)\b/.test(sent.url()) && reads.push(sent.url()));
+    for (let looks = 0; looks < 12; looks += 1) await page.waitForResponse("**/logs?*");
+  }));
+  assert.deepEqual(reads, []);
+  assert.notEqual(await lane("shop").textContent(), before);
+  assert.ok(await summary.getByText("1 message waiting").isVisible());
+  await press(outboxOf(deployer, "shop").lane("shop"), "Resume");
+  await lane("shop").getByText(/^1 delayed/).waitFor();
+  await Promise.all([reader, deployer].map(close));
 });
 
 /** A module that imports `caller`, so that it keeps state, and whose `f` and `migrate` trap. */

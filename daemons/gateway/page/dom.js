@@ -63,6 +63,14 @@ export function span(ms) {
   return ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`;
 }
 
+/** How long something has waited: `40 s`, `12 min`, `3 h 5 min`, `2 d 7 h`. */
+export function age(ms) {
+  const [seconds, minutes, hours, days] = [1, 60, 3600, 86_400].map((unit) => Math.floor(Math.max(ms, 0) / 1000 / unit));
+  if (days > 0) return `${days} d ${hours % 24} h`;
+  if (hours > 0) return `${hours} h ${minutes % 60} min`;
+  return minutes > 0 ? `${minutes} min` : `${seconds} s`;
+}
+
 /** `312 bytes`, `1.5 KiB`, `12.0 MiB`. */
 export function bytes(number) {
   if (number < 1024) return count(number, "byte");
@@ -91,6 +99,20 @@ export function table(kind, ...columns) {
 /** What stands in place of an answer. The style sheet shows its second part while the platform is away. */
 export function pending(text) {
   return el("p", { class: "quiet" }, text, el("span", { class: "while-away" }, " The platform does not answer; this goes on when it is back."));
+}
+
+/** Asks before something that can't be undone, and returns whether the visitor has chosen the button with this `verb`. */
+export function confirmed(question, paragraphs, verb) {
+  const button = (text, attributes) => el("button", { type: "button", onclick: () => dialog.close(text), ...attributes }, text);
+  const dialog = el(
+    "dialog",
+    { role: "alertdialog", "aria-labelledby": "question", "aria-describedby": "consequences" },
+    el("h2", { id: "question" }, question),
+    el("div", { id: "consequences" }, paragraphs.map((text) => el("p", {}, text))),
+    el("div", { class: "row" }, button("Cancel", { autofocus: true }), button(verb, { class: "danger" })),
+  );
+  document.body.appendChild(dialog).showModal();
+  return new Promise((done) => (dialog.onclose = () => (dialog.remove(), done(dialog.returnValue === verb))));
 }
 
 /** A button that offers the text which `read` fetches as a file, or says why it can't. */

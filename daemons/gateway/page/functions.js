@@ -1,8 +1,9 @@
-// The deployed functions, each with its calls, its state, its log and its versions.
+// The deployed functions, each with its calls, its state, its outbox, its log and its versions.
 
 import { Calls } from "./calls.js";
 import { byId, count, el, list, setText } from "./dom.js";
 import { Log } from "./log.js";
+import { backlogBadges, Outbox } from "./outbox.js";
 import { State } from "./state.js";
 import { Versions } from "./versions.js";
 
@@ -10,8 +11,13 @@ import { Versions } from "./versions.js";
 const SHOWN = 30;
 const FEW = 8;
 
+/** The end of a function's name in `/v1/status` if it keeps state. */
+const STATE = /-s\d+$/;
+
 const [box, filter] = ["function-list", "function-filter"].map(byId);
 let deployed = [];
+/** The worker or sleeper of each function with state, by the function's name. */
+let workers = new Map();
 
 const current = ({ current, versions }) => versions.find((version) => version.version === current) ?? versions.at(-1);
 
@@ -36,23 +42,33 @@ export function showFunctions(functions) {
   if (wasEmpty && deployed.length <= FEW) box.firstChild?.toggleAttribute("open", true);
 }
 
+/** Marks the functions that have a backlog, as `/v1/status` lists their processes. */
+export function showWorkers(processes) {
+  const own = processes.filter((one) => one.daemon === "worker" && STATE.test(one.function));
+  workers = new Map(own.map((one) => [one.function.replace(STATE, ""), one]));
+  if (deployed.length > 0) draw();
+}
+
 /** Brings the open functions up to date. `requests` are the recent ones, if the visitor may see them. */
 export function refreshFunctions(requests) {
   for (const { card } of box.children) card.refresh(requests);
 }
 
-/** Notes that any state may have changed. After a pause in which the page did not look, so may everything else. */
-export function doubtFunctions(isAfterPause) {
-  for (const { card } of box.children) card.doubt(isAfterPause);
+/** Notes that everything may have changed, after a pause in which the page did not look. */
+export function doubtFunctions() {
+  for (const { card } of box.children) card.doubt(true);
 }
 
 function draw() {
   const fitting = deployed.filter(({ name }) => name.includes(filter.value.trim()));
+  // A backlog must not be among what is left out.
+  const hasBacklog = ({ name }) => backlogBadges(workers.get(name)?.backlog).some(Boolean);
+  const shown = new Set([...fitting.filter(hasBacklog), ...fitting.filter((one) => !hasBacklog(one))].slice(0, SHOWN));
   const create = (one) => {
     const card = new Card(one);
     return Object.assign(card.element, { card });
   };
-  list(box, fitting.slice(0, SHOWN), (one) => `${one.name} ${keepsState(one)}`, create, ({ card }, one) => card.show(one));
+  list(box, fitting.filter((one) => shown.has(one)), (one) => `${one.name} ${keepsState(one)}`, create, ({ card }, one) => card.show(one));
   const more = fitting.length > SHOWN ? `${count(fitting.length - SHOWN, "more function")}; type a part of the name.` : "";
   setText(byId("function-note"), fitting.length ? more : "No function has such a name.");
 }
@@ -76,6 +92,7 @@ class Card {
   #address;
   #calls = new Calls(() => (this.doubt(), this.refresh()));
   #state;
+  #outbox;
   #log;
   #versions = new Versions();
   #situation;
@@ -85,6 +102,7 @@ class Card {
   constructor(deployed) {
     this.#name = deployed.name;
     this.#state = keepsState(deployed) ? new State(this.#name) : null;
+    this.#outbox = this.#state && new Outbox(this.#name, () => this.#state.touch());
     this.#log = new Log(this.#name);
     const url = new URL(`f/${encodeURIComponent(this.#name)}`, document.baseURI).href;
     this.#address = el("p", {}, el("span"), el("code", {}, url));
@@ -94,18 +112,20 @@ class Card {
       el("summary", {}, el("strong", {}, this.#name), " ", this.#badges),
       this.#troubles,
       this.#address,
-      [this.#calls, this.#state, this.#log, this.#versions].map((part) => part?.element),
+      [this.#calls, this.#state, this.#outbox, this.#log, this.#versions].map((part) => part?.element),
     );
   }
 
   show(deployed) {
-    const { version, export: exported, functions = [], public: isPublic } = current(deployed);
+    const { version, export: exported, functions = [], public: isPublic, send_to = [] } = current(deployed);
+    const worker = workers.get(this.#name);
     const isProgram = [exported, ...functions.map(({ name }) => name)].includes("_start");
     const badges = [
       ["version", `version ${version}`],
       this.#state && ["state", "keeps state"],
       isProgram && (isPublic ? ["public", "public program"] : ["program", "program, not public"]),
       deployed.stopped && ["refused", "stopped"],
+      ...backlogBadges(worker?.backlog),
     ];
     list(this.#badges, badges.filter(Boolean), String, ([kind, text]) => el("span", { class: "badge", "data-kind": kind }, text));
     list(this.#troubles, troubles(deployed), String, (text) => el("p", { class: "error" }, withCode(text)));
@@ -113,6 +133,7 @@ class Card {
     setText(this.#address.firstChild, isPublic ? "Anyone can send HTTP requests to " : "HTTP requests reach it at ");
     this.#calls.show(functionsOf(deployed));
     this.#versions.show(deployed);
+    this.#outbox?.know(send_to.length > 0, worker);
     // A new version may have migrated the state, and that of a function which has stopped can't be read.
     const situation = `${version} ${deployed.stopped}`;
     if (situation !== this.#situation) this.doubt();
@@ -122,6 +143,7 @@ class Card {
   doubt(isAfterPause) {
     if (isAfterPause) this.#log.rewind();
     this.#state?.touch();
+    this.#outbox?.touch();
   }
 
   refresh(requests) {
@@ -133,6 +155,7 @@ class Card {
       this.#ended = ended;
     }
     this.#state?.refresh();
+    this.#outbox?.refresh();
     this.#log.refresh();
   }
 }

@@ -6,7 +6,7 @@ import { byId, el, moment, setText } from "./dom.js";
 import { know, retell, start } from "./expression.js";
 import { showFaults } from "./faults.js";
 import { showFigures } from "./figures.js";
-import { doubtFunctions, refreshFunctions, showFunctions } from "./functions.js";
+import { doubtFunctions, refreshFunctions, showFunctions, showWorkers } from "./functions.js";
 import { showLies } from "./lies.js";
 import { showSets } from "./platform.js";
 import { showRequests } from "./requests.js";
@@ -43,6 +43,7 @@ async function lookAtPlatform() {
   const paths = ["v1/status", "v1/scaling", "v1/queues", "v1/faults", "v1/requests", ...(may("play") ? ["v1/inject"] : [])];
   const [processes, scaling, queues, faults, recent, told = []] = await Promise.all(paths.map((path) => call(path)));
   showSets(processes, faults, told);
+  showWorkers(processes);
   showFigures(recent, queues, scaling);
   showFaults(faults);
   showLies(faults, recent.requests);
@@ -66,8 +67,8 @@ async function look(number) {
     may("read") && part("platform", lookAtPlatform),
     may("list") && (number === 0 || number >= functionsDue) && part("functions", () => lookAtFunctions(number)),
   ]);
-  // Without the list of requests, and after a time without answers, nothing tells that a state has changed.
-  if (number === 0 || (isSeldom && !requests)) doubtFunctions(number === 0);
+  // After a time without answers, nothing tells what has changed.
+  if (number === 0) doubtFunctions();
   if (may("list")) refreshFunctions(requests);
   if (may("read")) await part("load", () => showChart(isSeldom));
 }

@@ -6,7 +6,7 @@ import { byId, setText } from "./dom.js";
 
 let asked;
 
-/** Whether the visitor may `call` functions, `list` them, `read` the platform's state, or `play` with its pods. */
+/** Whether the visitor may `call` functions, `list` them, `change` their outboxes, `read` the platform's state, or `play` with its pods. */
 export const may = (what) => document.body.dataset.may?.split(" ").includes(what) ?? false;
 
 /** Asks the gateway, if the token is another one or the answer is `old`. */
@@ -18,6 +18,7 @@ export async function learnScopes(isOld) {
   const allowed = {
     call: has("submit"),
     list: has("read") || has("deploy"),
+    change: has("deploy"),
     read: has("read"),
     play: has("admin") && document.body.hasAttribute("data-play"),
   };

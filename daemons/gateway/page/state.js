@@ -1,7 +1,7 @@
 // What one module keeps: its entries, by prefix and in pages, and its alarms.
 //
 // The page reads a state only when it may have changed. Otherwise its own reads would expose a Byzantine
-// replica before the visitor's call does.
+// replica before the visitor's call does, and would keep the function awake.
 
 import { call } from "./api.js";
 import { bytes, count, el, list, setText, table, time } from "./dom.js";
@@ -23,6 +23,8 @@ export class State {
   #caption = el("span", { class: "caption", role: "status" }, "Reading…");
   #previous = el("button", { type: "button", hidden: true, onclick: () => this.#turn(this.#pages.slice(0, -1)) }, "Previous");
   #next = el("button", { type: "button", hidden: true, onclick: () => this.#turn([...this.#pages, this.#following]) }, "Next");
+  /** Nothing tells of a message that has arrived, nor of any call if the token can't see the requests. */
+  #again = el("button", { type: "button", class: "small", "aria-label": "Refresh the state", onclick: () => this.#turn(this.#pages) }, "Refresh");
   #alarms = el("div", { class: "alarms" });
   /** Where each page after the first begins, up to the one that is shown, and where the following one does. */
   #pages = [];
@@ -39,7 +41,7 @@ export class State {
     el("h4", {}, "State"),
     el("form", { role: "search", onsubmit: (event) => (event.preventDefault(), this.#turn([])) }, this.#prefix),
     this.#entries,
-    el("p", { class: "row pager" }, this.#caption, this.#previous, this.#next),
+    el("p", { class: "row pager" }, this.#caption, this.#previous, this.#next, this.#again),
     this.#alarms,
   );
 

@@ -3,11 +3,12 @@
 import { bytes, el, list, setText, table, time } from "./dom.js";
 
 /** Its settings, and the limits in which it differs from the current version. */
-function settings({ public: isPublic, content_type, environment, limits }, current) {
+function settings({ public: isPublic, content_type, environment, send_to, limits }, current) {
   const other = Object.entries(limits).filter(([name, limit]) => limit !== current.limits[name]);
   const own = other.map(([name, limit]) => `${name} ${name === "fuel" ? limit : bytes(limit)}`);
   const variables = environment?.variables.length && `variables ${environment.variables.join(", ")}`;
-  return [isPublic && "public", content_type, variables, ...own].filter(Boolean).join("; ");
+  const receivers = send_to?.length && `sends to ${send_to.join(", ")}`;
+  return [isPublic && "public", content_type, variables, receivers, ...own].filter(Boolean).join("; ");
 }
 
 function role({ current, next, refused }, { version, untried }) {

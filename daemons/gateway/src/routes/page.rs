@@ -34,6 +34,7 @@ const FILES: &[(&str, &str, &str)] = &[
     script("graph.js", include_str!("../../page/graph.js")),
     script("lies.js", include_str!("../../page/lies.js")),
     script("log.js", include_str!("../../page/log.js")),
+    script("outbox.js", include_str!("../../page/outbox.js")),
     script("platform.js", include_str!("../../page/platform.js")),
     script("receipt.js", include_str!("../../page/receipt.js")),
     script("requests.js", include_str!("../../page/requests.js")),
