@@ -374,7 +374,11 @@ static inline void quorate_host_send(const char *target, size_t target_length, c
     QuorateSent sent = {.target = quorate_test_message_text(target, target_length),
                         .body = quorate_test_bytes(body, length),
                         .options = quorate_test_options(options, options_length)};
-    if (sent.options.tag) quorate_test_limit("the tag of a message", strlen(sent.options.tag), 0, 1024);
+    size_t tag_length = sent.options.tag ? strlen(sent.options.tag) : 0;
+    if (tag_length > 1024) {
+        char text[128];
+        quorate_host_fail(text, snprintf(text, sizeof text, "the tag of a message has at most 1024 bytes, not %zu", tag_length));
+    }
     size_t count = ++quorate_test.sent_count;
     snprintf(id, 37, "00000000-0000-8000-8000-%012x", (unsigned)count);
     sent.id = quorate_test_bytes(id, 36).data;

@@ -87,7 +87,9 @@ func send(message Message, options []byte) string {
 	if len(message.Target) > 2048 || len(options) > 8192 {
 		fail("the target of a message has at most 2048 bytes, and its options at most 8192")
 	}
-	limit("the tag of a message", len(message.Tag), 0, 1024)
+	if len(message.Tag) > 1024 {
+		fail(fmt.Sprintf("the tag of a message has at most 1024 bytes, not %d", len(message.Tag)))
+	}
 	texts := []string{message.Target, message.Tag, message.Method, message.Sign, message.Group}
 	for _, headers := range []map[string]string{message.Headers, message.SecretHeaders} {
 		texts = slices.AppendSeq(slices.AppendSeq(texts, maps.Keys(headers)), maps.Values(headers))

@@ -11,6 +11,9 @@ globalThis.quorateFeatures?.add("event");
  * Appends an event. A topic has 1 to 200 bytes without white space and commas, and is not `*`, `error`, `open` or `reset`.
  * The data has up to 64 KiB of UTF-8 without carriage returns. It is a string, a `Uint8Array`, or any other value, which is
  * emitted as JSON.
+ *
+ * @param {string} topic
+ * @param {unknown} [data]
  */
 export function emit(topic, data = "") {
   if (typeof topic !== "string") throw new TypeError(`the topic of an event is a string, not ${typeof topic}`);

@@ -39,6 +39,12 @@ function pairs(headers) {
  *   secretHeaders   HTTP headers such as `{ Authorization: "Bearer {API_KEY}" }`, into which the platform inserts variables
  *   sign            the name of a variable with a Standard Webhooks secret, with which the platform signs each attempt
  *   group           the message group in an SQS FIFO queue
+ *
+ * @param {string} target
+ * @param {unknown} [body]
+ * @param {{ tag?: string, at?: number | Date, method?: string, headers?: Record<string, unknown>,
+ *   secretHeaders?: Record<string, string>, sign?: string, group?: string }} [options]
+ * @returns {string}
  */
 export function send(target, body = "", { tag, at, method, headers = {}, secretHeaders = {}, sign, group, ...rest } = {}) {
   const [unknown] = Object.keys(rest);

@@ -90,6 +90,10 @@ function outcomeOf(status = 200) {
 /**
  * Calls a handler with the reply to a message of `sent()`, as the platform calls `_reply`. Without `outcome`, an HTTP
  * `status` decides it, and without both it is "ok". If the handler throws, it changes and sends nothing.
+ *
+ * @param {Function} handler
+ * @param {{ id: string, target: string, tag: string }} message
+ * @param {{ status?: number, outcome?: "ok" | "refused" | "unknown", headers?: Record<string, string>, body?: unknown }} [response]
  */
 export async function reply(handler, message, { status, outcome = outcomeOf(status), headers = {}, body = "" } = {}) {
   if (!["ok", "refused", "unknown"].includes(outcome)) throw new TypeError(`no reply has the outcome ${outcome}`);
@@ -131,7 +135,7 @@ function sizeOf({ headers, secretHeaders, ...others }) {
 function queue(target, body, options) {
   const { tag = "", headers, secretHeaders } = options;
   if (!target) throw new RangeError("a message needs a target");
-  limit("the tag of a message", tag, 0, 1024);
+  if (bytes(tag).length > 1024) throw new RangeError(`the tag of a message has at most 1024 bytes, not ${bytes(tag).length}`);
   const size = sizeOf(options);
   if (bytes(target).length > 2048 || size > 8192) {
     throw new RangeError("the target of a message has at most 2048 bytes, and its options at most 8192");
