@@ -61,14 +61,14 @@ static void a_reply_describes_its_response(void) {
 // What a call does after `start` and before it fails.
 static struct Attempt {
     int emits;
-    const char *topic, *data, *header;
+    const char *topic, *data, *header, *tag;
     size_t body;
 } attempt;
 
 static void start_and_fail(void) {
     start();
     for (int time = 0; time < attempt.emits; time++) quorate_emit(attempt.topic, attempt.data ? attempt.data : "");
-    QuorateOptions options = {.headers = QUORATE_HEADERS({attempt.header, "KEY"})};
+    QuorateOptions options = {.tag = attempt.tag, .headers = QUORATE_HEADERS({attempt.header, "KEY"})};
     quorate_send(HOOK_URL, calloc(attempt.body, 1), attempt.body, &options);
     quorate_fail("no");
 }
@@ -86,6 +86,7 @@ static void a_failed_call_sends_and_emits_nothing(void) {
     fails("a call sends and emits at most 256 times", (struct Attempt){.emits = 254, .topic = "a"});
     fails("the call writes over 4194304 bytes to the state", (struct Attempt){.emits = 64, .topic = "a", .data = letters});
     fails("a message or an event has at most 65536 bytes, not 65537", (struct Attempt){.body = 65537});
+    fails("the tag of a message has at most 1024 bytes, not 1025", (struct Attempt){.tag = letters + 65536 - 1025});
     fails("the name of a header can't begin with `:`", (struct Attempt){.header = ":sign"});
     for (const char **data = (const char *[]){"a\r", "\xff", "\xe2\x82", "\xe0\x80\x80", "\xed\xa0\x80", NULL}; *data; data++)
         fails("the data of an event is UTF-8 without carriage returns",

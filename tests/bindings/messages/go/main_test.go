@@ -93,6 +93,7 @@ func TestAFailedCallSendsAndEmitsNothing(t *testing.T) {
 	fails("a call sends and emits at most 256 times", emits(254, "a", ""))
 	fails("the call writes over 4194304 bytes to the state", emits(64, "a", strings.Repeat("a", 65536)))
 	fails("a message or an event has at most 65536 bytes, not 65537", sends(q.Message{Body: make([]byte, 65537)}))
+	fails("the tag of a message has at most 1024 bytes, not 1025", sends(q.Message{Tag: strings.Repeat("a", 1025)}))
 	fails("the name of a header can't begin with `:`", sends(q.Message{Headers: map[string]string{":sign": "KEY"}}))
 	for _, data := range []string{"a\r", "\xff"} {
 		fails("the data of an event is UTF-8 without carriage returns", emits(1, "a", data))

@@ -1,0 +1,45 @@
+// The web server to which `relay` sends: hook.cjs KEY SECRET
+// It prints its URL, and explains each verdict in the body of its response, which `relay` turns into an event.
+const assert = require("node:assert/strict");
+const { createServer } = require("node:http");
+const { text } = require("node:stream/consumers");
+const { Webhook, WebhookVerificationError } = require("standardwebhooks");
+
+const [key, secret] = process.argv.slice(2);
+
+/** @type {Map<string, unknown>} The Idempotency-Key of the first attempt for each word. */
+const firstKeys = new Map();
+
+/**
+ * @param {import("node:http").IncomingMessage} request
+ * @param {string} word
+ * @returns {[number, string]} The status and the body of the response.
+ */
+function judge({ method, url, headers }, word) {
+  new Webhook(secret).verify(word, /** @type {Record<string, string>} */ (headers), { jsonParse: false });
+  assert.deepEqual([method, url], ["PUT", "/hook?from=relay"]);
+  assert.deepEqual([headers["x-word"], headers.authorization, headers["content-type"]], [word, `Bearer ${key}`, undefined]);
+  const id = headers["idempotency-key"];
+  assert.match(String(id), /^[0-9a-f-]{36}$/);
+  assert.equal(headers["webhook-id"], id);
+  if (!firstKeys.has(word)) {
+    firstKeys.set(word, id);
+    return [503, "try again"];
+  }
+  assert.equal(id, firstKeys.get(word));
+  return [200, `${word} came again with the same key`];
+}
+
+const server = createServer(async (request, response) => {
+  try {
+    const [status, body] = judge(request, await text(request));
+    response.writeHead(status).end(body);
+  } catch (error) {
+    response.writeHead(error instanceof WebhookVerificationError ? 401 : 400).end(String(error).replace(/\s+/g, " "));
+  }
+});
+
+server.listen(0, "127.0.0.1", () => {
+  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
+  console.log(`http://127.0.0.1:${port}/hook?from=relay`);
+});

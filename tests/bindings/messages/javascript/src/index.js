@@ -1,0 +1,27 @@
+// @ts-check
+import { now, variable } from "../quorate/call.js";
+import { cursor, emit } from "../quorate/event.js";
+import { send } from "../quorate/message.js";
+import { caller } from "../quorate/state.js";
+
+/** @param {string} word */
+export function start(word) {
+  send("relay.shout", word, { tag: "shout" });
+  send(variable("HOOK_URL"), word, {
+    tag: "hook",
+    at: now() + 50,
+    method: "PUT",
+    headers: { "X-Word": word },
+    secretHeaders: { Authorization: "Bearer {HOOK_KEY}" },
+    sign: "HOOK_SECRET",
+  });
+  return cursor();
+}
+
+/** @param {string} word */
+export const shout = (word) => `${word}!${caller()}`;
+
+/** @param {{ tag: string, outcome: string, status?: number, text(): string }} reply */
+export function _reply(reply) {
+  emit(reply.tag, `${reply.outcome} ${reply.status ?? 0} ${reply.text()}`);
+}

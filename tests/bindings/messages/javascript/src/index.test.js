@@ -1,0 +1,75 @@
+// @ts-check
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { cursor, emit } from "../quorate/event.js";
+import { send } from "../quorate/message.js";
+import { call, events, reply, reset, sent, setCaller, setTime, setVariable } from "../quorate/testing.js";
+import { _reply, shout, start } from "./index.js";
+
+const HOOK_URL = "https://example.com/hook";
+
+/** Starts a test with one word, and returns its two messages. */
+async function begin() {
+  reset();
+  setTime(1000);
+  setVariable("HOOK_URL", HOOK_URL);
+  assert.equal(await call(start, "hi"), cursor());
+  assert.equal(sent().length, 2);
+  return sent();
+}
+
+test("a word goes to two targets", async () => {
+  const [toShout, toHook] = await begin();
+  assert.deepEqual([toShout.target, toShout.text(), toShout.tag, toShout.at], ["relay.shout", "hi", "shout", undefined]);
+  assert.deepEqual([toHook.target, toHook.text(), toHook.tag, toHook.at], [HOOK_URL, "hi", "hook", 1050]);
+  assert.deepEqual([toHook.id.length, toHook.method, toHook.sign], [36, "PUT", "HOOK_SECRET"]);
+  assert.deepEqual([toHook.headers, toHook.secretHeaders], [{ "X-Word": "hi" }, { Authorization: "Bearer {HOOK_KEY}" }]);
+});
+
+test("replies become events", async () => {
+  const [toShout, toHook] = await begin();
+  setCaller("function:relay");
+  const body = await call(shout, toShout.text());
+  await reply(_reply, toHook, { status: 404, body: "no" });
+  await reply(_reply, toShout, { body });
+  const emitted = events().map(({ topic, data }) => `${topic}: ${data}`);
+  assert.deepEqual(emitted, ["hook: refused 404 no", "shout: ok 0 hi!function:relay"]);
+  assert.equal(events()[1].cursor, cursor());
+});
+
+test("a reply describes its response", async () => {
+  const [, toHook] = await begin();
+  let seen;
+  /** @param {{ id: string, outcome: string, truncated: boolean, body: Uint8Array, header(name: string): unknown }} got */
+  const inspect = (got) => {
+    seen = [got.id, got.outcome, got.truncated, got.body.length, got.header("RETRY-after"), got.header(":id")];
+  };
+  await reply(inspect, toHook, { status: 503, headers: { "Retry-After": "3" }, body: new Uint8Array(65_537) });
+  assert.deepEqual(seen, [toHook.id, "unknown", true, 65_536, "3", undefined]);
+});
+
+test("a failed call sends and emits nothing", async () => {
+  await begin();
+  /** @type {(message: string, act: () => unknown) => Promise<void>} */
+  const fails = async (message, act) => {
+    const overdo = () => {
+      emit("word", start("ho"));
+      act();
+      throw new Error("no");
+    };
+    await assert.rejects(call(overdo), { message });
+    assert.deepEqual([sent().length, events().length], [2, 0]);
+  };
+  /** @type {(times: number, topic: string, data?: string) => () => unknown} */
+  const emits = (times, topic, data) => () => Array.from({ length: times }, () => emit(topic, data));
+  await fails("no", emits(253, "Zoë", "a\nb"));
+  await fails("a call sends and emits at most 256 times", emits(254, "a"));
+  await fails("the call writes over 4194304 bytes to the state", emits(64, "a", "a".repeat(65_536)));
+  await fails("a message or an event has at most 65536 bytes, not 65537", () => send(HOOK_URL, new Uint8Array(65_537)));
+  await fails("the tag of a message has at most 1024 bytes, not 1025", () => send(HOOK_URL, "", { tag: "a".repeat(1025) }));
+  await fails("the name of a header can't begin with `:`", () => send(HOOK_URL, "", { headers: { ":sign": "KEY" } }));
+  await fails("the data of an event is UTF-8 without carriage returns", emits(1, "a", "a\r"));
+  for (const topic of ["", "*", "reset", "a,b", "a b", "a\u2003b", "\x7f", "ä".repeat(101)]) {
+    await fails("a topic has 1 to 200 bytes without spaces and commas, and is not `*`, `error`, `open` or `reset`", emits(1, topic));
+  }
+});
