@@ -53,8 +53,8 @@ encoded! {
         pub(super) last: Place,
         /// The messages up to this place end as unknown.
         pub(super) given_up: Option<(Place, Reason)>,
-        /// How many messages it has had in all.
-        pub(super) sent: u64,
+        /// How many messages it has had in all, and how often one has become a dead letter.
+        pub(super) sent: u64, pub(super) deaths: u64,
         /// How many are on each shelf, and what they take.
         pub(super) waiting: u64, pub(super) delayed: u64, pub(super) dead: u64, pub(super) bytes: u64,
         pub(super) is_paused: bool,
@@ -103,7 +103,7 @@ impl Shelved {
         Some(Self { key: key.to_vec(), shelf, lane, message, death })
     }
 
-    /// The place of a waiting message.
+    /// The place of a waiting message. The number of a dead letter is the count of deaths in its lane up to it.
     pub(super) fn place(&self) -> Place {
         Place::from_slice(&self.key[self.key.len().saturating_sub(2 * size_of::<u64>())..])
             .unwrap_or_default()
@@ -213,7 +213,8 @@ impl Mail {
         changed
     }
 
-    /// Puts a message on a shelf of its lane. A waiting one gets the next place in this epoch.
+    /// Puts a message on a shelf of its lane. A waiting one gets the next place in this epoch, and a dead letter follows the
+    /// earlier ones.
     pub(super) fn put(
         self,
         (name, shelf): (&str, Shelf),
@@ -226,7 +227,10 @@ impl Mail {
             *lane.count(shelf) += 1;
             lane.bytes += message.bytes() + record.1.as_ref().map_or(0, Death::bytes);
             match shelf {
-                Shelf::Dead => key(kind, name, &(message.due_ms, message.id)),
+                Shelf::Dead => {
+                    lane.deaths += 1;
+                    key(kind, name, &Place { epoch: 0, number: lane.deaths })
+                }
                 Shelf::Waiting => {
                     let before = if lane.last.epoch == epoch { lane.last.number } else { 0 };
                     lane.last = Place { epoch, number: before + 1 };

@@ -59,7 +59,9 @@ fn count_losses(live: Mail, saved: Mail, state: &mut State) {
         saved.set_mark(&sender, epoch, &mark, state);
     }
     for (name, former) in live.lanes(state) {
-        let undone = former.sent.saturating_sub(saved.lane(&name, state).sent);
+        let lane = saved.lane(&name, state);
+        // Those that are still delayed have had no effect.
+        let undone = former.sent.saturating_sub(lane.sent + former.delayed.saturating_sub(lane.delayed));
         saved.change_lost(&name, state, |lost| lost.sent = undone);
     }
 }

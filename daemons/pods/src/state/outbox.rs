@@ -10,11 +10,14 @@ use super::{
     settlement::given_up,
 };
 use bytes::Bytes;
-use quorate_formats::state::{
-    Reply,
-    outbox::{
-        Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Place, Post,
-        Progress, Shelf, Take,
+use quorate_formats::{
+    encoding::Encoded,
+    state::{
+        Reply,
+        outbox::{
+            Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Place, Post,
+            Progress, Shelf, Take,
+        },
     },
 };
 use quorate_pbft::{Context, State};
@@ -135,13 +138,21 @@ impl Round<'_> {
 
     fn intervene_in_messages(&mut self, wish: &Intervention) -> Progress {
         let (before, mut count) = (self.state.clone(), 0);
-        let all = self.mail.messages(&wish.from, &before);
+        // A retried message may be a dead letter again by the next order, which must not retry it once more. So the
+        // orders remember the lane that they have reached, and how many deaths it had then.
+        let ((mut lane, mut deaths), from) =
+            <((String, u64), Bytes)>::from_slice(&wish.from).unwrap_or_default();
+        let all = self.mail.messages(&from, &before);
         let concerned = all.take_while(|one| wish.id.is_some() || one.shelf == Shelf::Dead);
         for (looks, mut shelved) in concerned.enumerate() {
             if self.is_over() || looks >= LOOKS_MAX {
-                return Progress { count, next: Some(shelved.key.into()) };
+                return Progress { count, next: Some(((lane, deaths), Bytes::from(shelved.key)).to_bytes()) };
+            }
+            if shelved.shelf == Shelf::Dead && shelved.lane != lane {
+                (lane, deaths) = (shelved.lane.clone(), self.mail.lane(&shelved.lane, &before).deaths);
             }
             if wish.id.is_some_and(|id| id != shelved.message.id)
+                || (shelved.shelf == Shelf::Dead && shelved.place().number > deaths)
                 || wish.lane.as_ref().is_some_and(|lane| *lane != shelved.lane)
             {
                 continue;

@@ -264,6 +264,31 @@ fn a_failed_reply_is_kept_and_its_retry_sends_nothing() {
 }
 
 #[test]
+fn dead_letters_keep_their_order_and_a_retry_takes_each_once() {
+    let (mut shop, mut stock) = pair();
+    let tags = Vec::from_iter((0..250).map(|number| format!("!{number}")));
+    shop.send(&Vec::from_iter(tags.iter().map(|tag| letter("stock.note", "a", &[(":tag", tag)]))));
+    shop.flush(&mut stock);
+    let retry = |shop: &mut Replica| {
+        let (mut counts, mut next) = (Vec::new(), Some(Bytes::new()));
+        while let Some(from) = next.filter(|_| counts.len() < 99) {
+            let wish = Intervention { action: Action::Retry, lane: None, id: None, from };
+            let Reply::Progress(progress) = shop.execute(&Order::Post(Post::Intervene(wish))) else {
+                panic!("it has no state")
+            };
+            counts.push(progress.count);
+            next = progress.next;
+        }
+        counts
+    };
+    let counts = retry(&mut shop);
+    assert!(counts.len() > 1 && counts.iter().sum::<u64>() == 250, "{counts:?}");
+    shop.ask("mend", b"").expect("it works");
+    retry(&mut shop);
+    assert_eq!(shop.lines("heard"), Vec::from_iter(tags.iter().map(|tag| format!("{tag} ok  a"))));
+}
+
+#[test]
 fn without_a_handler_only_a_failure_is_kept_and_its_retry_sends_again() {
     let deaf = wat::parse_str(POSTMAN.replace(r#""_reply""#, r#""_other""#)).expect("it is valid");
     let (mut shop, mut stock) = (Replica::with("shop", &deaf, SECOND_NS, false), Replica::postman("stock"));
@@ -286,7 +311,7 @@ fn a_restore_reports_what_it_loses_and_pauses_the_sender() {
     shop.flush(&mut stock);
     shop.send(&[note("b")]);
     let saved = [shop.save(), stock.save()];
-    shop.send(&[note("c"), note("d")]);
+    shop.send(&[note("c"), note("d"), letter("stock.note", "never", &[(":at", "9000000000000")])]);
     shop.flush(&mut stock);
 
     stock.restore(&saved[1]);
