@@ -33,6 +33,7 @@ mod routes;
 mod serve;
 mod storage;
 mod submission;
+mod subscriptions;
 mod triggers;
 mod waiters;
 

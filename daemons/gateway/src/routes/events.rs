@@ -3,10 +3,11 @@
 use crate::{
     api::Problem,
     extract::Path,
-    feeds::{Log, Subscription, cursor},
+    feeds::{Log, cursor},
     forwarded,
     gateway::Gateway,
     problem::WithDetail,
+    subscriptions::Subscription,
 };
 use axum::{
     body::{Body, Bytes},

@@ -1,13 +1,13 @@
 //! Calls a function.
 
 use crate::{
+    correspondence::{Correspondence, Outgoing},
     entries::{AlarmChanges, Changes, Overlay, Surroundings},
     entry::{ALARM, Entry, Outcome, REPLY, reason},
     error::CallError,
     host::{Host, LOG_BYTES_MAX, Stop},
     limits::CallLimits,
     module::Module,
-    outbox::{Correspondence, Outgoing},
     signature::{Signature, Type, number},
     wasi::START,
     world::World,

@@ -1,10 +1,10 @@
 //! The environment of a running function: its input and output, its fuel, and the limit for its memory.
 
 use crate::{
+    correspondence::{Correspondence, Outgoing},
     entries::Overlay,
     error::{CallError, Trap},
     limits::CallLimits,
-    outbox::{Correspondence, Outgoing},
     rule::{Rule, Work},
     world::{Random, World},
 };

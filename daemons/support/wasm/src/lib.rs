@@ -83,6 +83,7 @@ mod call;
 #[cfg(feature = "compiler")]
 mod compiler;
 mod complexity;
+mod correspondence;
 mod data;
 mod entries;
 mod entry;
@@ -104,6 +105,7 @@ mod wasi;
 mod world;
 
 pub use call::{Call, Handler, Input, Output};
+pub use correspondence::{Correspondence, Outgoing, Sent};
 pub use entries::{
     ALARM_BYTES_MAX, AlarmChanges, CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundings,
     VALUE_BYTES_MAX,
@@ -112,7 +114,7 @@ pub use entry::{ALARM, REPLY};
 pub use error::{CallError, ModuleError, Trap};
 pub use limits::{CallLimits, MODULE_BYTES_MAX};
 pub use module::{Module, check_file};
-pub use outbox::{Correspondence, MESSAGE_BYTES_MAX, Outgoing, Sent, is_topic};
+pub use outbox::{MESSAGE_BYTES_MAX, is_topic};
 pub use rule::Rule;
 pub use signature::{OPERANDS_MAX, Signature, Type};
 pub use world::World;

@@ -4,6 +4,7 @@
 //! targets and options mean.
 
 use crate::{
+    correspondence::Sent,
     error::CallError,
     host::{Guest, GuestMemory, Host, Parameters, Stop},
     rule::Work,
@@ -18,48 +19,6 @@ const ITEMS_MAX: usize = 256;
 const TARGET_BYTES_MAX: u64 = 2048;
 const OPTIONS_BYTES_MAX: u64 = 8192;
 const TOPIC_BYTES_MAX: usize = 200;
-
-/// What a call knows about earlier messages and events.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Correspondence {
-    /// The epoch of the event log, and the number of its last event.
-    pub cursor: (u64, u64),
-    /// For `_reply`, the names and values that the import `reply` returns.
-    pub reply: Vec<(String, String)>,
-}
-
-/// What leaves a call.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Outgoing {
-    /// Its messages, in their order.
-    pub messages: Vec<Sent>,
-    /// Its events in their order, each with its topic and its data.
-    pub events: Vec<(String, String)>,
-}
-
-/// A message as the function has written it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Sent {
-    /// Its id, a UUID that follows from the [seed](crate::World::seed) of the call.
-    pub id: [u8; 16],
-    /// A function, a URL or a queue.
-    pub target: String,
-    /// Its options and headers.
-    pub options: Vec<(String, String)>,
-    /// Its body.
-    pub body: Vec<u8>,
-}
-
-impl Outgoing {
-    /// Whether there is neither a message nor an event.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.messages.is_empty() && self.events.is_empty()
-    }
-}
 
 /// Whether events can have this topic. Browsers and the gateway have their own events with the reserved names.
 #[must_use]

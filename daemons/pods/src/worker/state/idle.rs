@@ -3,10 +3,10 @@
 //! A closed worker never executes a call again. So what it has said about the state stays true, above all the time of the
 //! earliest alarm or delayed message, whenever the cluster service gets round to ending it.
 
-use super::{Keepers, post::has_work};
+use super::Keepers;
 use quorate_formats::{
     encoding::Encoded,
-    state::{Alarm, Order, Reply},
+    state::{Alarm, Order, Reply, outbox::LaneStatus},
 };
 use quorate_transport::proto::{CloseRequest, CloseResponse, ClosedState};
 use std::{
@@ -141,7 +141,7 @@ impl Keepers {
         let lanes = if let Reply::Lanes(lanes) = ask(Order::Lanes).await? { Some(lanes) } else { None };
         let alarm_ms = alarm_ms.into_iter().chain(lanes.as_ref().and_then(|lanes| lanes.due_ms)).min();
         if alarm_ms.is_some_and(|at_ms| at_ms <= request.alarms_after_ms.max(alarms.time_ms))
-            || lanes.is_some_and(|lanes| lanes.lanes.iter().any(has_work))
+            || lanes.is_some_and(|lanes| lanes.lanes.iter().any(LaneStatus::has_work))
         {
             return later(AGAIN);
         }

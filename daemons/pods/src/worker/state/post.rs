@@ -54,14 +54,10 @@ impl Running {
     }
 
     pub(super) fn explain(&self, lanes: &mut Lanes) {
-        for lane in lanes.lanes.iter_mut().filter(|lane| has_work(lane)) {
+        for lane in lanes.lanes.iter_mut().filter(|lane| lane.has_work()) {
             lane.problem = self.lanes().get(&lane.to).and_then(|(_, problem)| problem.clone());
         }
     }
-}
-
-pub(super) const fn has_work(lane: &LaneStatus) -> bool {
-    lane.waiting > 0 && !lane.paused
 }
 
 fn backlog(lanes: &Lanes) -> Backlog {
@@ -134,7 +130,7 @@ impl Keepers {
     /// Returns whether any lane has needed a task.
     fn start_lanes(self: &Arc<Self>, lanes: &Lanes, tasks: &mut JoinSet<()>) -> bool {
         let (mut running, before) = (self.running.lanes(), tasks.len());
-        for LaneStatus { to, allowed, .. } in lanes.lanes.iter().filter(|lane| has_work(lane)) {
+        for LaneStatus { to, allowed, .. } in lanes.lanes.iter().filter(|lane| lane.has_work()) {
             let (keepers, lane, is_allowed) = (Arc::clone(self), to.clone(), *allowed);
             let work = async move {
                 if is_function(&lane) {

@@ -324,6 +324,14 @@ encoded! {
     }
 }
 
+impl LaneStatus {
+    /// Whether it has messages that may be sent now.
+    #[must_use]
+    pub const fn has_work(&self) -> bool {
+        self.waiting > 0 && !self.paused
+    }
+}
+
 encoded! {
     /// Messages about which a restored state and one of its partners disagree.
     #[derive(Copy, Default, serde::Serialize, serde::Deserialize)]
