@@ -149,13 +149,22 @@ mod tests {
     fn resolver(host: String, port: u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let lasts = match &*host {
-            "partner.test" => vec![1],
+            "partner.test" | "other.test" => vec![1],
             "mixed.test" => vec![1, 2],
             "moving.test" => vec![NEXT.fetch_add(1, Ordering::Relaxed)],
             _ => Vec::new(),
         };
         std::future::ready(Ok(lasts.into_iter().map(|last| ([127, 0, 0, last], port).into()).collect()))
             .boxed()
+    }
+
+    /// Reads a request without a body.
+    async fn head(stream: &mut (impl AsyncReadExt + Unpin)) -> String {
+        let mut request = Vec::new();
+        while !request.ends_with(b"\r\n\r\n") {
+            request.push(stream.read_u8().await.expect("a request"));
+        }
+        String::from_utf8(request).expect("a text")
     }
 
     /// Returns the result of a request to a server at 127.0.0.1, and the requests that this has received.
@@ -175,12 +184,8 @@ mod tests {
         );
         let serve = async {
             loop {
-                let (mut stream, mut request) =
-                    (listener.accept().await.expect("a connection").0, Vec::new());
-                while !request.ends_with(b"\r\n\r\n") {
-                    request.push(stream.read_u8().await.expect("a request"));
-                }
-                received.push(String::from_utf8(request).expect("a text"));
+                let mut stream = listener.accept().await.expect("a connection").0;
+                received.push(head(&mut stream).await);
                 let _ = stream.write_all(response.replace("PORT", &port.to_string()).as_bytes()).await;
             }
         };
@@ -215,6 +220,44 @@ mod tests {
         let rules = ("http://moving.test:PORT", "127.0.0.1");
         assert_eq!(attempt("moving.test", rules, DONE).await.0.map(|result| result.status), Ok(204));
         assert!(attempt("moving.test", rules, DONE).await.0.is_err_and(|why| why.contains("127.0.0.2")));
+    }
+
+    #[tokio::test]
+    async fn a_server_needs_a_trusted_certificate_with_its_name() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let [own, foreign] = ["own", "foreign"].map(|name| {
+            let made = rcgen::generate_simple_self_signed(["partner.test".to_owned()]).expect("a name");
+            let [cert, key] = ["cert", "key"].map(|kind| folder.path().join(format!("{name}.{kind}")));
+            std::fs::write(&cert, made.cert.pem()).expect("written");
+            std::fs::write(&key, made.signing_key.serialize_pem()).expect("written");
+            (cert, key)
+        });
+        let server = public::Server::new(&own.0, &own.1).expect("they match");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let port = listener.local_addr().expect("it is bound").port();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let Ok(mut stream) = server.acceptor().accept(stream).await else { continue };
+                head(&mut stream).await;
+                stream.write_all(DONE.as_bytes()).await.expect("the client waits");
+            }
+        });
+        for (host, ca, status) in [
+            ("partner.test", &own.0, Some(204)),
+            ("other.test", &own.0, None),
+            ("partner.test", &foreign.0, None),
+        ] {
+            let mut outbound = Outbound::default();
+            (outbound.private_ranges, outbound.ca) = (vec!["127.0.0.1".into()], Some(ca.clone()));
+            let (web, origin) = (
+                Web { resolve: resolver, ..Web::new(outbound) },
+                Origin { is_secure: true, host: host.into(), port },
+            );
+            let result =
+                web.request(&origin, "/", Errand { method: "GET".into(), ..Errand::default() }).await;
+            assert_eq!(result.as_ref().ok().map(|result| result.status), status, "{result:?}");
+            assert!(result.err().is_none_or(|why| why.contains("TLS handshake")), "{host}");
+        }
     }
 
     #[tokio::test]
