@@ -21,7 +21,7 @@ use super::{
 };
 use clap::Args;
 use futures::future::select_all;
-use quorate_config::{Config, Outbound, excerpt::tame};
+use quorate_config::{Config, excerpt::tame};
 use quorate_engines::clock::epoch_ms;
 use quorate_formats::environment::VariableChanges;
 use quorate_gateway::{
@@ -51,8 +51,8 @@ log. It builds and deploys again whenever you save a file. Other commands find t
 themselves. The variables in .env are set, too. The state is in .quorate/; to begin again, end the
 command and delete that folder.
 
-A project.toml lists several functions, which all run. Functions may send to whatever their `send_to`
-lists, also on this machine. In .env, {gateway} stands for the URL of the platform.";
+A project.toml lists several functions, which all run. Functions may send to each origin that their
+`send_to` lists, also on this machine. In .env, {gateway} stands for the URL of the platform.";
 
 /// The file with the variables that are only for development.
 const ENV: &str = ".env";
@@ -79,9 +79,9 @@ impl Dev {
         {
             config.listen.set_port(0);
         }
-        if config.outbound.allow.is_empty() {
-            allow_everything(&mut config.outbound);
-        }
+        // The author is the operator.
+        config.outbound.allow.extend(["https://*", "http://*"].map(String::from));
+        config.outbound.private_ranges.extend(["127.0.0.0/8", "::1"].map(String::from));
         let (data, tokens) =
             (path::absolute(&config.data).map_err(Failure::Runtime)?, config.gateway.tokens(&config.data));
         serve("dev", program, config, async |up| {
@@ -98,12 +98,6 @@ impl Dev {
         })
         .await
     }
-}
-
-/// The author is the operator, so `send_to` decides alone.
-fn allow_everything(outbound: &mut Outbound) {
-    outbound.allow = ["https://*", "http://*", "sqs:*"].map(String::from).into();
-    outbound.private_ranges.extend(["127.0.0.0/8", "::1"].map(String::from));
 }
 
 /// A project and its running platform.

@@ -80,7 +80,7 @@ keys! {
         "backup.restore" => Optional(backup.restore, TextRule::WORD), "the backup in S3 with which an empty cluster begins: its name, or `latest`";
         "backup.every" => Time(backup.every, seconds(1, 365 * DAY)), "time between two scheduled backups";
         "backup.keep" => Count(backup.keep, 1..=10_000), "number of scheduled backups that are kept; the last complete copy of each state is always kept, too";
-        "outbound.allow" => List(outbound.allow, outbound::RECEIVERS), "origins and queues to which functions may [send](messages.md#allow-a-receiver); `https://*`, `http://*` and `sqs:*` allow all of a kind";
+        "outbound.allow" => List(outbound.allow, outbound::RECEIVERS), "origins and queues to which functions may [send](messages.md#allow-a-receiver); `https://*` and `http://*` allow all origins with that scheme";
         "outbound.private_ranges" => List(outbound.private_ranges, outbound::RANGES), "loopback and private addresses to which the names of those origins may resolve";
         "outbound.ca" => File(outbound.ca), "PEM file with the CAs of those origins; by default those of the operating system";
         "engines.queues" => Engine(engines.queues, Part::Queues), "engine for queues";
@@ -308,11 +308,14 @@ impl RawValue {
         }
     }
 
-    /// The texts in a list, or between the commas of a text.
-    fn items(&self) -> Option<Vec<&str>> {
-        match self {
-            Self::List(items) => items.iter().map(Self::text).collect(),
-            _ => Some(self.text()?.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()),
+    /// The texts in a list, which may be written as a text, or between the commas of a text.
+    fn items(&self) -> Option<Vec<String>> {
+        match (self, self.text()) {
+            (Self::List(items), _) => items.iter().map(|item| item.text().map(String::from)).collect(),
+            (_, Some(list)) if list.starts_with('[') => list.parse::<toml::Value>().ok()?.try_into().ok(),
+            (_, text) => Some(
+                text?.split(',').map(str::trim).filter(|item| !item.is_empty()).map(String::from).collect(),
+            ),
         }
     }
 
@@ -607,12 +610,12 @@ impl<'a> ValueRef<'a> {
                 if let Some(item) = items.iter().find(|item| !(rule.takes)(item)) {
                     return Err(ConfigErrorKind::Malformed {
                         key: key.into(),
-                        value: (*item).into(),
+                        value: item.clone(),
                         expected,
                         suggestion: None,
                     });
                 }
-                *to = items.into_iter().map(String::from).collect();
+                *to = items;
             }
             Self::Pairs(to) => {
                 *to = given.pairs().filter(|pairs| pairs.keys().all(|key| is_key(key))).ok_or_else(unlike)?

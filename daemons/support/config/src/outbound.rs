@@ -6,8 +6,8 @@ use quorate_formats::target::{Target, is_function};
 use serde::{Deserialize, Serialize};
 use std::{net::IpAddr, path::PathBuf};
 
-/// The entries that allow all receivers of a kind.
-const WILDCARDS: [&str; 3] = ["https://*", "http://*", "sqs:*"];
+/// The entries that allow all origins with a scheme. One for all queues would include those of the platform.
+const WILDCARDS: [&str; 2] = ["https://*", "http://*"];
 
 pub(super) const RECEIVERS: TextRule = TextRule {
     expected: "a list of origins without a path, and of queues, such as [\"https://api.example.com\", \"sqs:orders\"]",

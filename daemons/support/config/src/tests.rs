@@ -700,6 +700,8 @@ fn the_placement_of_pods_is_the_same_from_the_file_and_from_variables() {
         ("1,2", 2, 1)
     );
     assert_eq!(with(&variables, &[]).expect("loads").config.kubernetes, pods);
+    let bracketed = with(&[("QUORATE_KUBERNETES_TOLERATIONS", r#"["a=b:NoSchedule", "c"]"#)], &[]);
+    assert_eq!(bracketed.expect("loads").config.kubernetes.tolerations, pods.tolerations);
     assert!(load("[kubernetes]\ntolerations = [\"a:Never\"]").expect_err("refused").contains("a:Never"));
 }
 
