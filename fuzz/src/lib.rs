@@ -8,6 +8,7 @@ pub mod dag_parse;
 pub mod dag_print;
 pub mod dag_run;
 pub mod group_call;
+pub mod message_target;
 pub mod pbft_decode;
 pub mod pbft_evidence;
 pub mod pbft_journal;
@@ -78,6 +79,7 @@ mod tests {
         dag_print,
         dag_run,
         group_call,
+        message_target,
         pbft_decode,
         pbft_evidence,
         pbft_journal,
