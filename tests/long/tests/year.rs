@@ -1,6 +1,7 @@
 //! An operator's year in minutes. Clients pay into two banks while the operator deploys, rolls back, saves and
 //! restores, while the banks sleep, and while processes, disks and clocks fail. What each client was told has to agree with the banks' logs, and
-//! the alarm of each payment has to ring once.
+//! the alarm of each payment has to ring once. Some payments wire a coin to the other bank, and the sum of both balances
+//! and of the coins under way changes only when one bank goes back alone, and by what is reported then.
 //!
 //! `YEAR_SEED` chooses the events, and `YEAR_MONTHS` the least number of months. A seed repeats the events and their
 //! order, but not their timing.
@@ -10,10 +11,12 @@ mod audit;
 mod bank;
 mod calendar;
 mod clients;
+mod ledger;
 mod machine;
 mod operator;
 mod orders;
 pub(crate) mod site;
+mod wires;
 
 use calendar::Calendar;
 use futures::future::join_all;
@@ -49,7 +52,7 @@ pub(crate) async fn live(site: &impl Site) {
         let mishaps = join_all(month.mishaps.iter().map(|mishap| operator.suffer(mishap)));
         tokio::join!(operator.work(&month.chore, month.mishaps.is_empty()), mishaps);
         operator.await_repairs().await;
-        operator.clients.succeeded(QUIET).await;
+        tokio::join!(operator.clients.succeeded(QUIET), operator.await_wires());
         operator.audit().await;
     }
     let tally = operator.close_banks().await;
@@ -64,6 +67,12 @@ pub(crate) async fn live(site: &impl Site) {
         "repeated",
         "alarms",
         "said to be undone",
+        "wires: Arrived",
+        "wires: Refunded",
+        "wires: Destroyed",
+        "wires: Created",
+        "wires with an unknown outcome",
+        "wires under way at an audit",
     ] {
         assert!(count(what) > 0, "the year had no request of this kind: {what}");
     }

@@ -44,6 +44,7 @@ impl<S: Site> Operator<'_, S> {
         machine.start().await;
         self.follow_advice(bank, &[], is_calm).await;
         self.setbacks.borrow_mut().push(Setback { bank, doubtful: copied..Instant::now(), undone: None });
+        self.reconcile(bank, None).await;
     }
 
     async fn copy_backup_over_data(&self, is_calm: bool) {
@@ -61,5 +62,6 @@ impl<S: Site> Operator<'_, S> {
             self.follow_advice(bank, &[&file, "--use-file"], is_calm).await;
         }
         self.clients.ask_again(began, started).await;
+        self.resume_both().await;
     }
 }

@@ -16,7 +16,7 @@ use tokio::{
 };
 
 /// The number of clients that always have a request under way.
-const CLIENTS: u64 = 6;
+pub(super) const CLIENTS: u64 = 6;
 
 /// How long a client pauses after the platform has turned it away.
 const BACK_OFF: Duration = Duration::from_millis(200);

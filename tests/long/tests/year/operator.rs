@@ -2,13 +2,14 @@
 
 use super::{
     audit::{self, Log, Setback, Tally},
-    bank::{self, BANKS, BOUNCED, Migration},
+    bank::{self, BANKS, BOUNCED, JOURNAL, Migration},
     calendar::{Chore, Event, Mishap},
     clients::{Clients, Note, Told},
+    ledger::Ledger,
     machine::{Harm, Machine},
     site::Site,
 };
-use quorate_gateway::api::{AlarmPart, DeployedFunction, ProcessStatus, StateEntry, StateStatus};
+use quorate_gateway::api::{AlarmPart, DeployedFunction, ProcessStatus, Restored, StateEntry, StateStatus};
 use quorate_tests::{Data, Http, Output, eventually_within};
 use serde::de::DeserializeOwned;
 use std::{cell::RefCell, fs, time::Instant};
@@ -31,12 +32,19 @@ pub(super) struct Operator<'a, S> {
     /// The migration of each edition that was written.
     editions: RefCell<Vec<Migration>>,
     pub(super) setbacks: RefCell<Vec<Setback>>,
+    pub(super) ledger: RefCell<Ledger>,
     /// The processes that have to be restarted or replaced.
     struck: RefCell<Vec<ProcessStatus>>,
 }
 
 fn is_of(process: &ProcessStatus, daemon: &str, bank: usize) -> bool {
     process.daemon == daemon && process.function == Some(format!("{}-s1", BANKS[bank]))
+}
+
+/// The four replicas of a bank, if all are ready.
+fn whole_group(mut all: Vec<ProcessStatus>, bank: usize) -> Option<Vec<ProcessStatus>> {
+    all.retain(|one| is_of(one, "replica", bank));
+    (all.len() == 4 && all.iter().all(|one| one.state == "ready" && one.view.is_some())).then_some(all)
 }
 
 fn edition_of(function: &DeployedFunction, version: u32) -> usize {
@@ -54,16 +62,24 @@ impl<'a, S: Site> Operator<'a, S> {
             http: Http::new(S::PATIENCE),
             editions: RefCell::default(),
             setbacks: RefCell::default(),
+            ledger: RefCell::default(),
             struck: RefCell::default(),
         };
         for migration in [Migration::None, Migration::Succeeds] {
             for bank in 0..BANKS.len() {
                 operator.deploy(bank, migration, false, true).await;
             }
-            operator.await_repairs().await;
+            // Without clients, one bank may fall asleep while the other one is deployed.
+            for bank in 0..BANKS.len() {
+                eventually_within(S::PATIENCE, "a bank with four ready replicas", async || {
+                    operator.ask(bank, "edition").await?;
+                    whole_group(operator.get("/v1/status").await?, bank)
+                })
+                .await;
+            }
         }
         operator.clients.start(seed);
-        operator.clients.succeeded(MEANWHILE).await;
+        tokio::join!(operator.clients.succeeded(MEANWHILE), operator.await_wires());
         operator
     }
 
@@ -113,30 +129,49 @@ impl<'a, S: Site> Operator<'a, S> {
             eventually_within(S::PATIENCE, "the last alarm", async || (left().await? == 0).then_some(()))
                 .await;
         }
-        self.audit().await.iter().for_each(audit::check_alarms);
+        for bank in 0..BANKS.len() {
+            self.await_last_reply(bank).await;
+        }
+        let logs = self.audit().await;
+        logs.iter().for_each(audit::check_alarms);
+        tally.extend(self.ledger.borrow().close(&notes, &logs));
         tally
     }
 
-    /// Checks all outcomes so far, and returns the logs.
+    /// Checks all outcomes and wires so far, and returns the logs.
     pub(super) async fn audit(&self) -> Vec<Log> {
-        let (notes, mut logs) = (self.clients.notes(), Vec::new());
-        for name in BANKS {
-            let lines = self.insist(&["state", name, "--json"], false).await.stdout;
-            let entry = |line| {
-                let entry: StateEntry = serde_json::from_str(line).expect("each line is an entry");
-                entry.key.zip(entry.value).expect("the bank writes texts")
-            };
-            logs.push(lines.lines().filter(|line| !line.starts_with(r#"{"alarm""#)).map(entry).collect());
+        let notes = self.clients.notes();
+        let mut logs = vec![self.entries(0).await, self.entries(1).await];
+        self.check_wires(&logs, None).await;
+        for log in &mut logs {
+            log.retain(|key, _| !key.starts_with(JOURNAL));
         }
         audit::check(&notes, &logs, &self.setbacks.borrow());
         logs
+    }
+
+    /// The log of a bank together with its journal.
+    pub(super) async fn entries(&self, bank: usize) -> Log {
+        let lines = self.insist(&["state", BANKS[bank], "--json"], false).await.stdout;
+        let entry = |line| {
+            let entry: StateEntry = serde_json::from_str(line).expect("each line is an entry");
+            entry.key.zip(entry.value).expect("the bank writes texts")
+        };
+        lines.lines().filter(|line| !line.starts_with(r#"{"alarm""#)).map(entry).collect()
+    }
+
+    /// Calls a function of a bank that takes nothing and returns a number.
+    pub(super) async fn ask(&self, bank: usize, export: &str) -> Option<usize> {
+        let url = format!("{}/v1/functions/{}.{export}?wait=10", self.url().await, BANKS[bank]);
+        let answer = self.http.post(&url).send().await.ok()?;
+        (answer.status == 200).then(|| answer.json())
     }
 
     async fn url(&self) -> String {
         eventually_within(S::PATIENCE, "a gateway", || async { self.site.door().borrow().url.clone() }).await
     }
 
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
         let answer = self.http.get(&format!("{}{path}", self.url().await)).send().await.ok()?;
         answer.status.is_success().then(|| answer.json())
     }
@@ -151,7 +186,7 @@ impl<'a, S: Site> Operator<'a, S> {
     }
 
     /// Runs a command until it succeeds. In a calm month, it has to at once.
-    async fn insist(&self, arguments: &[&str], is_calm: bool) -> Output {
+    pub(super) async fn insist(&self, arguments: &[&str], is_calm: bool) -> Output {
         eventually_within(S::PATIENCE, &format!("the success of {arguments:?}"), || async {
             let output = self.run(arguments).await;
             assert!(output.code == Some(0) || !is_calm, "{arguments:?}: {output:?}");
@@ -173,12 +208,7 @@ impl<'a, S: Site> Operator<'a, S> {
 
     /// The four replicas of a bank, once all are ready.
     async fn replicas(&self, bank: usize) -> Vec<ProcessStatus> {
-        self.in_status("four ready replicas", |mut all| {
-            all.retain(|one| is_of(one, "replica", bank));
-            (all.len() == 4 && all.iter().all(|one| one.state == "ready" && one.view.is_some()))
-                .then_some(all)
-        })
-        .await
+        self.in_status("four ready replicas", |all| whole_group(all, bank)).await
     }
 
     /// Waits until all that was struck is replaced, and both groups are whole.
@@ -256,12 +286,13 @@ impl<'a, S: Site> Operator<'a, S> {
             }
             Chore::Holiday(harm) => self.holiday(bank, harm, chance, is_calm).await,
             Chore::Cause(accident) => self.cause(accident, bank, is_calm).await,
-            Chore::StartOnBackup => self.start_on_backup(is_calm).await,
+            Chore::StartOnBackup => self.start_on_backup(bank, is_calm).await,
         }
     }
 
     async fn holiday(&self, bank: usize, harm: Harm, chance: usize, is_calm: bool) {
         let (machine, replicas) = (self.machine(), self.replicas(bank).await);
+        self.hold_wires(bank).await;
         let _away = self.clients.stay_away().await;
         // Only replicas that start believe a clock that has jumped in an earlier month.
         machine.stop().await;
@@ -272,6 +303,9 @@ impl<'a, S: Site> Operator<'a, S> {
         .await;
         machine.harm(&replicas[chance % 4], harm);
         self.back_up(is_calm).await;
+        // Nothing but these wires wakes the other bank.
+        self.resume(bank).await;
+        self.await_last_reply(bank).await;
     }
 
     /// The record of a bank when no switch is under way. Its current version has to be the one that answers.
@@ -279,9 +313,8 @@ impl<'a, S: Site> Operator<'a, S> {
         let name = BANKS[bank];
         let (function, running) = eventually_within(S::PATIENCE, "the end of a switch", || async {
             let function: DeployedFunction = self.get(&format!("/v1/functions/{name}")).await?;
-            let url = format!("{}/v1/functions/{name}.edition?wait=10", self.url().await);
-            let answer = self.http.post(&url).send().await.ok()?;
-            (function.next.is_none() && answer.status == 200).then(|| (function, answer.json::<usize>()))
+            let running = self.ask(bank, "edition").await?;
+            function.next.is_none().then_some((function, running))
         })
         .await;
         assert_eq!(edition_of(&function, function.current), running, "another edition runs: {function:?}");
@@ -305,8 +338,10 @@ impl<'a, S: Site> Operator<'a, S> {
         let edition = self.editions.borrow().len();
         self.editions.borrow_mut().push(migration);
         let (file, fuel) = (self.desk.place("bank.wasm"), (FUEL + edition as u64).to_string());
-        fs::write(&file, bank::module(edition as u64, migration)).expect("the folder is ours");
-        let mut arguments = vec!["deploy", &file, "--name", BANKS[bank], "--fuel", &fuel];
+        let partner = BANKS[1 - bank];
+        fs::write(&file, bank::module(partner, edition as u64, migration)).expect("the folder is ours");
+        let mut arguments =
+            vec!["deploy", &file, "--name", BANKS[bank], "--fuel", &fuel, "--send-to", partner];
         arguments.extend(is_dry.then_some("--dry-run"));
         let (is_accepted, running) = self.switch(bank, &arguments, BOUNCED, is_calm).await;
         assert_eq!(is_accepted, migration != Migration::Fails, "{arguments:?}");
@@ -329,16 +364,31 @@ impl<'a, S: Site> Operator<'a, S> {
     }
 
     async fn restore(&self, bank: usize, is_calm: bool) {
+        self.hold_wires(bank).await;
         let saving = Instant::now();
         self.insist(&["functions", "save", BANKS[bank], "bank.state"], is_calm).await;
         let saved = Instant::now();
-        self.clients.succeeded(MEANWHILE).await;
+        self.resume(bank).await;
+        // With later wires, the other bank drops its replies to the saved ones.
+        self.await_wires().await;
+        tokio::join!(self.clients.succeeded(MEANWHILE), self.await_wires());
         // What is about to be given up is checked while it is there.
         self.audit().await;
         let restoring = Instant::now();
-        self.insist(&["functions", "restore", BANKS[bank], "bank.state"], is_calm).await;
-        let setback = Setback { bank, doubtful: saving..Instant::now(), undone: Some(saved..restoring) };
+        let arguments = ["functions", "restore", BANKS[bank], "bank.state", "--json"];
+        let first = self.run(&arguments).await;
+        let restored: Option<Restored> = if first.code == Some(0) {
+            Some(serde_json::from_str(&first.stdout).expect("it describes the new state"))
+        } else {
+            assert!(!is_calm, "{first:?}");
+            // The first attempt may have succeeded, and then the next one replaces its report.
+            self.insist(&arguments, is_calm).await;
+            None
+        };
+        let doubtful = saving..Instant::now();
+        let setback = Setback { bank, doubtful: doubtful.clone(), undone: Some(saved..restoring) };
         self.setbacks.borrow_mut().push(setback);
+        self.reconcile(bank, restored.map(|restored| (restored, doubtful))).await;
     }
 
     async fn recover(&self, bank: usize, kind: Chore, chance: usize, is_calm: bool) {
@@ -377,6 +427,7 @@ impl<'a, S: Site> Operator<'a, S> {
         }
         self.follow_advice(bank, &["bank.state"], is_calm).await;
         self.setbacks.borrow_mut().push(Setback { bank, doubtful: saving..Instant::now(), undone: None });
+        self.reconcile(bank, None).await;
     }
 
     async fn state(&self, name: &str) -> StateStatus {
@@ -430,9 +481,12 @@ impl<'a, S: Site> Operator<'a, S> {
         backup
     }
 
-    async fn start_on_backup(&self, is_calm: bool) {
+    /// The backup has waiting wires of this bank, and catches those of the other one wherever they are.
+    async fn start_on_backup(&self, bank: usize, is_calm: bool) {
+        self.hold_wires(bank).await;
         let (machine, began) = (self.machine(), Instant::now());
         let backup = self.back_up(is_calm).await;
+        self.resume(bank).await;
         self.clients.succeeded(MEANWHILE).await;
         self.audit().await;
         machine.stop().await;
@@ -440,6 +494,7 @@ impl<'a, S: Site> Operator<'a, S> {
         machine.start().await;
         let started = Instant::now();
         self.back_up(is_calm).await;
+        self.resume(bank).await;
         self.clients.ask_again(began, started).await;
     }
 }

@@ -13,6 +13,8 @@ pub(super) struct Payment {
     pub(super) at: usize,
     /// Whether it should take effect, because neither it nor anything before it fails.
     pub(super) is_due: bool,
+    /// Whether it sends a coin to the other bank.
+    pub(super) is_wire: bool,
 }
 
 /// A request.
@@ -31,18 +33,27 @@ pub(super) struct Order {
 /// The term of an expression that fails without a call.
 const NONSENSE: &str = "1/0";
 
+impl Payment {
+    fn new(bank: usize, export: &str, key: String, at: usize, is_due: bool) -> Self {
+        Self { bank, key, at, is_due, is_wire: matches!(export, "wire" | "stray") }
+    }
+}
+
 impl Order {
     pub(super) fn draw(random: &mut Random, key: String) -> Self {
         let one = usize::from(random.below(2) == 1);
         let (other, receipt) = (1 - one, random.below(8) == 0);
         let terms: &[_] = match random.below(16) {
-            0..=4 => return Self::call(key, one, "pay", receipt),
+            0 | 1 => return Self::call(key, one, "pay", receipt),
+            2 | 3 => return Self::call(key, one, "wire", receipt),
+            4 => return Self::call(key, one, "stray", receipt),
             5 => return Self::call(key, one, "dawdle", receipt),
             6 => return Self::call(key, one, "bounce", receipt),
-            7..=9 => &[(one, "pay"), (other, "pay")],
+            7 | 8 => &[(one, "pay"), (other, "pay")],
+            9 => &[(one, "wire"), (other, "wire")],
             10 => &[(one, "pay"), (other, "dawdle"), (one, "pay")],
             11 | 12 => &[(one, "unpaid"), (one, "pay"), (other, "unpaid"), (other, "pay")],
-            13 | 14 => &[(one, "pay"), (other, "bounce"), (one, "pay")],
+            13 | 14 => &[(one, "wire"), (other, "bounce"), (one, "wire")],
             _ => &[(one, "pay"), (one, NONSENSE), (other, "pay")],
         };
         Self::sum(key, terms)
@@ -54,7 +65,7 @@ impl Order {
         Self {
             path: format!("/v1/functions/{}.{export}?receipt={receipt}&wait=1", BANKS[bank]),
             body: key.clone(),
-            payments: vec![Payment { bank, key: key.clone(), at: 0, is_due: !is_doomed }],
+            payments: vec![Payment::new(bank, export, key.clone(), 0, !is_doomed)],
             key,
             is_doomed,
         }
@@ -75,7 +86,7 @@ impl Order {
             let (key, at) = (format!("{key}.{}", payments.len()), expression.len());
             expression += &format!("{}.{export}(\"{key}\")", BANKS[bank]);
             if export != "unpaid" {
-                payments.push(Payment { bank, key, at, is_due: !is_doomed });
+                payments.push(Payment::new(bank, export, key, at, !is_doomed));
             }
         }
         let body = json!({ "expression": expression }).to_string();
