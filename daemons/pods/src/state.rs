@@ -202,6 +202,8 @@ impl StateModule {
             {
                 Reply::Closed
             }
+            // A new state gets its epoch with its second order. No cursor from before that would be valid.
+            Order::Events(_) if adoption::lineage(state).is_none() => Reply::Closed,
             Order::List(from) => Reply::Entries(books.live.list(state, from)),
             Order::FailedAlarms => alarms::failed(state),
             Order::Alarms(from) => self.alarms(from, books, state),

@@ -50,6 +50,7 @@ impl Replica {
         };
         let install = Install { is_successor, ..replica.installing(1, module, false) };
         assert_eq!(refused(replica.execute(&Order::InstallWith((install, terms)))), None);
+        assert_eq!(replica.read(&Order::Events(0)), Reply::Closed, "it has no epoch yet");
         replica.execute(&Order::Lineage);
         replica
     }
