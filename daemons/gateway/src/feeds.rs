@@ -64,24 +64,36 @@ impl Log {
 
 /// The copies by function, and who follows them.
 pub(crate) struct Feeds {
-    known: Mutex<Known>,
-    pub(crate) followers_max: u64,
-}
-
-pub(crate) struct Known {
-    pub(crate) logs: HashMap<String, watch::Sender<Log>>,
-    pub(crate) followers: Shares<String>,
+    logs: Mutex<HashMap<String, watch::Sender<Log>>>,
+    followers: Mutex<Shares<String>>,
+    followers_max: u64,
 }
 
 impl Feeds {
     /// Followers get half of the connections at most.
     pub(crate) fn new(connections: usize) -> Self {
         metrics::describe_gauge!("quorate_event_followers", "Open streams of the events of functions");
-        let known = Known { logs: HashMap::new(), followers: Shares::new(400) };
-        Self { known: Mutex::new(known), followers_max: connections as u64 / 2 }
+        let followers = Mutex::new(Shares::new(400));
+        Self { logs: Mutex::default(), followers, followers_max: connections as u64 / 2 }
     }
 
-    pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn logs(&self) -> MutexGuard<'_, HashMap<String, watch::Sender<Log>>> {
+        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts a follower, unless the function has its share. The error is that share.
+    pub(crate) fn join(&self, name: &String) -> Result<(), u64> {
+        let mut followers = self.followers.lock().unwrap_or_else(PoisonError::into_inner);
+        if !followers.allows(name, 1, self.followers_max - followers.used()) {
+            return Err(followers.held(name));
+        }
+        followers.take(name, 1);
+        metrics::gauge!("quorate_event_followers").increment(1);
+        Ok(())
+    }
+
+    pub(crate) fn leave(&self, name: &String) {
+        self.followers.lock().unwrap_or_else(PoisonError::into_inner).give_back(name, 1);
+        metrics::gauge!("quorate_event_followers").decrement(1);
     }
 }

@@ -28,22 +28,19 @@ pub(crate) struct Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.gateway.feeds.known().followers.give_back(&self.name, 1);
-        metrics::gauge!("quorate_event_followers").decrement(1);
+        self.gateway.feeds.leave(&self.name);
     }
 }
 
 impl Gateway {
     pub(crate) fn subscribe(self: &Arc<Self>, name: &str) -> Result<Subscription, Problem> {
-        let (name, mut known) = (name.to_owned(), self.feeds.known());
-        if !known.followers.allows(&name, 1, self.feeds.followers_max - known.followers.used()) {
-            let count = known.followers.held(&name);
-            return Err(ProblemKind::OverShare
-                .with(format!("`{name}` has {count} followers at this gateway, which is its share")));
-        }
-        known.followers.take(&name, 1);
-        metrics::gauge!("quorate_event_followers").increment(1);
-        let log = known.logs.entry(name.clone()).or_insert_with(|| {
+        let name = name.to_owned();
+        self.feeds.join(&name).map_err(|count| {
+            ProblemKind::OverShare
+                .with(format!("`{name}` has {count} followers at this gateway, which is its share"))
+        })?;
+        let mut logs = self.feeds.logs();
+        let log = logs.entry(name.clone()).or_insert_with(|| {
             let log = watch::Sender::default();
             tokio::spawn(Arc::clone(self).feed(name.clone(), log.clone()));
             log
@@ -57,9 +54,9 @@ impl Gateway {
             loop {
                 sleep(LINGER).await;
                 // Nobody may subscribe between the look and the removal.
-                let mut known = self.feeds.known();
+                let mut logs = self.feeds.logs();
                 if log.receiver_count() == 0 {
-                    return known.logs.remove(&name);
+                    return logs.remove(&name);
                 }
             }
         };
@@ -67,7 +64,7 @@ impl Gateway {
             while !self.look_for_events(&name, &log).await.is_err_and(|problem| problem.status == 404) {
                 sleep(LOOK_EVERY).await;
             }
-            self.feeds.known().logs.remove(&name)
+            self.feeds.logs().remove(&name)
         };
         let mut shutdown = self.shutdown.clone();
         tokio::select! {
