@@ -47,6 +47,10 @@ Parameters:
     Type: CommaDelimitedList
     Default: ""
     Description: The ARNs of the queues to which triggers reply. They may contain `*`.
+  OutboundQueues:
+    Type: CommaDelimitedList
+    Default: ""
+    Description: The ARNs of the queues to which functions send messages. They may contain `*`.
   BackupBucket:
     Type: String
     Default: ""
@@ -56,6 +60,7 @@ Parameters:
 Conditions:
   HasTriggers: !Not [!Equals [!Join ["", !Ref TriggerQueues], ""]]
   HasReplies: !Not [!Equals [!Join ["", !Ref ReplyQueues], ""]]
+  HasOutbound: !Not [!Equals [!Join ["", !Ref OutboundQueues], ""]]
   HasBackups: !Not [!Equals [!Ref BackupBucket, ""]]
 
 Resources:
@@ -339,6 +344,15 @@ Resources:
                 Action:
                   - sqs:SendMessage
                 Resource: !Sub arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${Prefix}outbound-*
+              - !If
+                - HasOutbound
+                - Sid: Outbound
+                  Effect: Allow
+                  Action:
+                    - sqs:GetQueueUrl
+                    - sqs:SendMessage
+                  Resource: !Ref OutboundQueues
+                - !Ref AWS::NoValue
               - Sid: FinishRecords
                 Effect: Allow
                 Action:

@@ -28,6 +28,7 @@ PARAMETERS = {
     "OidcIssuer": f"oidc.eks.{REGION}.amazonaws.com/id/1",
     "TriggerQueues": f"arn:aws:sqs:{REGION}:123456789012:transfers*",
     "ReplyQueues": f"arn:aws:sqs:{REGION}:123456789012:replies",
+    "OutboundQueues": f"arn:aws:sqs:{REGION}:123456789012:shipping*",
     "BackupBucket": "backups",
 }
 

@@ -15,6 +15,7 @@ pub mod cloud;
 mod command;
 mod data;
 mod fleet;
+mod follower;
 pub mod history;
 mod http;
 #[cfg(feature = "engines")]
@@ -23,6 +24,7 @@ pub mod ledger;
 mod load;
 mod parties;
 mod platform;
+pub mod postman;
 pub mod process;
 mod random;
 #[cfg(feature = "engines")]
@@ -33,6 +35,7 @@ pub use binary::binary;
 pub use command::kubectl;
 pub use data::{Data, Output, keys};
 pub use fleet::Fleet;
+pub use follower::Follower;
 pub use http::{Answer, Http, NoAnswer};
 pub use hyper::Method;
 pub use ledger::Ledger;

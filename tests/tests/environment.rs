@@ -44,7 +44,7 @@ async fn shown(platform: &Platform) -> Vec<String> {
 }
 
 /// The files below a folder that contain a text.
-fn files_with(folder: &Path, text: &str) -> Vec<String> {
+pub(crate) fn files_with(folder: &Path, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("it stays").path();

@@ -288,6 +288,7 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
     let card = fs::read_to_string(parties.path("dyn.card")).expect("written");
     data.file("moved.card", &card.replace(":7506", ":7600"));
     std::os::unix::fs::symlink(data.file("empty.card", ""), parties.path("link")).expect("made");
+    let postman = crate::state::messages::module(data);
     let create = |last: &'static str| {
         vec!["group", "create", "first.wasm", "acme.card", "bolt.card", "cora.card", last]
     };
@@ -299,6 +300,10 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
         (create("moved.card"), "was changed after it was signed"),
         (create("empty.card"), "it is empty"),
         ([create("dyn.card"), vec!["--state", "empty.card"]].concat(), "begin without a state"),
+        (
+            vec!["group", "create", &postman, "acme.card", "bolt.card", "cora.card", "dyn.card"],
+            "neither messages nor events",
+        ),
         (create("dyn.card")[..6].to_vec(), "not 3"),
         (init("Acme", "a.example:1", "acme.pub"), "lower-case"),
         (init("acme", "https://a.example", "acme.pub"), "acme.example:7500"),

@@ -102,14 +102,17 @@ fn no_source_file_is_too_long_to_read() {
 /// another one (`Records::now_ms`, `Instant`).
 #[test]
 fn daemons_read_the_system_clock_only_for_dates() {
-    const DATES: [&str; 13] = [
+    const DATES: [&str; 16] = [
         "daemons/cluster/src/backup/schedule.rs",
         "daemons/cluster/src/backup/take.rs",
         "daemons/cluster/src/service/states/sleep.rs", // alarms have its times
+        "daemons/gateway/src/metrics.rs",              // messages have the agreed time
         "daemons/gateway/src/recent.rs",
-        "daemons/group/src/text.rs",               // the agreed time follows it
-        "daemons/pods/src/worker/state/alarms.rs", // the agreed time follows it
-        "daemons/quorate/src/cli/dev.rs",          // logs have its dates
+        "daemons/pods/src/worker/state/requests.rs", // servers name dates
+        "daemons/quorate/src/cli/outbox.rs",         // messages have the agreed time
+        "daemons/group/src/text.rs",                 // the agreed time follows it
+        "daemons/pods/src/worker/state/alarms.rs",   // the agreed time follows it
+        "daemons/quorate/src/cli/dev.rs",            // logs have its dates
         "daemons/support/records/src/deployed.rs",
         "daemons/support/transport/src/tls/authority.rs",
         "daemons/support/transport/src/token.rs",

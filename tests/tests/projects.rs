@@ -177,3 +177,70 @@ async fn a_wrong_call_is_told_the_right_one() {
     }
     platform.stop().await;
 }
+
+/// Makes a project `app` with the postmen `shop`, `stock`, and `fake`, which is only for development.
+fn application(data: &Data) {
+    let module = crate::state::messages::module(data);
+    for (name, more) in
+        [("shop", "send_to = ['stock', '$HOOK']"), ("stock", "secrets = ['KEY']"), ("fake", "")]
+    {
+        fs::create_dir_all(data.place(&format!("app/{name}"))).expect("the folder is ours");
+        let file = format!("name = '{name}'\nmodule = '{module}'\ntest = 'echo tested {name}'\n{more}");
+        data.file(&format!("app/{name}/function.toml"), &file);
+    }
+    data.file("app/project.toml", "functions = ['stock', './shop/']\ndev_functions = ['fake']");
+}
+
+#[tokio::test]
+async fn dev_runs_all_functions_of_a_project() {
+    let data = Data::empty();
+    application(&data);
+    data.file("app/shop/.env", "HOOK={gateway}/f/fake");
+    data.file("app/stock/.env", "KEY=1");
+    let mut dev = command(&data, "app/shop", &["dev", "--listen", "127.0.0.1:0"]).spawn().expect("it starts");
+    let mut out = BufReader::new(dev.stdout.take().expect("piped")).lines();
+    let mut notes = BufReader::new(dev.stderr.take().expect("piped")).lines();
+    let said = until(&mut notes, "shop.bounce").await;
+    assert!(said.contains("fake.bounce") && said.contains("stock.bounce"), "{said}");
+    let outbox = run(command(&data, "app/stock", &["outbox", "shop"])).await.stdout;
+    assert!(outbox.contains("\nhttp://127.0.0.1:") && outbox.contains("\nstock "), "{outbox}");
+    assert_eq!(run(command(&data, "app", &["call", "shop.bounce", "stock.bounce"])).await.code, Some(0));
+    let log = until(&mut out, "may not send to `stock`").await;
+    assert!(log.lines().last().is_some_and(|line| line.starts_with("stock ")), "{log}");
+    process::signal(dev.id().expect("it runs"), Signal::INT);
+    assert!(timeout(PATIENCE, dev.wait()).await.expect("it ends").expect("it was started").success());
+}
+
+#[tokio::test]
+async fn deploy_and_test_act_on_a_whole_project_or_on_one_function() {
+    let platform = Platform::up(&format!("{NONE}[outbound]\nallow = ['https://hooks.example']")).await;
+    let data = &platform.data;
+    application(data);
+    assert_eq!(run(command(data, "app", &["test"])).await.stdout, "tested fake\ntested stock\ntested shop\n");
+    assert_eq!(run(command(data, "app/shop", &["test"])).await.stdout, "tested shop\n");
+    let hook = "--env=HOOK=https://hooks.example/a";
+    for (options, why) in [
+        (&[hook][..], "the secret `KEY`"),
+        (&["--env=KEY=1"], "`send_to` lists `$HOOK`"),
+        (&["--env=KEY=1", hook, "--env=OTHER=1"], "the variable `OTHER`"),
+        (&["--env=KEY=1", hook, "--public"], "name the folder of that function"),
+    ] {
+        let refused = data.run(&[&["deploy", "app"], options].concat()).await;
+        assert!(
+            refused.code == Some(2) && refused.stderr.contains(why) && refused.stdout.is_empty(),
+            "{refused:?}"
+        );
+    }
+    let deployed = data.answer(&["deploy", "app", "--env=KEY=1", hook]).await;
+    let lines = Vec::from_iter(deployed.lines());
+    assert!(
+        matches!(lines[..], [stock, shop] if stock.contains("with KEY,") && shop.contains("with HOOK,")),
+        "{deployed}"
+    );
+    assert!(
+        data.answer(&["functions", "show", "shop"])
+            .await
+            .contains("may send to https://hooks.example, stock")
+    );
+    platform.stop().await;
+}

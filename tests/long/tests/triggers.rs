@@ -2,7 +2,14 @@
 
 #![cfg(feature = "engines")]
 
-use quorate_tests::{NONE, Platform, boto::Boto, cloud::Cloud, eventually, ledger, process};
+use quorate_tests::{
+    NONE, Platform,
+    boto::Boto,
+    cloud::Cloud,
+    eventually, ledger,
+    postman::{self, Postman, letter},
+    process,
+};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{cell::RefCell, fs};
@@ -312,5 +319,38 @@ async fn messages_that_arrive_while_a_restore_brings_their_effects_back_do_not_r
     let replies = shop.replies(keys.len()).await;
     assert!(replies.iter().all(|reply| reply["status"] == "done"), "{replies:?}");
     assert_eq!(shop.balance("ada").await, "40");
+    shop.platform.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_function_sends_to_queues_and_waits_for_one_that_is_missing() {
+    let (cloud, data) = (Cloud::start(1), Cloud::data());
+    let boto = cloud.boto(&data);
+    boto.create_queue("orders.fifo", 3);
+    let config = cloud.config(&format!("{NONE}[outbound]\nallow = \"sqs:orders.fifo, sqs:late\"\n"));
+    let platform = Platform::up_on(data, &config).await;
+    fs::write(platform.data.place("shop.wasm"), wat::parse_str(postman::SOURCE).expect("a module"))
+        .expect("written");
+    platform.data.answer(&["deploy", "shop.wasm", "--send-to", "sqs:orders.fifo,sqs:late"]).await;
+    let function = Postman::at(&platform.http, &platform.url, "shop");
+    let shop = Shop { platform, boto, config, _cloud: cloud };
+    let bodies = Vec::from_iter((0..12).map(|number| number.to_string()));
+    function
+        .call("send", Vec::from_iter(bodies.iter().flat_map(|body| letter("sqs:orders.fifo", body, &[]))))
+        .await;
+    let id = function.call("send", letter("sqs:late", "größe", &[("Kind", "parcel")])).await;
+    assert_eq!(shop.take("orders.fifo", 12).await, bodies);
+    shop.shows("/v1/functions/shop/outbox", "the queue `late` does not exist").await;
+
+    shop.boto.create_queue("late", 3);
+    shop.platform.data.answer(&["outbox", "shop", "retry"]).await;
+    assert!(function.lines("heard", 13).await.iter().all(|line| line.starts_with(" ok ")));
+    let received =
+        shop.boto.call("sqs.receive_message", json!({"QueueUrl": "late", "MessageAttributeNames": ["All"]}));
+    let (message, attribute) =
+        (&received["Messages"][0], |name: &str| format!("/MessageAttributes/{name}/StringValue"));
+    let found = ["/Body".into(), attribute("Kind"), attribute("Idempotency-Key")]
+        .map(|path| message.pointer(&path)?.as_str());
+    assert_eq!(found, ["größe", "parcel", &id].map(Some), "{received}");
     shop.platform.stop().await;
 }

@@ -16,10 +16,10 @@ use std::{
 };
 
 const SET: &str = "sets/counter-s1-0";
-const DROWSY: &str = "[functions.default]\nreplication = \"none\"\nkeep_alive = \"1s\"\n";
+pub(super) const DROWSY: &str = "[functions.default]\nreplication = \"none\"\nkeep_alive = \"1s\"\n";
 
 /// Waits until a function sleeps, and none of its processes is left.
-async fn asleep(platform: &Platform, name: &str) {
+pub(super) async fn asleep(platform: &Platform, name: &str) {
     let function = format!("{name}-s1");
     platform.find("a sleeper", |one| one.state == "asleep" && one.function.as_ref() == Some(&function)).await;
     eventually("the end of its processes", async || processes(platform, &function).is_empty().then_some(()))

@@ -98,6 +98,9 @@ fn told_of(event: &PodEvent) -> (String, What) {
             (pod, incarnation, "listening")
         }
         PodEvent::Message { pod, incarnation, message: FromPod::Ready } => (pod, incarnation, "ready"),
+        PodEvent::Message { pod, incarnation, message: FromPod::Backlog { .. } } => {
+            (pod, incarnation, "backlog")
+        }
         PodEvent::Message { pod, incarnation, message: FromPod::Succeeded { .. } } => {
             (pod, incarnation, "succeeded")
         }

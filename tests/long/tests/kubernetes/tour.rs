@@ -1,15 +1,15 @@
 //! Every route and every command under the network policies and roles for EKS.
 
 use quorate_tests::{
-    Data, Http, NONE, eventually_within, kubectl,
+    Data, Follower, Http, NONE, eventually_within, kubectl,
     kubernetes::{Deployed, GATEWAY, PATIENCE},
     ledger,
+    postman::{self, Postman, letter},
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, fs};
 
-const CONFIG: &str =
-    "[functions.default]\nreplication = \"none\"\n[functions.add]\nreplication = { f = 1 }\n";
+const CONFIG: &str = "[functions.default]\nreplication = \"none\"\n[functions.add]\nreplication = { f = 1 }\n[outbound]\nallow = [\"sqs:shipping\"]\n";
 const OPENAPI: &str = include_str!("../../../../daemons/gateway/openapi.json");
 const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/functions/rust/words.wasm");
 
@@ -165,6 +165,34 @@ impl Tour {
         self.run("functions remove account --delete-state", 0, "was removed").await;
     }
 
+    async fn messages(&mut self) {
+        let boto = self.platform.boto();
+        boto.create_queue("shipping", 3);
+        fs::write(self.desk.place("shop.wasm"), wat::parse_str(postman::SOURCE).expect("a module"))
+            .expect("is written");
+        self.run("deploy shop.wasm --state-mib 8 --send-to shop,sqs:shipping", 0, "version 1").await;
+        self.run("outbox shop pause", 0, "2 receivers").await;
+        let shop = Postman::at(&Http::new(PATIENCE), GATEWAY, "shop");
+        shop.call("send", [letter("shop.note", "a", &[]), letter("sqs:shipping", "parcel", &[])].concat())
+            .await;
+        assert_eq!(self.json("get /v1/functions/shop/outbox", "").await["lanes"][0]["waiting"], 1);
+        assert_eq!(
+            self.json("get /v1/functions/shop/outbox/messages", "").await["messages"][1]["body"],
+            "parcel"
+        );
+        assert_eq!(self.json("post /v1/functions/shop/outbox", r#"{"action": "resume"}"#).await["count"], 2);
+        assert!(shop.lines("heard", 2).await.iter().all(|line| line.starts_with(" ok ")));
+        assert_eq!(
+            (shop.call("got", "").await, boto.take("shipping")),
+            ("function:shop a\n".into(), vec!["parcel".into()])
+        );
+
+        self.send("get /v1/functions/shop/events?after=never", "", 400).await;
+        let mut follower = Follower::open(GATEWAY, "/v1/functions/shop/events", "").await;
+        shop.call("emit", "aseen").await;
+        assert_eq!(follower.next().await, "event: a, data: seen");
+    }
+
     async fn operations(&mut self) {
         for path in [
             "requests",
@@ -206,6 +234,7 @@ async fn every_route_and_command_works_under_the_policies_and_roles() {
     tour.operations().await;
     tour.programs().await;
     tour.states().await;
+    tour.messages().await;
     assert_eq!(tour.unused, BTreeSet::new());
 }
 
