@@ -314,6 +314,7 @@ fn help_texts_match_the_checked_in_files() {
         &["tls", "make"],
         &["dlq"],
         &["triggers"],
+        &["outbox"],
         &["backups"],
         &["check"],
         &["deploy"],
