@@ -1,5 +1,6 @@
 //! Executes each message of another function once, and in the order of its lane.
 //!
+//! * *upon a batch of a recovered sender*: say how many messages it has forgotten, and execute nothing.
 //! * *upon a batch for another peer*: say who this is, and execute nothing. The sender decides what follows from that.
 //! * *upon a message above its sender's mark*: execute it, raise the mark and keep the reply, also if it is a refusal.
 //! * *upon any other one*: repeat its reply. If that is gone, the sender was restored, and the outcome is unknown.
@@ -21,7 +22,19 @@ use uuid::Uuid;
 const REPLY_BYTES: usize = 256 << 10;
 
 impl Round<'_> {
-    pub(super) fn deliver(&mut self, Batch { sender, peer, answered, messages, .. }: &Batch) -> News {
+    pub(super) fn deliver(
+        &mut self,
+        Batch { sender, epoch, peer, answered, remembered, messages }: &Batch,
+    ) -> News {
+        if let Some(remembered) = remembered {
+            let marks = self.mail.marks(self.state).into_iter();
+            let since =
+                marks.filter(|((name, its), _)| name == sender && (remembered.epoch..*epoch).contains(its));
+            let known = |epoch| if epoch == remembered.epoch { remembered.number } else { 0 };
+            return News::Forgotten(
+                since.map(|((_, epoch), mark)| mark.last.saturating_sub(known(epoch))).sum(),
+            );
+        }
         let birth = self.mail.birth(self.state).unwrap_or(self.lineage.id);
         let me = Peer { birth, epoch: self.lineage.epoch };
         let Some((first, _)) = messages.first().filter(|_| *peer == Some(me)) else { return News::Moved(me) };

@@ -49,12 +49,15 @@ encoded! {
         /// See [`Batch`](quorate_formats::state::outbox::Batch).
         pub(super) peer: Option<Peer>,
         pub(super) answered: Place,
+        pub(super) remembered: Option<Place>,
         /// The last place that a message has got.
         pub(super) last: Place,
         /// The messages up to this place end as unknown.
         pub(super) given_up: Option<(Place, Reason)>,
         /// How many messages it has had in all, and how often one has become a dead letter.
         pub(super) sent: u64, pub(super) deaths: u64,
+        /// How many had been sent before the last restore, until an operator ends its pause. A repeated restore needs that.
+        pub(super) undone: u64,
         /// How many are on each shelf, and what they take.
         pub(super) waiting: u64, pub(super) delayed: u64, pub(super) dead: u64, pub(super) bytes: u64,
         pub(super) is_paused: bool,

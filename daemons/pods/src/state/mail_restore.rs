@@ -9,7 +9,10 @@ use super::{
 };
 use quorate_formats::{
     encoding::Encoded,
-    state::{Adoption, Lineage, outbox::Lost},
+    state::{
+        Adoption, Lineage,
+        outbox::{Lost, Place},
+    },
     target::is_function,
 };
 use quorate_pbft::State;
@@ -28,13 +31,18 @@ pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state
         return;
     }
     let is_alone = !adoption.keeps_time;
+    let saved_epoch = heritage.and_then(|heritage| heritage.lineage.as_ref()).map_or(0, |saved| saved.epoch);
     for name in saved.lane_names(state) {
+        let is_unaware = books.is_waiting || live.lane(&name, state).remembered.is_some();
         saved.change_lane(&name, state, |lane| {
             // The platform of which the backup was taken may still send the same requests.
             lane.is_paused |= is_alone || !is_function(&name);
-            // Any state of the receiver may have executed them.
-            if is_alone && is_function(&name) && lane.peer.is_none() {
-                lane.given_up = Some((lane.last, Reason::Restored));
+            if is_alone && is_function(&name) {
+                lane.remembered = is_unaware.then(|| lane.last.max(Place { epoch: saved_epoch, number: 0 }));
+                // Any state of the receiver may have executed them.
+                if lane.peer.is_none() {
+                    lane.given_up = Some((lane.last, Reason::Restored));
+                }
             }
         });
     }
@@ -47,21 +55,24 @@ pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state
     Mail::swap(state);
 }
 
-/// A group that waits for its state has nothing to compare. It learns of lost messages with their senders' next batches.
+/// A group that waits for its state has nothing to compare. It learns of lost messages with the next batch in each direction.
 fn count_losses(live: Mail, saved: Mail, state: &mut State) {
     for (partner, _) in saved.lost(state) {
         saved.change_lost(&partner, state, |lost| *lost = Lost::default());
     }
     for ((sender, epoch), former) in live.marks(state) {
         let mut mark = saved.mark(&sender, epoch, state);
-        mark.undone = former.last;
-        saved.change_lost(&sender, state, |lost| lost.received += former.last.saturating_sub(mark.last));
+        mark.undone = former.last.max(former.undone);
+        saved.change_lost(&sender, state, |lost| lost.received += mark.undone.saturating_sub(mark.last));
         saved.set_mark(&sender, epoch, &mark, state);
     }
     for (name, former) in live.lanes(state) {
-        let lane = saved.lane(&name, state);
-        // Those that are still delayed have had no effect.
-        let undone = former.sent.saturating_sub(lane.sent + former.delayed.saturating_sub(lane.delayed));
-        saved.change_lost(&name, state, |lost| lost.sent = undone);
+        let sent = saved.change_lane(&name, state, |lane| {
+            // Those that are still delayed have had no effect.
+            lane.undone =
+                former.sent.saturating_sub(former.delayed.saturating_sub(lane.delayed)).max(former.undone);
+            lane.undone.saturating_sub(lane.sent)
+        });
+        saved.change_lost(&name, state, |lost| lost.sent = sent);
     }
 }

@@ -4,7 +4,7 @@ use super::{
     StateModule,
     adoption::lineage,
     books::Books,
-    mail::{Mail, Reason, Shelved, lane_bytes_max, send_to},
+    mail::{Lane, Mail, Reason, Shelved, lane_bytes_max, send_to},
     round::Round,
     sending::queue,
     settlement::given_up,
@@ -95,7 +95,8 @@ pub(super) fn take(Take { lane: name, after, most }: &Take, state: &State) -> Ba
         bytes += shelved.message.bytes();
         messages.push((place, shelved.message));
     }
-    Batch { sender: lineage.name, epoch: lineage.epoch, peer: lane.peer, answered: lane.answered, messages }
+    let Lane { peer, answered, remembered, .. } = lane;
+    Batch { sender: lineage.name, epoch: lineage.epoch, peer, answered, remembered, messages }
 }
 
 pub(super) fn letters(from: &[u8], state: &State) -> (Vec<Letter>, Option<Bytes>) {
@@ -129,6 +130,9 @@ impl Round<'_> {
                         return lane.waiting;
                     }
                     let is_paused = wish.action == Action::Pause;
+                    if !is_paused {
+                        lane.undone = 0;
+                    }
                     u64::from(std::mem::replace(&mut lane.is_paused, is_paused) != is_paused)
                 });
             }

@@ -67,7 +67,12 @@ impl Round<'_> {
                     }
                 });
             }
-            News::Moved(_) => {}
+            News::Forgotten(count) if is_current => {
+                self.step();
+                self.mail.change_lane(&name, self.state, |lane| lane.remembered = None);
+                self.mail.change_lost(&name, self.state, |lost| lost.sent = lost.sent.max(count));
+            }
+            News::Moved(_) | News::Forgotten(_) => {}
             News::Responses(responses) => {
                 let mut answered = lane.answered;
                 for (place, response) in responses {

@@ -55,8 +55,9 @@ type Wires = Vec<(String, Fate)>;
 pub(super) struct Report {
     pub(super) bank: usize,
     pub(super) received: u64,
-    /// A new group has no former state with which it could compare.
-    pub(super) sent: Option<u64>,
+    pub(super) sent: u64,
+    /// Whether `sent` also counts wires that had not arrived. A new group learns the number from its partner.
+    pub(super) has_former_state: bool,
     /// The ids of the messages in its outbox during the pause.
     pub(super) waiting: BTreeSet<String>,
 }
@@ -182,7 +183,7 @@ impl Ledger {
             let fates = [Fate::Destroyed, Fate::Created, Fate::Unconfirmed, Fate::Stranded];
             let Report { received, sent, .. } = report;
             println!(
-                "    received {received} and sent {sent:?} cover {:?}",
+                "    received {received} and sent {sent} cover {:?}",
                 fates.map(|one| (one, count(one)))
             );
             self.written_off.extend(covered);
@@ -222,9 +223,9 @@ impl Ledger {
         // Wires that were refused or still waiting are undone, too. The last check has seen some of them.
         let kept: BTreeSet<_> = wires.iter().map(|(id, _)| id).collect();
         let debits = self.journals[report.bank].iter().filter(|line| line.is_debit());
-        let least = debits.filter(|line| !kept.contains(&line.id)).count()
+        let least = debits.filter(|line| report.has_former_state && !kept.contains(&line.id)).count()
             + covered.iter().filter(|(_, fate)| *fate == Fate::Created).count();
-        if report.sent.is_some_and(|sent| sent < least as u64) {
+        if report.sent < least as u64 {
             return Err(format!("the sending of at least {least} wires is undone"));
         }
         Ok(covered)
@@ -286,7 +287,8 @@ fn verdict(journals: [&str; 2], report: Option<(u64, u64)>) -> String {
     let report = report.map(|(received, sent)| Report {
         bank: 0,
         received,
-        sent: Some(sent),
+        sent,
+        has_former_state: true,
         waiting: ["a".into()].into(),
     });
     Ledger::default().check(journals.map(lines), report.as_ref()).err().unwrap_or_else(|| "right".into())

@@ -381,7 +381,6 @@ impl<'a, S: Site> Operator<'a, S> {
             Some(serde_json::from_str(&first.stdout).expect("it describes the new state"))
         } else {
             assert!(!is_calm, "{first:?}");
-            // The first attempt may have succeeded, and then the next one replaces its report.
             self.insist(&arguments, is_calm).await;
             None
         };

@@ -86,18 +86,18 @@ impl<S: Site> Operator<'_, S> {
         outbox
     }
 
-    /// Lets the wires of a bank go on that has gone back alone, and writes off what is reported as lost. Only a restore at
-    /// its first attempt can tell what the bank had sent. It comes with the time from the save to its end.
+    /// Lets the wires of a bank go on that has gone back alone, and writes off what is reported as lost. A restore that has
+    /// succeeded at its first attempt comes with its response, and with the time from the save to its end.
     pub(super) async fn reconcile(&self, bank: usize, restore: Option<(Restored, Range<Instant>)>) {
         let at_once = lost(&self.paused_outbox(bank).await, bank);
         let listed = self.insist(&["outbox", BANKS[bank], "list", "--json"], false).await.stdout;
         let waiting: Vec<OutboxMessage> = serde_json::from_str(&listed).expect("it lists messages");
         self.resume(bank).await;
-        // The count of what the bank had received is final once it has heard from its partner.
+        // The counts are final once the bank has heard from its partner.
         self.await_wires().await;
         let Lost { received, sent } = lost(&self.outbox(bank).await, bank);
-        assert_eq!(sent, at_once.sent, "the report has changed");
         if let Some((restored, time)) = &restore {
+            assert_eq!(sent, at_once.sent, "the report has changed");
             assert!(restored.outbox.iter().all(|told| lost(told, bank).sent == sent), "{sent}: {restored:?}");
             // The request that each client has under way sends at most one wire from this bank.
             let most = self.wires_ordered(bank, time) + CLIENTS;
@@ -106,7 +106,8 @@ impl<S: Site> Operator<'_, S> {
         let report = Report {
             bank,
             received,
-            sent: restore.map(|_| sent),
+            sent,
+            has_former_state: restore.is_some(),
             waiting: waiting.iter().map(|message| message.id.to_string()).collect(),
         };
         self.check_wires(&[self.entries(0).await, self.entries(1).await], Some(&report)).await;

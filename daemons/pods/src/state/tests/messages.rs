@@ -50,7 +50,7 @@ impl Replica {
         };
         let install = Install { is_successor, ..replica.installing(1, module, false) };
         assert_eq!(refused(replica.execute(&Order::InstallWith((install, terms)))), None);
-        assert_eq!(replica.read(&Order::Events(0)), Reply::Closed, "it has no epoch yet");
+        assert!(matches!(replica.read(&Order::Events(0)), Reply::Closed), "it has no epoch yet");
         replica.execute(&Order::Lineage);
         replica
     }
@@ -315,10 +315,13 @@ fn a_restore_reports_what_it_loses_and_pauses_the_sender() {
     shop.send(&[note("c"), note("d"), letter("stock.note", "never", &[(":at", "9000000000000")])]);
     shop.flush(&mut stock);
 
-    stock.restore(&saved[1]);
-    assert_eq!(stock.lanes().lost, [("shop".into(), Lost { received: 3, sent: 0 })]);
-    shop.restore(&saved[0]);
-    assert_eq!(shop.lanes().lost, [("stock".into(), Lost { received: 0, sent: 2 })]);
+    // An operator repeats a command that was interrupted.
+    for _ in 0..2 {
+        stock.restore(&saved[1]);
+        assert_eq!(stock.lanes().lost, [("shop".into(), Lost { received: 3, sent: 0 })]);
+        shop.restore(&saved[0]);
+        assert_eq!(shop.lanes().lost, [("stock".into(), Lost { received: 0, sent: 2 })]);
+    }
     shop.flush(&mut stock);
     assert_eq!(stock.lines("got").len(), 1, "it is paused");
     shop.act(Action::Resume, None);
@@ -341,6 +344,25 @@ fn a_new_group_learns_of_its_losses_from_the_sender() {
         (stock.lines("got").len(), stock.lanes().lost),
         (1, vec![("shop".into(), Lost { received: 2, sent: 0 })])
     );
+}
+
+#[test]
+fn a_recovered_sender_learns_from_its_receiver_what_it_has_forgotten() {
+    for (before, restores) in [(0, 1), (2, 1), (2, 2)] {
+        let (mut shop, mut stock) = pair();
+        (0..before).for_each(|_| _ = shop.send(&[note("known")]));
+        shop.flush(&mut stock);
+        let saved = shop.save();
+        shop.send(&[note("a"), note("b"), note("c")]);
+        shop.flush(&mut stock);
+        let mut shop = Replica::with("shop", &MODULE, 2 * SECOND_NS, true);
+        (0..restores).for_each(|_| _ = shop.restore(&saved));
+        shop.act(Action::Resume, None);
+        shop.send(&[note("d")]);
+        shop.flush(&mut stock);
+        assert_eq!(shop.lanes().lost, [("stock".into(), Lost { received: 0, sent: 3 })]);
+        assert_eq!(stock.lines("got").len(), before + 4);
+    }
 }
 
 #[test]

@@ -181,6 +181,8 @@ encoded! {
         pub peer: Option<Peer>,
         /// The last message to which that receiver has responded.
         pub answered: Place,
+        /// After a recovery of the sender, the last place that it remembers. The receiver then only says what has followed.
+        pub remembered: Option<Place>,
         /// The messages.
         pub messages: Vec<(Place, Message)>,
     }
@@ -193,6 +195,8 @@ encoded! {
         Moved(peer: Peer) = 0,
         /// The replies to some of the first messages.
         Responses(responses: Vec<(Place, Response)>) = 1,
+        /// It has executed this many messages that the sender has forgotten, and none of the batch.
+        Forgotten(count: u64) = 2,
     }
 }
 

@@ -109,7 +109,14 @@ fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {
     let message = Message { id: [66; 16], due_ms: 67, cause, target, tag, options, body: "b".into() };
     let response = Response { status: 402, headers: pairs.clone(), ..Response::new(Outcome::Refused, "no") };
     let messages = vec![(place, message.clone())];
-    let batch = Batch { sender: "s".into(), epoch: 68, peer: Some(peer), answered: place, messages };
+    let batch = Batch {
+        sender: "s".into(),
+        epoch: 68,
+        peer: Some(peer),
+        answered: place,
+        remembered: Some(place),
+        messages,
+    };
     let news = News::Responses(vec![(place, response.clone())]);
     let intervention =
         Intervention { action: Action::Drop, lane: Some("a".into()), id: Some([69; 16]), from: "f".into() };
@@ -144,6 +151,7 @@ fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {
         Reply::Lanes(Lanes { can_send: true, due_ms: Some(82), lane_bytes_max: 83, lanes, lost }),
         Reply::Batch(batch),
         Reply::News(News::Moved(peer)),
+        Reply::News(News::Forgotten(88)),
         Reply::Progress(Progress { count: 84, next: Some("f".into()) }),
         Reply::Letters((vec![Letter { shelf: Shelf::Dead, message, bytes: 85, death }], None)),
         Reply::Events(Events { last: place, gone: 86, changed_ms: 87, listed: pairs }),

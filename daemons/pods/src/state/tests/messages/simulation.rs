@@ -88,6 +88,10 @@ impl World {
         self.happened.insert(accident);
         match accident {
             RestoreSender => {
+                if self.random.bool() {
+                    // A recovery begins with a new group.
+                    self.shop = Replica::with("shop", &MODULE, self.time, true);
+                }
                 self.shop.restore(&shop);
                 self.sent = sent;
             }
