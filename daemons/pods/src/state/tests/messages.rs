@@ -356,7 +356,7 @@ fn a_recovered_sender_learns_from_its_receiver_what_it_has_forgotten() {
         shop.send(&[note("a"), note("b"), note("c")]);
         shop.flush(&mut stock);
         let mut shop = Replica::with("shop", &MODULE, 2 * SECOND_NS, true);
-        (0..restores).for_each(|_| _ = shop.restore(&saved));
+        (0..restores).for_each(|_| shop.restore(&saved));
         shop.act(Action::Resume, None);
         shop.send(&[note("d")]);
         shop.flush(&mut stock);
