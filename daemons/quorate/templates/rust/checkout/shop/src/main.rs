@@ -40,7 +40,7 @@ fn show_seats() {
     respond(200, &json!({ "seats": seats, "cents": order::PRICE_CENTS, "cursor": event::cursor() }));
 }
 
-/// Everybody may follow the seats, and whoever knows the id of an order may follow that, too.
+/// Everybody may follow the seats, and a visitor with the id of an order may follow that, too.
 fn follow() {
     let query = variable("QUERY_STRING").unwrap_or_default();
     match query.split('&').find_map(|pair| pair.strip_prefix("order=")) {
