@@ -247,6 +247,7 @@ export class Outbox {
         ),
       ),
       state === "dead" && el("p", { class: "error" }, `Outcome “${outcome}”; ${reason}`),
+      state === "waiting" && reason !== undefined && el("p", { class: "error" }, `Retrying: ${reason}`),
       el(
         "details",
         {},

@@ -15,7 +15,7 @@ use std::{
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     task::JoinSet,
 };
 
@@ -184,7 +184,8 @@ async fn one_id_leads_through_the_logs_of_a_loop_until_it_ends() {
     platform.stop().await;
 }
 
-/// A web server. It responds with the status in the path, to `/flaky` first with 503, and to `/silent` never.
+/// A web server. It responds with the status in the path, to `/flaky` first with 503, and to `/silent` never. To `/held` it
+/// responds with 200 when it gets another request, and 429 asks for a long pause.
 struct Partner {
     origin: String,
     requests: Arc<Mutex<Vec<String>>>,
@@ -198,7 +199,7 @@ impl Partner {
         let (requests, mut tasks) = (Arc::new(Mutex::new(Vec::<String>::new())), JoinSet::new());
         let seen = Arc::clone(&requests);
         tasks.spawn(async move {
-            let mut open = Vec::new();
+            let (mut open, mut held) = (Vec::new(), None::<TcpStream>);
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut head = Vec::new();
                 while !head.ends_with(b"\r\n\r\n")
@@ -215,9 +216,17 @@ impl Partner {
                     seen.iter().filter(|head| head.contains("/flaky")).count() == 1
                 };
                 let status = if path == "flaky" { ["200", "503"][usize::from(is_first)] } else { &path };
+                if let Some(mut held) = held.take() {
+                    let _ = held.write_all(b"HTTP/1.1 200 \r\nContent-Length: 0\r\n\r\n").await;
+                }
+                if path == "held" {
+                    held = Some(stream);
+                    continue;
+                }
                 if path != "silent" {
+                    let pause = if path == "429" { "Retry-After: 3000\r\n" } else { "" };
                     let response =
-                        format!("HTTP/1.1 {status} \r\nContent-Length: {}\r\n\r\n{key}", key.len());
+                        format!("HTTP/1.1 {status} \r\n{pause}Content-Length: {}\r\n\r\n{key}", key.len());
                     let _ = stream.write_all(response.as_bytes()).await;
                 }
                 open.push(stream);
@@ -273,6 +282,34 @@ async fn a_request_is_repeated_with_its_key_and_its_secret_is_stored_nowhere() {
     let data = platform.stop().await;
     assert!(!files_with(data.path(), "Bearer {KEY}").is_empty(), "the files can be searched");
     assert_eq!(files_with(data.path(), SECRET), [""; 0]);
+}
+
+#[tokio::test]
+async fn commands_break_off_no_request_and_hurry_only_what_they_name() {
+    let partner = Partner::start().await;
+    let platform = Platform::up(&allowing(&[&partner], LOOPBACK)).await;
+    let shop = deploy(&platform, "shop", &["--send-to", &partner.origin]).await;
+    let send = async |path| shop.call("send", letter(&format!("{}/{path}", partner.origin), "", &[])).await;
+    let seen = |path: &str| partner.requests().iter().filter(|head| head.contains(path)).count();
+    let busy = send("429").await;
+    shows(&platform, "outbox shop list", "status 429 (next attempt in 29").await;
+    send("held").await;
+    eventually("a request under way", async || (seen(" /held ") == 1).then_some(())).await;
+    for command in ["outbox shop resume", "outbox shop discard --all", "outbox shop pause"] {
+        shows(&platform, command, "").await;
+    }
+    let mut release = TcpStream::connect(&partner.origin["http://".len()..]).await.expect("it listens");
+    release.write_all(b"GET /200 HTTP/1.1\r\n\r\n").await.expect("it is sent");
+    assert_eq!(shop.lines("heard", 1).await, [" ok 200 "], "its response counts during the pause");
+
+    platform.data.answer(&["outbox", "shop", "resume"]).await;
+    send("200").await;
+    shop.lines("heard", 2).await;
+    shows(&platform, "outbox shop", "retrying: the server has responded with status 429").await;
+    assert_eq!([" /held ", " /429 "].map(seen), [1, 1]);
+    platform.data.answer(&["outbox", "shop", "retry", "--id", &busy]).await;
+    eventually("another attempt", async || (seen(" /429 ") == 2).then_some(())).await;
+    platform.stop().await;
 }
 
 #[tokio::test]

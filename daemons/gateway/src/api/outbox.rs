@@ -52,7 +52,7 @@ pub struct OutboxMessage {
     /// For a dead letter, the outcome of the message: `ok`, `refused` or `unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<String>,
-    /// For a dead letter, why it is one.
+    /// Why it is a dead letter, or why the last attempt at a waiting request has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

@@ -73,7 +73,7 @@ pub(super) async fn outbox_messages(
     }))
 }
 
-fn shown(Letter { shelf, message, bytes, death }: Letter) -> OutboxMessage {
+fn shown(Letter { shelf, message, bytes, death, problem }: Letter) -> OutboxMessage {
     let reason = |Death { response, error }: &Death| match (error, String::from_utf8_lossy(&response.body)) {
         (Some(error), _) => format!("`_reply` has failed: {}", of_call(error).1),
         (None, body) if response.status != 0 => format!("status {}: {body}", response.status),
@@ -89,7 +89,7 @@ fn shown(Letter { shelf, message, bytes, death }: Letter) -> OutboxMessage {
         bytes,
         body: String::from_utf8_lossy(&message.body).into_owned(),
         outcome: death.as_ref().map(|death| death.response.outcome.as_str().into()),
-        reason: death.as_ref().map(reason),
+        reason: death.as_ref().map(reason).or(problem),
     }
 }
 

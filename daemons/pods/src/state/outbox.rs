@@ -109,7 +109,7 @@ pub(super) fn letters(from: &[u8], state: &State) -> (Vec<Letter>, Option<Bytes>
             death.response.headers.clear();
             Death { response: death.response.within(EXCERPT_BYTES), ..death }
         });
-        Letter { shelf, message, bytes, death }
+        Letter { shelf, message, bytes, death, problem: None }
     };
     (all.by_ref().take(LETTERS_MAX).map(letter).collect(), all.next().map(|next| next.key.into()))
 }

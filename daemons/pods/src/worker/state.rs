@@ -7,6 +7,7 @@ mod lanes;
 mod post;
 mod requests;
 mod restore;
+mod running;
 mod service;
 
 pub(super) use errands::Taken;
@@ -22,7 +23,6 @@ use alarms::Bell;
 use bytes::Bytes;
 use errands::Errands;
 use idle::Activity;
-use post::Running;
 use quorate_formats::{
     encoding::Encoded,
     environment::Environment,
@@ -41,6 +41,7 @@ use quorate_transport::{
     pod::{FromPod, PodSpec, SpecError},
     proto::{self, failure::Kind},
 };
+use running::Running;
 use std::{
     collections::BTreeMap,
     sync::{

@@ -164,8 +164,8 @@ fn message_row(message: OutboxMessage) -> [String; 7] {
         Shelf::Waiting => "waiting",
         Shelf::Delayed => "delayed",
     };
-    let reason =
-        message.outcome.zip(message.reason).map(|(outcome, reason)| format!("{outcome}; {}", cell(&reason)));
+    let outcome = message.outcome.map(|outcome| outcome + "; ").unwrap_or_default();
+    let reason = message.reason.map(|reason| outcome + &cell(&reason));
     [
         message.id.to_string(),
         state.into(),

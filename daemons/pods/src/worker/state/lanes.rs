@@ -5,8 +5,9 @@ use super::{
     alarms::now_ms,
     post::AGAIN,
     requests::{Attempts, Prepared},
+    running::Failure,
 };
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use quorate_formats::{
     encoding::Encoded,
     state::{
@@ -16,7 +17,10 @@ use quorate_formats::{
 };
 use quorate_transport::proto::Errand;
 use std::time::Duration;
-use tokio::{sync::Semaphore, time::sleep};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::{Instant, sleep, sleep_until},
+};
 use uuid::Uuid;
 
 /// The longest pause before a batch is brought to a function again.
@@ -72,7 +76,7 @@ impl Keepers {
                 Some(Reply::News(news)) => Ok(news),
                 _ => Err(format!("`{lane}` has no state yet, or the rules of an earlier release")),
             });
-            self.running.note(lane, news.clone().err());
+            self.running.note_batch(lane, news.clone().err());
             let Ok(news) = news else {
                 sleep(backoff).await;
                 backoff = BACKOFF_MAX.min(2 * backoff);
@@ -91,12 +95,12 @@ impl Keepers {
         }
     }
 
-    pub(super) async fn send_outside(&self, lane: &str, is_allowed: bool) {
+    pub(super) async fn send_outside(&self, lane: &str, is_allowed: bool, ending: &watch::Receiver<bool>) {
         // A FIFO queue gets its messages in their order.
         let window = if lane.starts_with("sqs:") && lane.ends_with(".fifo") { 1 } else { WINDOW };
         let (places, mut changes) = (Semaphore::new(AT_ONCE), self.changes.subscribe());
         let (mut open, mut last, mut bytes) = (FuturesUnordered::new(), Place::default(), 0);
-        loop {
+        while !*ending.borrow() {
             let (has_room, is_idle) = (open.len() < window && bytes < WINDOW_BYTES, open.is_empty());
             let (after, most) = (last, window - open.len());
             let mut more = Box::pin(async {
@@ -126,11 +130,13 @@ impl Keepers {
                 (last, bytes) = (place, bytes + message.bytes());
                 let places = &places;
                 open.push(async move {
-                    let news = News::Responses(vec![(
-                        place,
-                        self.insist_on(lane, is_allowed, &message, places).await,
-                    )]);
-                    self.settle(Settlement { lane: lane.to_owned(), epoch, peer: None, news }).await;
+                    if let Some(response) =
+                        self.insist_on((lane, is_allowed), &message, places, ending.clone()).await
+                    {
+                        self.running.note(lane, message.id, None);
+                        let news = News::Responses(vec![(place, response)]);
+                        self.settle(Settlement { lane: lane.to_owned(), epoch, peer: None, news }).await;
+                    }
                     message.bytes()
                 });
             }
@@ -139,43 +145,58 @@ impl Keepers {
                 changes.mark_changed();
             }
         }
+        while open.next().await.is_some() {}
     }
 
-    /// Makes attempts at a message until it has a reply.
+    /// Makes attempts at a message until it has a reply, or its task has to end. No attempt is broken off, because the server
+    /// would go on with it.
     async fn insist_on(
         &self,
-        lane: &str,
-        is_allowed: bool,
+        (lane, is_allowed): (&str, bool),
         message: &Message,
         places: &Semaphore,
-    ) -> Response {
-        let mut attempts = Attempts::new(message, self.started_ms);
+        mut ending: watch::Receiver<bool>,
+    ) -> Option<Response> {
+        let (mut attempts, mut next) = match self.running.recall(lane, message.id) {
+            Some(failure) => (failure.attempts, Some(failure.next)),
+            None => (Attempts::new(message, self.started_ms), None),
+        };
         loop {
+            let turn = async {
+                OptionFuture::from(next.map(sleep_until)).await;
+                places.acquire().await
+            };
+            let place = tokio::select! {
+                biased;
+                _ = ending.wait_for(|ending| *ending) => return None,
+                place = turn => place,
+            };
             let attempt = async {
+                let _place = place;
                 if !is_allowed {
                     return Err(format!("the current version does not list `{lane}` in `send_to`").into());
                 }
-                let _place = places.acquire().await;
                 let Prepared { errand, secrets } = Prepared::of(message, self.variables.as_ref(), now_ms())?;
                 attempts.judge(self.errands.run(errand).await?, &secrets)
             };
             let setback = match attempt.await {
-                Ok(response) => {
-                    self.running.note(lane, None);
-                    return response;
-                }
+                Ok(response) => return Some(response),
                 Err(setback) => setback,
             };
-            self.running.note(lane, Some(setback.why.clone()));
             if attempts.is_first() {
                 let id = Uuid::from_bytes(message.id);
                 let line = format!("the message {id} to {lane} will be tried again: {}\n", setback.why);
                 self.log(message.cause.request, self.install.release.version, line.into()).await;
             }
-            match attempts.after(&setback, now_ms()) {
-                Ok(pause) => sleep(pause).await,
-                Err(unknown) => return unknown,
-            }
+            let next = match attempts.after(&setback, now_ms()) {
+                Ok(pause) => *next.insert(Instant::now() + pause),
+                Err(unknown) => return Some(unknown),
+            };
+            self.running.note(
+                lane,
+                message.id,
+                Some(Failure { attempts: attempts.clone(), why: setback.why, next }),
+            );
         }
     }
 }

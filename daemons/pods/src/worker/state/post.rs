@@ -1,6 +1,4 @@
 //! Watches the outbox, and keeps a task running for each lane that has messages to send.
-//!
-//! The tasks know only what may be lost: when to try again, and why the last attempt has failed.
 
 use super::{Failed, Keepers, PATIENCE, UPKEEP, alarms::now_ms, idle::Visit};
 use bytes::Bytes;
@@ -15,14 +13,10 @@ use quorate_formats::{
 use quorate_pbft::Options;
 use quorate_transport::{pod::FromPod, proto::AlarmLog};
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{
-    task::{AbortHandle, JoinSet},
-    time::sleep,
-};
+use tokio::{task::JoinSet, time::sleep};
 use uuid::Uuid;
 
 /// The pause after a look that has found nothing new, so that a busy function is not asked after each call.
@@ -31,34 +25,6 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub(super) const AGAIN: Duration = Duration::from_millis(200);
 /// A lane counts as a backlog when its first message has waited this long. A backlog is reported at most this often.
 const SLOW: Duration = Duration::from_secs(3);
-
-/// The lanes whose messages are being sent.
-#[derive(Default)]
-pub(super) struct Running(Mutex<BTreeMap<String, (AbortHandle, Option<String>)>>);
-
-impl Running {
-    fn lanes(&self) -> MutexGuard<'_, BTreeMap<String, (AbortHandle, Option<String>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Notes why the last attempt in a lane has failed, or that it has not.
-    pub(super) fn note(&self, lane: &str, problem: Option<String>) {
-        self.lanes().get_mut(lane).into_iter().for_each(|(_, known)| known.clone_from(&problem));
-    }
-
-    /// Ends the task of one lane or of all. The next one begins with what the replicas say, and without a wait.
-    pub(super) fn end(&self, lane: Option<&str>) {
-        let lanes = self.lanes();
-        let concerned = lanes.iter().filter(|(name, _)| lane.is_none_or(|lane| lane == *name));
-        concerned.for_each(|(_, (task, _))| task.abort());
-    }
-
-    pub(super) fn explain(&self, lanes: &mut Lanes) {
-        for lane in lanes.lanes.iter_mut().filter(|lane| lane.has_work()) {
-            lane.problem = self.lanes().get(&lane.to).and_then(|(_, problem)| problem.clone());
-        }
-    }
-}
 
 fn backlog(lanes: &Lanes) -> Backlog {
     let (mut backlog, now_ms) = (Backlog::default(), now_ms());
@@ -85,7 +51,6 @@ impl Keepers {
         loop {
             changes.mark_unchanged();
             while tasks.try_join_next().is_some() {}
-            self.running.lanes().retain(|_, (task, _)| !task.is_finished());
             let Ok(Reply::Lanes(lanes)) = self.order(&Order::Lanes, true).await else {
                 sleep(AGAIN).await;
                 continue;
@@ -129,17 +94,21 @@ impl Keepers {
 
     /// Returns whether any lane has needed a task.
     fn start_lanes(self: &Arc<Self>, lanes: &Lanes, tasks: &mut JoinSet<()>) -> bool {
-        let (mut running, before) = (self.running.lanes(), tasks.len());
+        self.running.tidy(lanes);
+        let before = tasks.len();
         for LaneStatus { to, allowed, .. } in lanes.lanes.iter().filter(|lane| lane.has_work()) {
+            let Some(mut ending) = self.running.claim(to) else { continue };
             let (keepers, lane, is_allowed) = (Arc::clone(self), to.clone(), *allowed);
-            let work = async move {
-                if is_function(&lane) {
-                    keepers.send_to_function(&lane).await;
-                } else {
-                    keepers.send_outside(&lane, is_allowed).await;
+            tasks.spawn(async move {
+                if !is_function(&lane) {
+                    return keepers.send_outside(&lane, is_allowed, &ending).await;
                 }
-            };
-            running.entry(to.clone()).or_insert_with(|| (tasks.spawn(work), None));
+                // A function recognises a batch that comes again, so this may end at any point.
+                tokio::select! {
+                    () = keepers.send_to_function(&lane) => {}
+                    _ = ending.wait_for(|ending| *ending) => {}
+                }
+            });
         }
         tasks.len() > before
     }
@@ -162,9 +131,8 @@ impl Keepers {
     }
 
     pub(super) async fn intervene(&self, intervention: Intervention) -> Result<Reply, Failed> {
-        let lane = intervention.lane.clone();
-        let reply = self.post(Post::Intervene(intervention)).await;
-        self.running.end(lane.as_deref());
+        let reply = self.post(Post::Intervene(intervention.clone())).await;
+        self.running.end(Some(&intervention));
         reply
     }
 }

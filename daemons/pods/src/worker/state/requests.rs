@@ -147,6 +147,7 @@ fn retry_after(headers: &[Header]) -> Option<Duration> {
 }
 
 /// The attempts of this worker at one message.
+#[derive(Clone)]
 pub(super) struct Attempts {
     failed: u32,
     due_ms: u64,

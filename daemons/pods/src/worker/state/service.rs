@@ -61,8 +61,8 @@ impl States for StatesService {
             ) => self.0.explained(&order, true).await,
             _ => return Err(Status::invalid_argument("this order would change the state")),
         };
-        if let Ok((Reply::Lanes(lanes), _)) = &mut reply {
-            self.0.running.explain(lanes);
+        if let Ok((reply, _)) = &mut reply {
+            self.0.running.explain(reply);
         }
         reply.map(told).map_err(|(_, detail)| Status::unavailable(detail))
     }

@@ -384,6 +384,8 @@ encoded! {
         pub bytes: u64,
         /// The end of a dead letter.
         pub death: Option<Death>,
+        /// Why the last attempt at a waiting one has failed. Only its worker knows that.
+        pub problem: Option<String>,
     }
 }
 

@@ -153,7 +153,7 @@ fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {
         Reply::News(News::Moved(peer)),
         Reply::News(News::Forgotten(88)),
         Reply::Progress(Progress { count: 84, next: Some("f".into()) }),
-        Reply::Letters((vec![Letter { shelf: Shelf::Dead, message, bytes: 85, death }], None)),
+        Reply::Letters((vec![Letter { shelf: Shelf::Dead, message, bytes: 85, death, problem: None }], None)),
         Reply::Events(Events { last: place, gone: 86, changed_ms: 87, listed: pairs }),
     ];
     (orders, replies)
