@@ -28,6 +28,7 @@ pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state
             let digest = Sha256::digest(lineage.to_bytes());
             live.set_birth(*digest.first_chunk().expect("a digest is longer"), state);
         }
+        forget_losses(live, state);
         return;
     }
     let is_alone = !adoption.keeps_time;
@@ -46,6 +47,7 @@ pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state
             }
         });
     }
+    forget_losses(saved, state);
     if is_alone {
         if saved.earliest_delayed(state).is_some() {
             saved.set_restored_ms(books.time_ms, state);
@@ -55,11 +57,15 @@ pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state
     Mail::swap(state);
 }
 
+/// The report is about the last restore.
+fn forget_losses(mail: Mail, state: &mut State) {
+    for (partner, _) in mail.lost(state) {
+        mail.change_lost(&partner, state, |lost| *lost = Lost::default());
+    }
+}
+
 /// A group that waits for its state has nothing to compare. It learns of lost messages with the next batch in each direction.
 fn count_losses(live: Mail, saved: Mail, state: &mut State) {
-    for (partner, _) in saved.lost(state) {
-        saved.change_lost(&partner, state, |lost| *lost = Lost::default());
-    }
     for ((sender, epoch), former) in live.marks(state) {
         let mut mark = saved.mark(&sender, epoch, state);
         mark.undone = former.last.max(former.undone);

@@ -172,7 +172,10 @@ impl Deploy {
         if !global.json {
             eprintln!("deploying to {}", platform.client().url());
         }
-        for (module, (how, variables)) in modules.into_iter().zip(planned) {
+        for ((module, (how, variables)), project) in modules.into_iter().zip(planned).zip(functions) {
+            if functions.len() > 1 && !global.json {
+                eprintln!("deploying {}", project.name);
+            }
             report(&deploy(platform.client(), module, &how, &variables).await?, how.dry_run, global)?;
         }
         Ok(())

@@ -182,7 +182,7 @@ impl Target {
             Ok(receiver)
         } else {
             Err(format!(
-                "`{entry:.100}` would allow all of `{receiver}`; write that, or a URL with its scheme and without a path"
+                "`{entry:.100}` would mean all of `{receiver}`; write that, or a URL with its scheme and without a path"
             ))
         }
     }
@@ -292,7 +292,7 @@ mod tests {
     fn a_list_names_whole_receivers() {
         assert_eq!(Target::listed(" https://example.com/ ").as_deref(), Ok("https://example.com"));
         for part in ["https://example.com/v1", "stock.reserve", "api.example.com"] {
-            assert!(Target::listed(part).is_err_and(|why| why.contains("would allow all of")), "{part}");
+            assert!(Target::listed(part).is_err_and(|why| why.contains("would mean all of")), "{part}");
         }
     }
 

@@ -9,6 +9,9 @@ use uuid::Uuid;
 /// Reads `NAME=VALUE`.
 pub(super) fn field(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("expected such as :tag=7")?;
+    if name == ":outcome" && !matches!(value, "ok" | "refused" | "unknown") {
+        return Err("an outcome is ok, refused or unknown".into());
+    }
     Ok((name.to_owned(), value.to_owned()))
 }
 
