@@ -5,7 +5,10 @@
 //! * *upon a message above its sender's mark*: execute it, raise the mark and keep the reply, also if it is a refusal.
 //! * *upon any other one*: repeat its reply. If that is gone, the sender was restored, and the outcome is unknown.
 
-use super::round::{Envelope, Round};
+use super::{
+    mail::Way,
+    round::{Envelope, Round},
+};
 use crate::call::{numbers_in, reason};
 use bytes::Bytes;
 use quorate_formats::{
@@ -27,7 +30,7 @@ impl Round<'_> {
         Batch { sender, epoch, peer, answered, remembered, messages }: &Batch,
     ) -> News {
         if let Some(remembered) = remembered {
-            let marks = self.mail.marks(self.state).into_iter();
+            let marks = self.mail.marks(Way::In, self.state).into_iter();
             let since =
                 marks.filter(|((name, its), _)| name == sender && (remembered.epoch..*epoch).contains(its));
             let known = |epoch| if epoch == remembered.epoch { remembered.number } else { 0 };
@@ -38,7 +41,7 @@ impl Round<'_> {
         let birth = self.mail.birth(self.state).unwrap_or(self.lineage.id);
         let me = Peer { birth, epoch: self.lineage.epoch };
         let Some((first, _)) = messages.first().filter(|_| *peer == Some(me)) else { return News::Moved(me) };
-        let mut mark = self.mail.mark(sender, first.epoch, self.state);
+        let mut mark = self.mail.mark(Way::In, (sender, first.epoch), self.state);
         mark.replies.retain(|(number, _)| *number >= first.number);
         if answered.epoch == first.epoch && answered.number > mark.last {
             // This state has gone back behind messages that have ended.
@@ -70,7 +73,7 @@ impl Round<'_> {
             bytes += response.body.len();
             responses.push((*place, response));
         }
-        self.mail.set_mark(sender, first.epoch, &mark, self.state);
+        self.mail.set_mark(Way::In, (sender, first.epoch), &mark, self.state);
         News::Responses(responses)
     }
 

@@ -14,7 +14,6 @@ use quorate_pbft::{SortedMap, State};
 
 /// What begins the keys of each kind of record.
 const LANE: u8 = b'l';
-const MARK: u8 = b'k';
 const LOST: u8 = b'x';
 const BIRTH: u8 = b'b';
 const RESTORED: u8 = b'r';
@@ -54,10 +53,8 @@ encoded! {
         pub(super) last: Place,
         /// The messages up to this place end as unknown.
         pub(super) given_up: Option<(Place, Reason)>,
-        /// How many messages it has had in all, and how often one has become a dead letter.
-        pub(super) sent: u64, pub(super) deaths: u64,
-        /// How many had been sent before the last restore, until an operator ends its pause. A repeated restore needs that.
-        pub(super) undone: u64,
+        /// The last number that a delayed message or a dead letter has got.
+        pub(super) serial: u64,
         /// How many are on each shelf, and what they take.
         pub(super) waiting: u64, pub(super) delayed: u64, pub(super) dead: u64, pub(super) bytes: u64,
         pub(super) is_paused: bool,
@@ -74,13 +71,23 @@ encoded! {
     }
 }
 
+/// The direction of the messages that a [`Mark`] counts. It begins the keys of such records.
+#[derive(Clone, Copy)]
+#[repr(u8)]
+pub(super) enum Way {
+    In = b'k',
+    /// Only restores write these, because a lane itself knows its last place in the present epoch.
+    Out = b's',
+}
+
 encoded! {
-    /// What a receiver knows about one epoch of a sender. It never expires, unlike the answers to calls.
+    /// How far the messages from or to a partner have got in one epoch of their sender. It never expires, unlike the answers
+    /// to calls.
     #[derive(Default)]
     pub(super) struct Mark {
-        /// No message up to this number is executed any more.
+        /// The last number. A receiver executes no message up to it any more.
         pub(super) last: u64,
-        /// The same in the state that the last restore has replaced. The messages between count as lost.
+        /// The highest one in the states that restores have replaced. The messages between count as lost.
         pub(super) undone: u64,
         /// The replies that the sender may still ask for, by the numbers of their messages.
         pub(super) replies: Vec<(u64, Response)>,
@@ -106,7 +113,7 @@ impl Shelved {
         Some(Self { key: key.to_vec(), shelf, lane, message, death })
     }
 
-    /// The place of a waiting message. The number of a dead letter is the count of deaths in its lane up to it.
+    /// The place of a waiting message. A dead letter has only a serial number.
     pub(super) fn place(&self) -> Place {
         Place::from_slice(&self.key[self.key.len().saturating_sub(2 * size_of::<u64>())..])
             .unwrap_or_default()
@@ -231,8 +238,8 @@ impl Mail {
             lane.bytes += message.bytes() + record.1.as_ref().map_or(0, Death::bytes);
             match shelf {
                 Shelf::Dead => {
-                    lane.deaths += 1;
-                    key(kind, name, &Place { epoch: 0, number: lane.deaths })
+                    lane.serial += 1;
+                    key(kind, name, &Place { epoch: 0, number: lane.serial })
                 }
                 Shelf::Waiting => {
                     let before = if lane.last.epoch == epoch { lane.last.number } else { 0 };
@@ -240,7 +247,8 @@ impl Mail {
                     key(kind, name, &lane.last)
                 }
                 Shelf::Delayed => {
-                    [&[kind], &message.due_ms.to_be_bytes()[..], &key(kind, name, &lane.sent)[1..]].concat()
+                    lane.serial += 1;
+                    [&[kind], &message.due_ms.to_be_bytes()[..], &key(kind, name, &lane.serial)[1..]].concat()
                 }
             }
         });
@@ -284,16 +292,16 @@ impl Mail {
         self.messages(&[kind_of(Shelf::Delayed)], state).next()
     }
 
-    pub(super) fn mark(self, sender: &str, epoch: u64, state: &State) -> Mark {
-        self.get(&key(MARK, sender, &epoch), state).unwrap_or_default()
+    pub(super) fn mark(self, way: Way, (partner, epoch): (&str, u64), state: &State) -> Mark {
+        self.get(&key(way as u8, partner, &epoch), state).unwrap_or_default()
     }
 
-    pub(super) fn marks(self, state: &State) -> Vec<((String, u64), Mark)> {
-        self.all(MARK, state)
+    pub(super) fn marks(self, way: Way, state: &State) -> Vec<((String, u64), Mark)> {
+        self.all(way as u8, state)
     }
 
-    pub(super) fn set_mark(self, sender: &str, epoch: u64, mark: &Mark, state: &mut State) {
-        self.0.insert(state, &key(MARK, sender, &epoch), &mark.to_bytes());
+    pub(super) fn set_mark(self, way: Way, (partner, epoch): (&str, u64), mark: &Mark, state: &mut State) {
+        self.0.insert(state, &key(way as u8, partner, &epoch), &mark.to_bytes());
     }
 
     pub(super) fn lost(self, state: &State) -> Vec<(String, Lost)> {

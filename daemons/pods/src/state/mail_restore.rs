@@ -5,7 +5,7 @@
 
 use super::{
     books::Books,
-    mail::{Mail, Reason},
+    mail::{Lane, Mail, Mark, Reason, Way},
 };
 use quorate_formats::{
     encoding::Encoded,
@@ -22,6 +22,7 @@ use sha2::{Digest as _, Sha256};
 pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state: &mut State) {
     let (live, saved) = (Mail::live(state), Mail::spare(state));
     let heritage = adoption.heritage.as_ref();
+    end_epoch(live, state);
     // Bare entries and the state of another function say nothing about the messages of this one.
     if heritage.is_none_or(|heritage| heritage.lineage.as_ref().is_some_and(|its| its.name != lineage.name)) {
         if books.is_waiting {
@@ -31,6 +32,7 @@ pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state
         forget_losses(live, state);
         return;
     }
+    end_epoch(saved, state);
     let is_alone = !adoption.keeps_time;
     let saved_epoch = heritage.and_then(|heritage| heritage.lineage.as_ref()).map_or(0, |saved| saved.epoch);
     for name in saved.lane_names(state) {
@@ -66,19 +68,26 @@ fn forget_losses(mail: Mail, state: &mut State) {
 
 /// A group that waits for its state has nothing to compare. It learns of lost messages with the next batch in each direction.
 fn count_losses(live: Mail, saved: Mail, state: &mut State) {
-    for ((sender, epoch), former) in live.marks(state) {
-        let mut mark = saved.mark(&sender, epoch, state);
-        mark.undone = former.last.max(former.undone);
-        saved.change_lost(&sender, state, |lost| lost.received += mark.undone.saturating_sub(mark.last));
-        saved.set_mark(&sender, epoch, &mark, state);
+    for way in [Way::In, Way::Out] {
+        for ((partner, epoch), former) in live.marks(way, state) {
+            let mut mark = saved.mark(way, (&partner, epoch), state);
+            // Earlier losses count again if the saved state does not know of them, as when a command is repeated.
+            let earlier = former.undone.saturating_sub(former.last.max(mark.last).max(mark.undone));
+            let count = former.last.saturating_sub(mark.last) + earlier;
+            saved.change_lost(&partner, state, |lost| match way {
+                Way::In => lost.received += count,
+                Way::Out => lost.sent += count,
+            });
+            mark.undone = mark.undone.max(former.undone).max(former.last);
+            saved.set_mark(way, (&partner, epoch), &mark, state);
+        }
     }
-    for (name, former) in live.lanes(state) {
-        let sent = saved.change_lane(&name, state, |lane| {
-            // Those that are still delayed have had no effect.
-            lane.undone =
-                former.sent.saturating_sub(former.delayed.saturating_sub(lane.delayed)).max(former.undone);
-            lane.undone.saturating_sub(lane.sent)
-        });
-        saved.change_lost(&name, state, |lost| lost.sent = sent);
+}
+
+/// Notes how far each lane has got, before the next epoch begins its numbers again.
+fn end_epoch(mail: Mail, state: &mut State) {
+    for (name, Lane { last, .. }) in mail.lanes(state).into_iter().filter(|(_, lane)| lane.last.number > 0) {
+        let mark = Mark { last: last.number, ..mail.mark(Way::Out, (&name, last.epoch), state) };
+        mail.set_mark(Way::Out, (&name, last.epoch), &mark, state);
     }
 }

@@ -130,9 +130,6 @@ impl Round<'_> {
                         return lane.waiting;
                     }
                     let is_paused = wish.action == Action::Pause;
-                    if !is_paused {
-                        lane.undone = 0;
-                    }
                     u64::from(std::mem::replace(&mut lane.is_paused, is_paused) != is_paused)
                 });
             }
@@ -143,20 +140,20 @@ impl Round<'_> {
     fn intervene_in_messages(&mut self, wish: &Intervention) -> Progress {
         let (before, mut count) = (self.state.clone(), 0);
         // A retried message may be a dead letter again by the next order, which must not retry it once more. So the
-        // orders remember the lane that they have reached, and how many deaths it had then.
-        let ((mut lane, mut deaths), from) =
+        // orders remember the lane that they have reached, and its last serial number at that time.
+        let ((mut lane, mut serial), from) =
             <((String, u64), Bytes)>::from_slice(&wish.from).unwrap_or_default();
         let all = self.mail.messages(&from, &before);
         let concerned = all.take_while(|one| wish.id.is_some() || one.shelf == Shelf::Dead);
         for (looks, mut shelved) in concerned.enumerate() {
             if self.is_over() || looks >= LOOKS_MAX {
-                return Progress { count, next: Some(((lane, deaths), Bytes::from(shelved.key)).to_bytes()) };
+                return Progress { count, next: Some(((lane, serial), Bytes::from(shelved.key)).to_bytes()) };
             }
             if shelved.shelf == Shelf::Dead && shelved.lane != lane {
-                (lane, deaths) = (shelved.lane.clone(), self.mail.lane(&shelved.lane, &before).deaths);
+                (lane, serial) = (shelved.lane.clone(), self.mail.lane(&shelved.lane, &before).serial);
             }
             if wish.id.is_some_and(|id| id != shelved.message.id)
-                || (shelved.shelf == Shelf::Dead && shelved.place().number > deaths)
+                || (shelved.shelf == Shelf::Dead && shelved.place().number > serial)
                 || wish.lane.as_ref().is_some_and(|lane| *lane != shelved.lane)
             {
                 continue;

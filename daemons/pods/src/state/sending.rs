@@ -45,10 +45,8 @@ pub(super) fn commit(
 
 /// Adds a new message to the outbox.
 pub(super) fn queue(lane: &str, message: Message, (epoch, now_ms): (u64, u64), state: &mut State) {
-    let (mail, shelf) =
-        (Mail::live(state), if message.due_ms > now_ms { Shelf::Delayed } else { Shelf::Waiting });
-    mail.change_lane(lane, state, |lane| lane.sent += 1);
-    mail.put((lane, shelf), &(message, None), epoch, state);
+    let shelf = if message.due_ms > now_ms { Shelf::Delayed } else { Shelf::Waiting };
+    Mail::live(state).put((lane, shelf), &(message, None), epoch, state);
 }
 
 /// The messages of a call with their lanes, if they are allowed and have room.

@@ -347,6 +347,38 @@ fn a_new_group_learns_of_its_losses_from_the_sender() {
 }
 
 #[test]
+fn each_of_several_restores_reports_its_own_losses() {
+    let (mut shop, mut stock) = pair();
+    let send = |shop: &mut Replica, stock: &mut Replica, count| {
+        shop.act(Action::Resume, None);
+        shop.send(&vec![note("a"); count]);
+        shop.flush(stock);
+    };
+    let restore = |one: &mut Replica, file: &[u8]| {
+        one.restore(file);
+        one.lanes().lost.iter().map(|(_, lost)| lost.received + lost.sent).sum::<u64>()
+    };
+    send(&mut shop, &mut stock, 1);
+    let (early, receiver) = (shop.save(), stock.save());
+    send(&mut shop, &mut stock, 3);
+    let late = shop.save();
+    assert_eq!(restore(&mut shop, &early), 3);
+    send(&mut shop, &mut stock, 2);
+    assert_eq!(restore(&mut shop, &late), 2, "the first restore is taken back");
+    send(&mut shop, &mut stock, 4);
+    assert_eq!(restore(&mut shop, &late), 6, "all that this file lacks");
+
+    assert_eq!(restore(&mut stock, &receiver), 9);
+    let (sender, receiver) = (shop.save(), stock.save());
+    send(&mut shop, &mut stock, 5);
+    assert_eq!(
+        [restore(&mut shop, &sender), restore(&mut stock, &receiver)],
+        [5, 5],
+        "these files know the rest"
+    );
+}
+
+#[test]
 fn a_recovered_sender_learns_from_its_receiver_what_it_has_forgotten() {
     for (before, restores) in [(0, 1), (2, 1), (2, 2)] {
         let (mut shop, mut stock) = pair();

@@ -9,10 +9,15 @@ use uuid::Uuid;
 /// Reads `NAME=VALUE`.
 pub(super) fn field(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("expected such as :tag=7")?;
-    if name == ":outcome" && !matches!(value, "ok" | "refused" | "unknown") {
-        return Err("an outcome is ok, refused or unknown".into());
-    }
-    Ok((name.to_owned(), value.to_owned()))
+    let expected = match name.strip_prefix(':') {
+        Some("outcome") if !matches!(value, "ok" | "refused" | "unknown") => "ok, refused or unknown",
+        Some("status") if value.parse::<u16>().is_err() => "a status such as 402",
+        None | Some("id" | "target" | "tag" | "outcome" | "status" | "truncated") => {
+            return Ok((name.to_owned(), value.to_owned()));
+        }
+        Some(_) => ":id, :target, :tag, :outcome, :status, :truncated or the name of a header",
+    };
+    Err(format!("expected {expected}"))
 }
 
 /// The given fields of a reply, and after them those that each one has.
@@ -44,4 +49,14 @@ pub(super) fn described(outgoing: Outgoing, now_ms: u64) -> Result<String, Strin
         lines += &format!("would emit {topic}: {}\n", cell(&data));
     }
     Ok(lines)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_mistyped_field_is_refused() {
+        let is_taken = |text| super::field(text).is_ok();
+        assert_eq!([":outcome=refused", ":status=402", "Retry-After=x"].map(is_taken), [true; 3]);
+        assert_eq!([":outcome=okk", ":status=abc", ":outcom=ok", ":tag"].map(is_taken), [false; 4]);
+    }
 }
