@@ -15,6 +15,9 @@ use quorate_gateway::{
 use std::time::{Duration, UNIX_EPOCH};
 use uuid::Uuid;
 
+/// The generated one would not show that the name is required without `--request`.
+const USAGE: &str = "quorate logs [OPTIONS] <NAME>\n       quorate logs [OPTIONS] --request <ID>";
+
 const AFTER_HELP: &str = "\
 Examples:
   quorate logs words
@@ -33,7 +36,7 @@ const SETTLE: Duration = Duration::from_secs(1);
 const LATEST_MS: u64 = 253_402_300_799_999;
 
 #[derive(Args, Debug)]
-#[command(after_help = AFTER_HELP)]
+#[command(after_help = AFTER_HELP, override_usage = USAGE)]
 pub(crate) struct Logs {
     /// The function; with --request, all by default.
     #[arg(required_unless_present = "request")]
