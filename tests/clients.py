@@ -115,7 +115,12 @@ def call_all(client):
     call("remove", "words", status=204)
 
     account = (ROOT / "examples/functions/c/account.wasm").read_bytes()
-    call("deploy", body=account, name="account", status=201)
+    call("deploy", body=account, name="account", send_to="shop,stock", status=201)
+    assert call("change_outbox", "account", body=("OutboxChange", {"action": "pause", "to": "stock"})) == {"count": 1}
+    assert [(lane["to"], lane["paused"]) for lane in call("outbox", "account")["lanes"]] == [("shop", False), ("stock", True)]
+    assert call("outbox_messages", "account")["messages"] == []
+    # A stream of events has no end for which these clients could wait.
+    assert "no cursor" in call("follow_events", "account", after="never", status=400)["detail"]
     assert call("state", "account")["count"] == 0 and call("alarms", "account")["count"] == 0
     assert call("restore", "account", body=b'{"key": "ada", "value": "7"}')["size"]["count"] == 1
     assert call("restore", "account", body=bytes(call("save", "account")))["size"]["count"] == 1

@@ -74,7 +74,8 @@ pub struct Settings {
     /// Where a module with state may send messages: functions, origins such as `https://api.example.com`, and queues such
     /// as `sqs:orders`, separated by commas.
     #[cfg_attr(feature = "flags", arg(long, value_name = "RECEIVERS", value_delimiter = ','))]
-    #[cfg_attr(feature = "openapi", param(explode = false))]
+    // Some generators of clients would repeat the parameter for a list.
+    #[cfg_attr(feature = "openapi", param(value_type = String, required = false))]
     #[serde(deserialize_with = "list_or_text", skip_serializing_if = "Vec::is_empty")]
     pub send_to: Vec<String>,
 }
