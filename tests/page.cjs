@@ -471,6 +471,9 @@ test("a refused version, and a function that waits for an operator, are explaine
   await picture(page, "refused");
   const sets = path.join(own.data, "platform/sets/account-s1-0");
   const lost = (await request(own, "/v1/status")).filter(({ set, index }) => set === "account-s1-0" && [1, 2].includes(index));
+  // The page is in the middle of reading the state when the function stops.
+  lost.forEach(({ pid }) => process.kill(pid, "SIGSTOP"));
+  await Promise.all([page.waitForRequest(/\/state\?prefix=a$/), page.getByRole("search").locator("input").fill("a")]);
   for (const life of fs.readdirSync(sets)) lost.forEach(({ pod }) => fs.rmSync(path.join(sets, life, pod), { recursive: true }));
   lost.forEach(({ pid }) => process.kill(pid, "SIGKILL"));
   await page.getByText(/It waits for an operator.*quorate functions recover account/).waitFor();

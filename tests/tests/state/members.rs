@@ -116,6 +116,25 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
 }
 
 #[tokio::test]
+async fn reads_that_wait_for_the_replicas_end_when_the_function_stops() {
+    let platform = counter::up(BYZANTINE, &["counter"]).await;
+    let lost = &platform.replicas("counter-s1").await[..2];
+    lost.iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
+    let read = async |what| platform.get(&format!("/v1/functions/counter/{what}")).await.json();
+    let lose = async {
+        // The reads have been sent before this request.
+        platform.status().await;
+        lost.iter().for_each(|replica| platform.lose(replica));
+    };
+    let (state, outbox, backup, ()) =
+        tokio::join!(biased; read("state"), read("outbox"), read("backup"), lose);
+    for problem in [state, outbox, backup] {
+        assert_eq!(problem["kind"], "stopped", "{problem}");
+    }
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn a_backup_without_its_state_does_not_start_empty() {
     let platform = counter::up(BYZANTINE, &["counter"]).await;
     let copy = Data::empty();

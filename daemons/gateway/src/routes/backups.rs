@@ -1,9 +1,6 @@
 //! Saves and restores the state of one function. The gateway only passes the bytes on.
 
-use super::{
-    copies::{copy_name, of_copies},
-    state::refuse_if_stopped,
-};
+use super::copies::{copy_name, of_copies};
 use crate::api::{Binary, Problem, Restoration, Restored, StateSize};
 use crate::{
     extract::{Path, Query},
@@ -103,11 +100,9 @@ pub(super) async fn save(
                 .with(format!("no replica has a proven state of `{name}`: {}", status.message()))
         })?
     } else {
-        refuse_if_stopped(&deployed)?;
         let checkpoint = |set| async { Ok((states.checkpoint(&set).await?, set)) };
         let patience = gateway.patience() + CHECKPOINT;
-        let (sequence, set) =
-            gateway.once_started(function, |_, status| !status.is_waiting, patience, checkpoint).await?;
+        let (sequence, set) = gateway.once_running(&deployed, function, patience, checkpoint).await?;
         // The record is from before the checkpoint, when replicas that were only starting had no address.
         let now =
             sets_of(store, function).await.unwrap_or_default().into_iter().find(|now| now.name == set.name);

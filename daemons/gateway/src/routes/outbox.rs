@@ -1,6 +1,6 @@
 //! The routes that show a function's outbox, and with which an operator pauses, retries or drops its messages.
 
-use super::state::{PartOptions, malformed_from, refuse_if_stopped};
+use super::state::{PartOptions, malformed_from};
 use crate::{
     api::{Action, MessagePart, OutboxChange, OutboxChanged, OutboxMessage, OutboxStatus, Problem},
     extract::{Path, Query},
@@ -127,14 +127,12 @@ pub(super) async fn change_outbox(
         return Err(ProblemKind::UnknownMessage.with(format!("`{name}` sends nothing to `{lane}`")));
     }
     let (deployed, function) = gateway.state_of(&name).await?;
-    refuse_if_stopped(&deployed)?;
     let (mut count, mut next) = (0, Some(Bytes::new()));
     while let Some(from) = next {
         let intervention = Intervention { action, lane: lane.clone(), id: id.map(Uuid::into_bytes), from };
         let order = StateOrder { bytes: Order::Post(Post::Intervene(intervention)).to_bytes() };
         // A repeat could retry a dead letter twice.
-        let set =
-            gateway.once_started(function, |_, _| true, gateway.patience(), async |set| Ok(set)).await?;
+        let set = gateway.once_running(&deployed, function, gateway.patience(), async |set| Ok(set)).await?;
         let posted = async { decoded(gateway.states.worker_of(&set)?.post(order).await?.into_inner()) };
         let (Reply::Progress(progress), _) =
             within(gateway.patience(), posted).await.map_err(|cause| of_replicas(&cause))?

@@ -34,6 +34,8 @@ use tonic::Status;
 
 /// How long a deployment waits until the replicas have agreed on the new version. They may have to migrate their state.
 const SETTLED: Duration = Duration::from_secs(15);
+/// How often a request that waits for the replicas looks whether their function has stopped.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Query parameters.
 #[derive(Clone, Debug, Default, Deserialize, utoipa::IntoParams)]
@@ -200,6 +202,30 @@ impl Gateway {
         }
     }
 
+    /// The same for a set that has its state. It ends as soon as the function waits for an operator, because its replicas will
+    /// not respond then.
+    pub(super) async fn once_running<T, F: Future<Output = Result<T, Status>>>(
+        &self,
+        deployed: &FunctionRecord,
+        function: Function,
+        patience: Duration,
+        attempt: impl Fn(SetRecord) -> F,
+    ) -> Result<T, Problem> {
+        refuse_if_stopped(deployed)?;
+        let stopped = async {
+            loop {
+                sleep(LOOK_EVERY).await;
+                if let Ok(Some(now)) = deployed::find(self.engine.store(), &deployed.name).await {
+                    refuse_if_stopped(&now)?;
+                }
+            }
+        };
+        tokio::select! {
+            done = self.once_started(function, |_, status| !status.is_waiting, patience, attempt) => done,
+            refusal = stopped => refusal,
+        }
+    }
+
     /// How long a client waits for the replicas of a state.
     pub(super) fn patience(&self) -> Duration {
         self.config.timeouts.wait.max(SETTLED)
@@ -212,9 +238,8 @@ impl Gateway {
         function: Function,
         order: &Order,
     ) -> Result<(Reply, String), Problem> {
-        refuse_if_stopped(deployed)?;
         let ask = |set| async move { self.states.ask(&set, order).await };
-        self.once_started(function, |_, status| !status.is_waiting, self.patience(), ask).await
+        self.once_running(deployed, function, self.patience(), ask).await
     }
 
     /// Lets the replicas run the `migrate` of a module, and returns the size that the state would have.
@@ -320,6 +345,6 @@ impl Gateway {
 }
 
 /// Refuses what needs the replicas of a function that waits for an operator.
-pub(super) fn refuse_if_stopped(deployed: &FunctionRecord) -> Result<(), Problem> {
+fn refuse_if_stopped(deployed: &FunctionRecord) -> Result<(), Problem> {
     deployed.stopped.as_ref().map_or(Ok(()), |why| Err(ProblemKind::Stopped.with(why)))
 }
