@@ -108,7 +108,7 @@ impl Courier {
     }
 
     async fn deliver(&self, name: &str, errand: Errand) -> Result<ErrandResult, String> {
-        let mut known = locked(&self.sets).remove(name);
+        let mut known = locked(&self.sets).get(name).cloned();
         loop {
             let is_fresh = known.is_none();
             let set = match known.take() {
@@ -125,7 +125,7 @@ impl Courier {
                 Err(status) if is_fresh => {
                     return Err(format!("`{name}` does not respond: {}", status.message()));
                 }
-                Err(_) => {}
+                Err(_) => _ = locked(&self.sets).remove(name),
             }
         }
     }
