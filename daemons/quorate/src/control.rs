@@ -230,6 +230,10 @@ impl Running {
                 });
             }
             Daemon::Scheduler => {
+                // Otherwise, only the first outbound request would show that the file is unusable.
+                if let Some(ca) = &config.outbound.ca {
+                    quorate_transport::tls::public::client(Some(ca))?;
+                }
                 let port = listen("advertise", config.any_port()).await?;
                 self.announce(daemon, Some(port.local_addr()?)).await?;
                 self.spawn(daemon, scheduler::run(config, engine, network, port, ending));

@@ -45,6 +45,20 @@ fn a_gateway_that_can_t_serve_ends_its_program_with_exit_code_2() {
 }
 
 #[test]
+fn unusable_authorities_for_outbound_requests_end_the_program_with_exit_code_2() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    fs::write(folder.path().join("rubbish"), "rubbish").expect("written");
+    for program in ["up", "scheduler"] {
+        refused(folder.path(), &[program, "--set", "outbound.ca=missing"], "missing: No such file");
+        refused(
+            folder.path(),
+            &[program, "--set", "outbound.ca=rubbish"],
+            "rubbish has no valid certificate",
+        );
+    }
+}
+
+#[test]
 fn a_backup_can_be_made_in_every_empty_folder() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let [data, empty, disk] = ["data", "empty", "disk"].map(|name| folder.path().join(name));
