@@ -1,19 +1,11 @@
 //! A function that sends, receives and emits what its input says. Its source describes its exports.
 
+#[path = "../../daemons/pods/src/state/tests/messages/postman.rs"]
+mod module;
+
+pub use module::{SOURCE, letter};
+
 use crate::{Http, eventually};
-
-/// Its module, in the text format.
-pub const SOURCE: &str = include_str!("../../daemons/pods/src/state/tests/postman.wat");
-
-/// A part of the input of its export `send`.
-#[must_use]
-pub fn letter(target: &str, body: &str, options: &[(&str, &str)]) -> Vec<u8> {
-    let framed =
-        |bytes: &[u8]| [&u32::try_from(bytes.len()).expect("it is short").to_le_bytes(), bytes].concat();
-    let texts = options.iter().flat_map(|(name, value)| [name, value]);
-    let options: Vec<_> = texts.flat_map(|text| framed(text.as_bytes())).collect();
-    [target.as_bytes(), body.as_bytes(), &options].map(framed).concat()
-}
 
 /// One that is deployed.
 #[derive(Clone, Debug)]

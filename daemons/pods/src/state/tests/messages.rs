@@ -1,9 +1,12 @@
 //! Messages and events, with orders that arrive as a worker would send them.
 
+mod late;
+mod postman;
 mod simulation;
 
 use super::*;
 use crate::call::reason;
+use postman::{SOURCE as POSTMAN, letter};
 use quorate_formats::state::{
     RULES_OF_KINDS,
     outbox::{
@@ -13,25 +16,20 @@ use quorate_formats::state::{
 };
 use std::sync::LazyLock;
 
-const POSTMAN: &str = include_str!("postman.wat");
 static MODULE: LazyLock<Vec<u8>> = LazyLock::new(|| wat::parse_str(POSTMAN).expect("it is valid"));
 const HOOK: &str = "https://example.com";
-
-/// A part of the postman's input.
-fn letter(target: &str, body: &str, options: &[(&str, &str)]) -> Vec<u8> {
-    let framed =
-        |bytes: &[u8]| [&u32::try_from(bytes.len()).expect("it is short").to_le_bytes(), bytes].concat();
-    let options: Vec<_> = options
-        .iter()
-        .flat_map(|(name, value)| [name, value])
-        .flat_map(|text| framed(text.as_bytes()))
-        .collect();
-    [target.as_bytes(), body.as_bytes(), &options].map(framed).concat()
-}
 
 /// A message to `stock.note` whose tag is its body.
 fn note(body: &str) -> Vec<u8> {
     letter("stock.note", body, &[(":tag", body)])
+}
+
+/// Lets the receiver refuse some notes of a batch this time, as a function does whose decision depends on the time.
+fn refusing(mut batch: Batch, mut is_refused: impl FnMut() -> bool) -> Batch {
+    for (_, message) in batch.messages.iter_mut().filter(|_| is_refused()) {
+        message.body = [b"!", &message.body[..]].concat().into();
+    }
+    batch
 }
 
 impl Replica {

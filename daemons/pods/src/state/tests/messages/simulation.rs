@@ -35,6 +35,9 @@ struct World {
     /// The messages that have a time, and so no place among the others.
     delayed: BTreeSet<String>,
     happened: BTreeSet<Accident>,
+    /// The saved states that a restore has left behind, and whether a later restore has gone to one of them.
+    abandoned: BTreeSet<usize>,
+    has_mixed_histories: bool,
     time: u64,
     random: Rng,
 }
@@ -49,7 +52,7 @@ impl World {
         self.tick(1);
         match self.random.u8(..20) {
             0..4 => {
-                let body = format!("{}{number}", ["!", "", "", ""][self.random.usize(..4)]);
+                let body = number.to_string();
                 let (is_delayed, at) = (self.random.u8(..4) == 0, (self.time / 1_000_000 + 8).to_string());
                 let options = [(":tag", &*format!("t{body}")), (":at", if is_delayed { &at } else { "0" })];
                 self.shop.send(&[letter("stock.note", &body, &options)]);
@@ -65,7 +68,7 @@ impl World {
                 let is_repeated = self.random.u8(..4) == 0;
                 match if is_repeated { self.carried[which].clone() } else { self.carried.remove(which) } {
                     Carried::Batch(batch) => {
-                        let news = self.stock.deliver("stock", batch);
+                        let news = self.stock.deliver("stock", refusing(batch, || self.random.u8(..4) == 0));
                         self.carried.extend((self.random.u8(..5) > 0).then_some(Carried::News(news)));
                     }
                     Carried::News(settlement) => _ = self.shop.post(Post::Settle(settlement)),
@@ -84,7 +87,12 @@ impl World {
     }
 
     fn suffer(&mut self, accident: Accident) {
-        let (shop, stock, sent) = self.saved[self.random.usize(..self.saved.len())].clone();
+        let which = self.random.usize(..self.saved.len());
+        let (shop, stock, sent) = self.saved[which].clone();
+        if matches!(accident, RestoreSender | RestoreReceiver) {
+            self.has_mixed_histories |= self.abandoned.contains(&which);
+            self.abandoned.extend(which + 1..self.saved.len());
+        }
         self.happened.insert(accident);
         match accident {
             RestoreSender => {
@@ -149,13 +157,21 @@ impl World {
                 outcomes.insert(tag[1..].to_owned(), outcome.to_owned()).is_none(),
                 "a message has two replies",
             )?;
-            rule(outcome == "unknown" || body == &tag[1..], "a message has the reply to another one")?;
+            rule(
+                outcome == "unknown" || body.trim_start_matches('!') == &tag[1..],
+                "a message has the reply to another one",
+            )?;
             rule(
                 outcome != "unknown" || !self.has_only(&[RestoreReceiver]),
                 "an outcome is needlessly unknown",
             )?;
         }
         rule(BTreeSet::from_iter(&effects).len() == effects.len(), "a message has taken effect twice")?;
+        let is_refused = |body| outcomes.get(body).is_some_and(|it| it == "refused");
+        rule(
+            self.has_mixed_histories || !effects.iter().any(is_refused),
+            "a refused message has taken effect",
+        )?;
         let place = |body: &String| self.sent.iter().position(|sent| sent == body);
         let is_placed = |body: &&String| {
             !self.delayed.contains(*body) && outcomes.get(*body).is_some_and(|it| it == "ok")
@@ -188,6 +204,8 @@ fn simulate(accidents: &[Accident]) {
             sent,
             delayed,
             happened,
+            abandoned: BTreeSet::new(),
+            has_mixed_histories: false,
             time: 0,
             random: Rng::with_seed(seed),
         };
