@@ -1,6 +1,6 @@
-//! Checks that the tests of the consensus crate notice deliberate mistakes in its rules.
+//! Checks that tests notice deliberate mistakes in the rules of consensus, and of messages between functions.
 //!
-//! `pbft/tests/mistakes.txt` has the mistakes. This program writes a copy of the crate into the target folder,
+//! `tests/mistakes.txt` of a crate has its mistakes. This program writes a copy of the crate into the target folder,
 //! in which the variable `MISTAKE` selects one of them, and builds its tests once. Then it runs the tests that
 //! should notice a mistake: they have to fail with it.
 //!
@@ -38,47 +38,63 @@ fn mistake() -> usize {
 }
 "#;
 
+/// A crate with a table of mistakes.
+struct Subject {
+    folder: &'static str,
+    /// The arguments of `cargo test` that select its test program.
+    tests: &'static [&'static str],
+}
+
+const SUBJECTS: [Subject; 2] = [
+    Subject { folder: "pbft", tests: &["--package=quorate-pbft", "--test=all", "--features=sim"] },
+    // With the features of `quorate-unify`, its dependencies are those that `tests/check` has built.
+    Subject {
+        folder: "daemons/pods",
+        tests: &["--package=quorate-pods", "--package=quorate-unify", "--lib"],
+    },
+];
+
 fn main() -> Result<ExitCode> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize()?;
     let program = std::env::current_exe()?;
     let target = program.parent().and_then(Path::parent).ok_or("this program is not in a target folder")?;
-    let table = fs::read_to_string(root.join("pbft/tests/mistakes.txt"))?;
-    let mistakes = table::read(&table)?;
-    write_copy(&root, &target.join("mistakes"), &mistakes)?;
-    let tests = build(&target.join("mistakes"), target)?;
+    let read = |subject: &Subject| fs::read_to_string(root.join(subject.folder).join("tests/mistakes.txt"));
+    let texts = SUBJECTS.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    let tables = texts.iter().map(|text| table::read(text)).collect::<Result<Vec<_>>>()?;
 
-    let chosen: Vec<_> = std::env::args().skip(1).collect();
-    if let Some(unknown) = chosen.iter().find(|name| !mistakes.iter().any(|known| known.name == **name)) {
+    let names: Vec<_> = std::env::args().skip(1).collect();
+    if let Some(unknown) =
+        names.iter().find(|name| !tables.iter().flatten().any(|known| known.name == **name))
+    {
         return Err(format!("there is no mistake `{unknown}`").into());
     }
-    let is_chosen = |mistake: &&Mistake| chosen.is_empty() || chosen.iter().any(|name| name == mistake.name);
-    let mistakes: Vec<_> = mistakes.iter().filter(is_chosen).collect();
-    let failures = notice(&tests, &mistakes)?;
+    let is_chosen = |mistake: &&Mistake| names.is_empty() || names.iter().any(|name| name == mistake.name);
+    let (mut count, mut failures) = (0, Vec::new());
+    for (subject, mistakes) in SUBJECTS.iter().zip(&tables) {
+        let chosen: Vec<_> = mistakes.iter().filter(is_chosen).collect();
+        if !chosen.is_empty() {
+            let copy = target.join("mistakes").join(format!("in-{}", subject.folder.replace('/', "-")));
+            write_copy(&root, &copy, &Path::new(subject.folder).join("src"), mistakes)?;
+            failures.extend(notice(&build(&copy, subject, target)?, &chosen)?);
+            count += chosen.len();
+        }
+    }
     failures.iter().for_each(|failure| println!("{failure}"));
-    println!("{} mistakes, {} failures", mistakes.len(), failures.len());
+    println!("{count} mistakes, {} failures", failures.len());
     Ok(if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Writes the crate with all mistakes, as a workspace of its own with the same dependencies.
-fn write_copy(root: &Path, copy: &Path, mistakes: &[Mistake]) -> Result<()> {
-    let mut manifest = String::new();
-    for line in fs::read_to_string(root.join("Cargo.toml"))?.lines() {
-        match line.split(' ').next() {
-            Some("members") => manifest.push_str("members = [\"pbft\"]\n"),
-            Some("exclude" | "default-members") => {}
-            _ => writeln!(manifest, "{line}")?,
-        }
-    }
-    write(&copy.join("Cargo.toml"), &manifest)?;
-    write(&copy.join("Cargo.lock"), &fs::read_to_string(root.join("Cargo.lock"))?)?;
-    fs::create_dir_all(copy.join("pbft"))?;
-    for entry in fs::read_dir(root.join("pbft"))? {
-        let entry = entry?;
-        if entry.file_name() != "src" {
-            // A link that exists may lead to another checkout.
-            let link = copy.join("pbft").join(entry.file_name());
-            let _ = fs::remove_file(&link);
-            std::os::unix::fs::symlink(entry.path(), link)?;
+/// Writes a workspace in which the folder `sources` has all mistakes, and everything else is a link to the original.
+fn write_copy(root: &Path, copy: &Path, sources: &Path, mistakes: &[Mistake]) -> Result<()> {
+    for folder in sources.ancestors().skip(1) {
+        fs::create_dir_all(copy.join(folder))?;
+        for entry in fs::read_dir(root.join(folder))? {
+            let path = folder.join(entry?.file_name());
+            if !sources.starts_with(&path) && !copy.starts_with(root.join(&path)) {
+                // A link that exists may lead to another checkout.
+                let _ = fs::remove_file(copy.join(&path));
+                std::os::unix::fs::symlink(root.join(&path), copy.join(&path))?;
+            }
         }
     }
     let mut changes: BTreeMap<&str, Vec<(usize, &Change)>> = BTreeMap::new();
@@ -87,7 +103,7 @@ fn write_copy(root: &Path, copy: &Path, mistakes: &[Mistake]) -> Result<()> {
             changes.entry(change.file).or_default().push((number, change));
         }
     }
-    write_sources(&root.join("pbft/src"), &copy.join("pbft/src"), "", &mut changes, mistakes)?;
+    write_sources(&root.join(sources), &copy.join(sources), "", &mut changes, mistakes)?;
     match changes.pop_first() {
         Some((file, _)) => Err(format!("mistakes.txt: there is no file `{file}`").into()),
         None => Ok(()),
@@ -114,7 +130,7 @@ fn write_sources(
         }
         if name == "lib.rs" {
             let names: Vec<_> = mistakes.iter().map(|mistake| mistake.name).collect();
-            text = text.replacen("#![forbid", "#![allow(warnings)]\n#![forbid", 1);
+            text.insert_str(0, "#![allow(warnings)]\n");
             write!(text, "{SELECT}\nconst MISTAKES: &[&str] = &{names:?};\n")?;
             // Cargo gives the copy and the crate the same files in the target folder. Without a newer source, it
             // would take a later build of the crate for one of the copy.
@@ -135,19 +151,10 @@ fn write(path: &Path, text: &str) -> Result<()> {
 }
 
 /// Builds the tests of the copy; returns the program.
-fn build(copy: &Path, target: &Path) -> Result<String> {
+fn build(copy: &Path, subject: &Subject, target: &Path) -> Result<String> {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args([
-        "test",
-        "--no-run",
-        "--test",
-        "all",
-        "--features",
-        "sim",
-        "--message-format",
-        "json-render-diagnostics",
-        "--quiet",
-    ]);
+    cargo.args(["test", "--locked", "--no-run", "--quiet", "--message-format=json-render-diagnostics"]);
+    cargo.args(subject.tests);
     // With these variables of `cargo run`, the build script of `ring` would run again, which outdates most other builds.
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
