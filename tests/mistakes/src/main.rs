@@ -40,18 +40,16 @@ fn mistake() -> usize {
 
 /// A crate with a table of mistakes.
 struct Subject {
+    package: &'static str,
     folder: &'static str,
     /// The arguments of `cargo test` that select its test program.
     tests: &'static [&'static str],
 }
 
 const SUBJECTS: [Subject; 2] = [
-    Subject { folder: "pbft", tests: &["--package=quorate-pbft", "--test=all", "--features=sim"] },
+    Subject { package: "quorate-pbft", folder: "pbft", tests: &["--test=all", "--features=sim"] },
     // With the features of `quorate-unify`, its dependencies are those that `tests/check` has built.
-    Subject {
-        folder: "daemons/pods",
-        tests: &["--package=quorate-pods", "--package=quorate-unify", "--lib"],
-    },
+    Subject { package: "quorate-pods", folder: "daemons/pods", tests: &["--package=quorate-unify", "--lib"] },
 ];
 
 fn main() -> Result<ExitCode> {
@@ -73,7 +71,7 @@ fn main() -> Result<ExitCode> {
     for (subject, mistakes) in SUBJECTS.iter().zip(&tables) {
         let chosen: Vec<_> = mistakes.iter().filter(is_chosen).collect();
         if !chosen.is_empty() {
-            let copy = target.join("mistakes").join(format!("in-{}", subject.folder.replace('/', "-")));
+            let copy = target.join("mistakes").join(subject.package);
             write_copy(&root, &copy, &Path::new(subject.folder).join("src"), mistakes)?;
             failures.extend(notice(&build(&copy, subject, target)?, &chosen)?);
             count += chosen.len();
@@ -132,9 +130,6 @@ fn write_sources(
             let names: Vec<_> = mistakes.iter().map(|mistake| mistake.name).collect();
             text.insert_str(0, "#![allow(warnings)]\n");
             write!(text, "{SELECT}\nconst MISTAKES: &[&str] = &{names:?};\n")?;
-            // Cargo gives the copy and the crate the same files in the target folder. Without a newer source, it
-            // would take a later build of the crate for one of the copy.
-            let _ = fs::remove_file(to.join(&name));
         }
         write(&to.join(name), &text)?;
     }
@@ -154,7 +149,10 @@ fn write(path: &Path, text: &str) -> Result<()> {
 fn build(copy: &Path, subject: &Subject, target: &Path) -> Result<String> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["test", "--locked", "--no-run", "--quiet", "--message-format=json-render-diagnostics"]);
-    cargo.args(subject.tests);
+    cargo.args(["--package", subject.package]).args(subject.tests);
+    // With the same profile, cargo would give the copy and the crate the same files in the target folder, and take a build
+    // of one for a current build of the other.
+    cargo.arg(format!("--config=profile.dev.package.{}.codegen-units=5", subject.package));
     // With these variables of `cargo run`, the build script of `ring` would run again, which outdates most other builds.
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
