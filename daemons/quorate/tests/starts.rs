@@ -48,7 +48,9 @@ fn a_gateway_that_can_t_serve_ends_its_program_with_exit_code_2() {
 fn unusable_authorities_for_outbound_requests_end_the_program_with_exit_code_2() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     fs::write(folder.path().join("rubbish"), "rubbish").expect("written");
+    fs::write(folder.path().join("cut"), "-----BEGIN CERTIFICATE-----\nMIIB").expect("written");
     for program in ["up", "scheduler"] {
+        refused(folder.path(), &[program, "--set", "outbound.ca=cut"], "the file is cut off");
         refused(folder.path(), &[program, "--set", "outbound.ca=missing"], "missing: No such file");
         refused(
             folder.path(),

@@ -7,7 +7,10 @@ use rustls::{
     AlertDescription, CertificateError, ClientConfig, CommonState, Error, RootCertStore, ServerConfig,
     client::{Resumption, verify_server_name},
     crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+    pki_types::{
+        CertificateDer, PrivateKeyDer, ServerName,
+        pem::{self, PemObject},
+    },
     server::{ParsedCertificate, WebPkiClientVerifier},
     sign::CertifiedKey,
     version::TLS13,
@@ -279,12 +282,21 @@ pub(super) fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'stat
         let (path, why) = (path.display(), "it has a pass phrase, which nobody could enter at each start");
         return Err(malformed(format!("{why}; `openssl pkey -in {path} -out NEW` writes it without one")));
     }
-    PrivateKeyDer::from_pem_slice(pem).map_err(|error| malformed(error.to_string()))
+    PrivateKeyDer::from_pem_slice(pem).map_err(|error| malformed(described(&error)))
 }
 
 pub(super) fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let malformed = |why: String| TlsError::Malformed { path: path.into(), what: "certificate", why };
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let all = all.map_err(|error| malformed(error.to_string()))?;
+    let all = all.map_err(|error| malformed(described(&error)))?;
     if all.is_empty() { Err(malformed("the file has none in PEM format".into())) } else { Ok(all) }
+}
+
+/// The library shows the lines of these errors as lists of numbers.
+fn described(error: &pem::Error) -> String {
+    match error {
+        pem::Error::MissingSectionEnd { .. } => "the file is cut off before its `-----END` line".into(),
+        pem::Error::IllegalSectionStart { .. } => "its `-----BEGIN` line is malformed".into(),
+        other => other.to_string(),
+    }
 }
