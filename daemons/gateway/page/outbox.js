@@ -36,8 +36,8 @@ function conditionOf({ paused, problem, waiting }) {
 
 function lossesOf(lost) {
   return Object.entries(lost).flatMap(([partner, { received, sent }]) => [
-    received > 0 && `The last restore has undone the effects of ${count(received, "message")} from ${partner}.`,
-    sent > 0 && `The last restore has undone the calls that sent ${count(sent, "message")} to ${partner}, but not the effects there.`,
+    received > 0 && `The restored state lacks the effects of ${count(received, "message")} from ${partner}.`,
+    sent > 0 && `The restored state lacks the calls that sent ${count(sent, "message")} to ${partner}, where their effects may remain.`,
   ]).filter(Boolean);
 }
 

@@ -1,6 +1,6 @@
 //! Executes each message of another function once, and in the order of its lane.
 //!
-//! * *upon a batch of a recovered sender*: say how many messages it has forgotten, and execute nothing.
+//! * *upon a batch of a recovered sender*: say how far its forgotten messages have got, and execute nothing.
 //! * *upon a batch for another peer*: say who this is, and execute nothing. The sender decides what follows from that.
 //! * *upon a message above its sender's mark*: execute it, raise the mark and keep the reply, also if it is a refusal.
 //! * *upon any other one*: repeat its reply. If that is gone, the sender was restored, and the outcome is unknown.
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use quorate_formats::{
     state::{
         MIGRATE,
-        outbox::{Batch, Message, News, Outcome, Peer, Response},
+        outbox::{Batch, Message, News, Outcome, Peer, Place, Response},
     },
     target::Target,
 };
@@ -33,9 +33,8 @@ impl Round<'_> {
             let marks = self.mail.marks(Way::In, self.state).into_iter();
             let since =
                 marks.filter(|((name, its), _)| name == sender && (remembered.epoch..*epoch).contains(its));
-            let known = |epoch| if epoch == remembered.epoch { remembered.number } else { 0 };
             return News::Forgotten(
-                since.map(|((_, epoch), mark)| mark.last.saturating_sub(known(epoch))).sum(),
+                since.map(|((_, epoch), mark)| Place { epoch, number: mark.last }).collect(),
             );
         }
         let birth = self.mail.birth(self.state).unwrap_or(self.lineage.id);

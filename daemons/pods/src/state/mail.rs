@@ -76,7 +76,7 @@ encoded! {
 #[repr(u8)]
 pub(super) enum Way {
     In = b'k',
-    /// Only restores write these, because a lane itself knows its last place in the present epoch.
+    /// Only restores and recoveries write these, because a lane itself knows its last place in the present epoch.
     Out = b's',
 }
 

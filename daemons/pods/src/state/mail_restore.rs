@@ -84,6 +84,19 @@ fn count_losses(live: Mail, saved: Mail, state: &mut State) {
     }
 }
 
+/// Notes the last messages that a receiver has got before a recovery of this sender, as a restore would have.
+pub(super) fn count_forgotten(mail: Mail, receiver: &str, lasts: &[Place], state: &mut State) {
+    let mut count = 0;
+    for &Place { epoch, number } in lasts {
+        let mut mark = mail.mark(Way::Out, (receiver, epoch), state);
+        count += number.saturating_sub(mark.last);
+        mark.undone = mark.undone.max(number);
+        mail.set_mark(Way::Out, (receiver, epoch), &mark, state);
+    }
+    mail.change_lane(receiver, state, |lane| lane.remembered = None);
+    mail.change_lost(receiver, state, |lost| lost.sent = lost.sent.max(count));
+}
+
 /// Notes how far each lane has got, before the next epoch begins its numbers again.
 fn end_epoch(mail: Mail, state: &mut State) {
     for (name, Lane { last, .. }) in mail.lanes(state).into_iter().filter(|(_, lane)| lane.last.number > 0) {

@@ -4,6 +4,7 @@
 
 use super::{
     mail::{Mail, Reason, Shelved, lane_bytes_max},
+    mail_restore::count_forgotten,
     round::{Envelope, Round},
 };
 use crate::call::reason;
@@ -67,10 +68,9 @@ impl Round<'_> {
                     }
                 });
             }
-            News::Forgotten(count) if is_current => {
+            News::Forgotten(lasts) if is_current => {
                 self.step();
-                self.mail.change_lane(&name, self.state, |lane| lane.remembered = None);
-                self.mail.change_lost(&name, self.state, |lost| lost.sent = lost.sent.max(count));
+                count_forgotten(self.mail, &name, &lasts, self.state);
             }
             News::Moved(_) | News::Forgotten(_) => {}
             News::Responses(responses) => {

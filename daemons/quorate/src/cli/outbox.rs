@@ -183,12 +183,12 @@ pub(super) fn losses(outbox: &OutboxStatus) -> String {
     for (partner, Lost { received, sent }) in &outbox.lost {
         if *received > 0 {
             let messages = counted(*received, "message");
-            text += &format!("\nThe last restore has undone the effects of {messages} from {partner}.");
+            text += &format!("\nThe restored state lacks the effects of {messages} from {partner}.");
         }
         if *sent > 0 {
             let messages = counted(*sent, "message");
             text += &format!(
-                "\nThe last restore has undone the calls that sent {messages} to {partner}, but not the effects there."
+                "\nThe restored state lacks the calls that sent {messages} to {partner}, where their effects may remain."
             );
         }
     }

@@ -392,6 +392,12 @@ fn a_recovered_sender_learns_from_its_receiver_what_it_has_forgotten() {
         shop.flush(&mut stock);
         assert_eq!(shop.lanes().lost, [("stock".into(), Lost { received: 0, sent: 3 })]);
         assert_eq!(stock.lines("got").len(), before + 4);
+        shop.restore(&saved);
+        assert_eq!(
+            shop.lanes().lost,
+            [("stock".into(), Lost { received: 0, sent: 4 })],
+            "all that this file lacks"
+        );
         shop.restore(br#"{"key": "k", "value": "v"}"#);
         assert_eq!(shop.lanes().lost, [], "this restore has lost nothing");
     }

@@ -195,8 +195,8 @@ encoded! {
         Moved(peer: Peer) = 0,
         /// The replies to some of the first messages.
         Responses(responses: Vec<(Place, Response)>) = 1,
-        /// It has executed this many messages that the sender has forgotten, and none of the batch.
-        Forgotten(count: u64) = 2,
+        /// The last message that it has executed of each epoch that the sender may have forgotten. It has executed none of the batch.
+        Forgotten(lasts: Vec<Place>) = 2,
     }
 }
 

@@ -151,7 +151,7 @@ fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {
         Reply::Lanes(Lanes { can_send: true, due_ms: Some(82), lane_bytes_max: 83, lanes, lost }),
         Reply::Batch(batch),
         Reply::News(News::Moved(peer)),
-        Reply::News(News::Forgotten(88)),
+        Reply::News(News::Forgotten(vec![place])),
         Reply::Progress(Progress { count: 84, next: Some("f".into()) }),
         Reply::Letters((vec![Letter { shelf: Shelf::Dead, message, bytes: 85, death, problem: None }], None)),
         Reply::Events(Events { last: place, gone: 86, changed_ms: 87, listed: pairs }),
