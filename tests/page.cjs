@@ -408,11 +408,11 @@ test("an outbox is paged, follows a message that comes due, and says what a rest
     const response = await fetch(`${own.url}/v1/functions/${name}/backup`, { method: "PUT", body });
     assert.equal(response.status, 200, await response.text());
   }
-  await outbox.getByText(/The restored state lacks the calls that sent \d+ messages? to stock/).waitFor();
+  await outbox.getByText(/In total, restores have undone the calls that sent \d+ messages? to stock/).waitFor();
   await lane("stock").getByText("paused").waitFor();
   const stock = outboxOf(page, "stock");
   await stock.summary.click();
-  await stock.outbox.getByText("The restored state lacks the effects of 1 message from shop.").waitFor();
+  await stock.outbox.getByText("In total, restores have undone the effects of 1 message from shop.").waitFor();
   await picture(page, "outbox-restored");
   await press(outbox, "Resume all");
   for (const to of ["stock", "shop"]) await lane(to).getByText("idle").waitFor();

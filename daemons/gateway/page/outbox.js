@@ -36,8 +36,8 @@ function conditionOf({ paused, problem, waiting }) {
 
 function lossesOf(lost) {
   return Object.entries(lost).flatMap(([partner, { received, sent }]) => [
-    received > 0 && `The restored state lacks the effects of ${count(received, "message")} from ${partner}.`,
-    sent > 0 && `The restored state lacks the calls that sent ${count(sent, "message")} to ${partner}, where their effects may remain.`,
+    received > 0 && `In total, restores have undone the effects of ${count(received, "message")} from ${partner}.`,
+    sent > 0 && `In total, restores have undone the calls that sent ${count(sent, "message")} to ${partner}, where their effects may remain.`,
   ]).filter(Boolean);
 }
 

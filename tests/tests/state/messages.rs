@@ -110,7 +110,7 @@ async fn a_restore_of_one_side_says_what_it_loses() {
     shop.call("send", notes(0..3)).await;
     assert_arrived_once(&platform, 3).await;
     let said = data.answer(&["functions", "restore", "stock", "stock"]).await;
-    assert!(said.contains("lacks the effects of 3 messages from shop"), "{said}");
+    assert!(said.contains("undone the effects of 3 messages from shop"), "{said}");
     let said = data.answer(&["functions", "restore", "shop", "shop"]).await;
     assert!(
         said.contains("sent 3 messages to stock") && said.contains("quorate outbox shop resume"),

@@ -14,7 +14,7 @@ pub struct OutboxStatus {
     pub lanes: Vec<LaneStatus>,
     /// The most bytes of one lane.
     pub lane_bytes_max: u64,
-    /// What the last restore has lost, by the function, origin or queue at the other end.
+    /// The messages that the state lacks because of restores, by the function, origin or queue at the other end.
     pub lost: BTreeMap<String, Lost>,
 }
 

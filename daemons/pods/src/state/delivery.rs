@@ -27,43 +27,35 @@ const REPLY_BYTES: usize = 256 << 10;
 impl Round<'_> {
     pub(super) fn deliver(
         &mut self,
-        Batch { sender, epoch, peer, answered, remembered, messages }: &Batch,
+        Batch { sender, epoch, peer, answered, unsure_from, messages }: &Batch,
     ) -> News {
-        if let Some(remembered) = remembered {
+        if let Some(from) = *unsure_from {
             let marks = self.mail.marks(Way::In, self.state).into_iter();
-            let since =
-                marks.filter(|((name, its), _)| name == sender && (remembered.epoch..*epoch).contains(its));
+            let since = marks.filter(|((name, its), _)| name == sender && (from..*epoch).contains(its));
             return News::Forgotten(
-                since.map(|((_, epoch), mark)| Place { epoch, number: mark.last }).collect(),
+                since.map(|((_, epoch), mark)| Place { epoch, number: mark.highest() }).collect(),
             );
         }
         let birth = self.mail.birth(self.state).unwrap_or(self.lineage.id);
         let me = Peer { birth, epoch: self.lineage.epoch };
         let Some((first, _)) = messages.first().filter(|_| *peer == Some(me)) else { return News::Moved(me) };
-        let mut mark = self.mail.mark(Way::In, (sender, first.epoch), self.state);
-        mark.replies.retain(|(number, _)| *number >= first.number);
-        if answered.epoch == first.epoch && answered.number > mark.last {
-            // This state has gone back behind messages that have ended.
-            let unreported = answered.number.saturating_sub(mark.last.max(mark.undone));
-            self.mail.change_lost(sender, self.state, |lost| lost.received += unreported);
-            mark.last = answered.number;
-        }
+        // A recovered state learns only here that it has gone back behind messages that have ended.
+        self.mail.note_reached(Way::In, sender, *answered, self.state);
+        let source = (sender.as_str(), first.epoch);
+        let mut mark = self.mail.mark(Way::In, source, self.state);
+        let mut replies = self.mail.replies(source, self.state);
+        replies.retain(|(number, _)| *number >= first.number);
         let (mut responses, mut bytes) = (Vec::new(), 0);
         for (place, message) in messages {
             if self.is_over() || bytes >= REPLY_BYTES {
                 break;
             }
             if place.number > mark.last {
-                mark.last = place.number;
-                mark.replies.push((place.number, self.execute(sender, message)));
-                if place.number <= mark.undone {
-                    self.mail.change_lost(sender, self.state, |lost| {
-                        lost.received = lost.received.saturating_sub(1)
-                    });
-                }
+                mark.raise(place.number);
+                replies.push((place.number, self.execute(sender, message)));
             }
-            let response = match mark.replies.binary_search_by_key(&place.number, |(number, _)| *number) {
-                Ok(kept) => mark.replies[kept].1.clone(),
+            let response = match replies.binary_search_by_key(&place.number, |(number, _)| *number) {
+                Ok(kept) => replies[kept].1.clone(),
                 Err(_) => Response::new(
                     Outcome::Unknown,
                     "the message had ended before this function was restored, and its reply is gone",
@@ -72,7 +64,8 @@ impl Round<'_> {
             bytes += response.body.len();
             responses.push((*place, response));
         }
-        self.mail.set_mark(Way::In, (sender, first.epoch), &mark, self.state);
+        self.mail.set_mark(Way::In, source, &mark, self.state);
+        self.mail.set_replies(source, &replies, self.state);
         News::Responses(responses)
     }
 

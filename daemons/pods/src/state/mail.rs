@@ -11,10 +11,11 @@ use quorate_formats::{
     state::outbox::{Death, Lost, Message, Peer, Place, Response, Shelf},
 };
 use quorate_pbft::{SortedMap, State};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What begins the keys of each kind of record.
 const LANE: u8 = b'l';
-const LOST: u8 = b'x';
+const REPLIES: u8 = b'a';
 const BIRTH: u8 = b'b';
 const RESTORED: u8 = b'r';
 /// The shelves, in the order in which operators see them.
@@ -48,7 +49,7 @@ encoded! {
         /// See [`Batch`](quorate_formats::state::outbox::Batch).
         pub(super) peer: Option<Peer>,
         pub(super) answered: Place,
-        pub(super) remembered: Option<Place>,
+        pub(super) unsure_from: Option<u64>,
         /// The last place that a message has got.
         pub(super) last: Place,
         /// The messages up to this place end as unknown.
@@ -83,14 +84,32 @@ pub(super) enum Way {
 encoded! {
     /// How far the messages from or to a partner have got in one epoch of their sender. It never expires, unlike the answers
     /// to calls.
-    #[derive(Default)]
+    #[derive(Copy, Default)]
     pub(super) struct Mark {
         /// The last number. A receiver executes no message up to it any more.
         pub(super) last: u64,
-        /// The highest one in the states that restores have replaced. The messages between count as lost.
-        pub(super) undone: u64,
-        /// The replies that the sender may still ask for, by the numbers of their messages.
-        pub(super) replies: Vec<(u64, Response)>,
+        /// The highest one in the states that restores have replaced.
+        undone: u64,
+        /// How many undone messages before the last one have not come again.
+        skipped: u64,
+    }
+}
+
+impl Mark {
+    /// Goes on to a higher number.
+    pub(super) fn raise(&mut self, number: u64) {
+        self.skipped += self.undone.min(number - 1).saturating_sub(self.last);
+        self.last = number;
+    }
+
+    /// The highest number in this state and in those that it has replaced.
+    pub(super) fn highest(self) -> u64 {
+        self.last.max(self.undone)
+    }
+
+    /// How many of these messages this state lacks.
+    fn lost(self) -> u64 {
+        self.skipped + (self.highest() - self.last)
     }
 }
 
@@ -207,7 +226,7 @@ impl Mail {
     }
 
     /// The names of the lanes that exist or that the current version lists.
-    pub(super) fn lane_names(self, state: &State) -> std::collections::BTreeSet<String> {
+    pub(super) fn lane_names(self, state: &State) -> BTreeSet<String> {
         self.lanes(state).into_iter().map(|(name, _)| name).chain(send_to(state)).collect()
     }
 
@@ -304,19 +323,44 @@ impl Mail {
         self.0.insert(state, &key(way as u8, partner, &epoch), &mark.to_bytes());
     }
 
-    pub(super) fn lost(self, state: &State) -> Vec<(String, Lost)> {
-        self.all(LOST, state)
+    /// Notes that the messages from or to a partner have once reached a place, perhaps in a state that was replaced.
+    pub(super) fn note_reached(
+        self,
+        way: Way,
+        partner: &str,
+        Place { epoch, number }: Place,
+        state: &mut State,
+    ) {
+        let mark = self.mark(way, (partner, epoch), state);
+        if number > mark.highest() {
+            self.set_mark(way, (partner, epoch), &Mark { undone: number, ..mark }, state);
+        }
     }
 
-    pub(super) fn change_lost(self, partner: &str, state: &mut State, change: impl FnOnce(&mut Lost)) {
-        let key = key(LOST, partner, &[]);
-        let mut lost = self.get(&key, state).unwrap_or_default();
-        change(&mut lost);
-        if lost == Lost::default() {
-            self.0.remove(state, &key);
-        } else {
-            self.0.insert(state, &key, &lost.to_bytes());
+    /// The messages that this state lacks because of restores, by partner.
+    pub(super) fn lost(self, state: &State) -> Vec<(String, Lost)> {
+        let mut all = BTreeMap::<String, Lost>::new();
+        for ((partner, _), mark) in self.marks(Way::In, state) {
+            all.entry(partner).or_default().received += mark.lost();
         }
+        for ((partner, _), mark) in self.marks(Way::Out, state) {
+            all.entry(partner).or_default().sent += mark.lost();
+        }
+        all.into_iter().filter(|(_, lost)| *lost != Lost::default()).collect()
+    }
+
+    /// The replies that a sender may still ask for, by the numbers of their messages.
+    pub(super) fn replies(self, (sender, epoch): (&str, u64), state: &State) -> Vec<(u64, Response)> {
+        self.get(&key(REPLIES, sender, &epoch), state).unwrap_or_default()
+    }
+
+    pub(super) fn set_replies(
+        self,
+        (sender, epoch): (&str, u64),
+        replies: &Vec<(u64, Response)>,
+        state: &mut State,
+    ) {
+        self.0.insert(state, &key(REPLIES, sender, &epoch), &replies.to_bytes());
     }
 
     /// The birth of a state that has lost its marks; that of any other one is its id.

@@ -95,8 +95,8 @@ pub(super) fn take(Take { lane: name, after, most }: &Take, state: &State) -> Ba
         bytes += shelved.message.bytes();
         messages.push((place, shelved.message));
     }
-    let Lane { peer, answered, remembered, .. } = lane;
-    Batch { sender: lineage.name, epoch: lineage.epoch, peer, answered, remembered, messages }
+    let Lane { peer, answered, unsure_from, .. } = lane;
+    Batch { sender: lineage.name, epoch: lineage.epoch, peer, answered, unsure_from, messages }
 }
 
 pub(super) fn letters(from: &[u8], state: &State) -> (Vec<Letter>, Option<Bytes>) {

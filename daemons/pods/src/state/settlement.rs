@@ -3,8 +3,7 @@
 //! If `_reply` fails, or nobody hears that the message has, it becomes a dead letter, and its lane goes on.
 
 use super::{
-    mail::{Mail, Reason, Shelved, lane_bytes_max},
-    mail_restore::count_forgotten,
+    mail::{Mail, Reason, Shelved, Way, lane_bytes_max},
     round::{Envelope, Round},
 };
 use crate::call::reason;
@@ -70,7 +69,10 @@ impl Round<'_> {
             }
             News::Forgotten(lasts) if is_current => {
                 self.step();
-                count_forgotten(self.mail, &name, &lasts, self.state);
+                self.mail.change_lane(&name, self.state, |lane| lane.unsure_from = None);
+                for last in lasts {
+                    self.mail.note_reached(Way::Out, &name, last, self.state);
+                }
             }
             News::Moved(_) | News::Forgotten(_) => {}
             News::Responses(responses) => {

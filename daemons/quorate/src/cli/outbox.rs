@@ -177,18 +177,18 @@ fn message_row(message: OutboxMessage) -> [String; 7] {
     ]
 }
 
-/// A paragraph for each partner about which the last restore has lost something.
+/// A paragraph for each partner about which restores have lost something.
 pub(super) fn losses(outbox: &OutboxStatus) -> String {
     let mut text = String::new();
     for (partner, Lost { received, sent }) in &outbox.lost {
         if *received > 0 {
             let messages = counted(*received, "message");
-            text += &format!("\nThe restored state lacks the effects of {messages} from {partner}.");
+            text += &format!("\nIn total, restores have undone the effects of {messages} from {partner}.");
         }
         if *sent > 0 {
             let messages = counted(*sent, "message");
             text += &format!(
-                "\nThe restored state lacks the calls that sent {messages} to {partner}, where their effects may remain."
+                "\nIn total, restores have undone the calls that sent {messages} to {partner}, where their effects may remain."
             );
         }
     }

@@ -9,6 +9,7 @@ use super::{
     bank::{BANKS, CAPITAL, JOURNAL},
     clients::Note,
 };
+use quorate_gateway::api::Lost;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a line of a journal records.
@@ -68,6 +69,8 @@ pub(super) struct Ledger {
     journals: [Vec<Line>; 2],
     /// The wires that reports have covered.
     written_off: BTreeMap<String, Fate>,
+    /// The sum of the reports of each bank.
+    pub(super) reported: [Lost; 2],
     tally: Tally,
 }
 
@@ -187,6 +190,8 @@ impl Ledger {
                 fates.map(|one| (one, count(one)))
             );
             self.written_off.extend(covered);
+            self.reported[report.bank].received += received;
+            self.reported[report.bank].sent += sent;
         }
         let all = || wires.iter().flatten();
         let found: BTreeMap<_, _> = all().filter(|(_, fate)| fate.needs_report()).cloned().collect();

@@ -21,14 +21,18 @@ fn lane(outbox: &OutboxStatus) -> &LaneStatus {
     lane
 }
 
-fn lost(outbox: &OutboxStatus, bank: usize) -> Lost {
-    outbox.lost.get(BANKS[1 - bank]).copied().unwrap_or_default()
-}
-
 impl<S: Site> Operator<'_, S> {
     async fn outbox(&self, bank: usize) -> OutboxStatus {
         let path = format!("/v1/functions/{}/outbox", BANKS[bank]);
         eventually_within(S::PATIENCE, "an outbox", || self.get(&path)).await
+    }
+
+    /// The losses that a bank reports beyond those that are in the ledger.
+    fn lost(&self, outbox: &OutboxStatus, bank: usize) -> Lost {
+        let all = outbox.lost.get(BANKS[1 - bank]).copied().unwrap_or_default();
+        let known = self.ledger.borrow().reported[bank];
+        let more = |all: u64, known| all.checked_sub(known).expect("the report has all earlier losses");
+        Lost { received: more(all.received, known.received), sent: more(all.sent, known.sent) }
     }
 
     /// Pauses the wires of a bank, and waits until some have piled up.
@@ -89,16 +93,19 @@ impl<S: Site> Operator<'_, S> {
     /// Lets the wires of a bank go on that has gone back alone, and writes off what is reported as lost. A restore that has
     /// succeeded at its first attempt comes with its response, and with the time from the save to its end.
     pub(super) async fn reconcile(&self, bank: usize, restore: Option<(Restored, Range<Instant>)>) {
-        let at_once = lost(&self.paused_outbox(bank).await, bank);
+        let at_once = self.lost(&self.paused_outbox(bank).await, bank);
         let listed = self.insist(&["outbox", BANKS[bank], "list", "--json"], false).await.stdout;
         let waiting: Vec<OutboxMessage> = serde_json::from_str(&listed).expect("it lists messages");
         self.resume(bank).await;
         // The counts are final once the bank has heard from its partner.
         self.await_wires().await;
-        let Lost { received, sent } = lost(&self.outbox(bank).await, bank);
+        let Lost { received, sent } = self.lost(&self.outbox(bank).await, bank);
         if let Some((restored, time)) = &restore {
             assert_eq!(sent, at_once.sent, "the report has changed");
-            assert!(restored.outbox.iter().all(|told| lost(told, bank).sent == sent), "{sent}: {restored:?}");
+            assert!(
+                restored.outbox.iter().all(|told| self.lost(told, bank).sent == sent),
+                "{sent}: {restored:?}"
+            );
             // The request that each client has under way sends at most one wire from this bank.
             let most = self.wires_ordered(bank, time) + CLIENTS;
             assert!(sent <= most, "{sent} wires are reported as undone, but there were at most {most}");
@@ -129,7 +136,7 @@ impl<S: Site> Operator<'_, S> {
         }
         self.await_wires().await;
         for (bank, name) in BANKS.iter().enumerate() {
-            assert_eq!(lost(&self.outbox(bank).await, bank), Lost::default(), "at {name}");
+            assert_eq!(self.lost(&self.outbox(bank).await, bank), Lost::default(), "at {name}");
         }
     }
 }

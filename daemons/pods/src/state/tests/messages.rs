@@ -1,6 +1,7 @@
 //! Messages and events, with orders that arrive as a worker would send them.
 
 mod late;
+mod losses;
 mod postman;
 mod simulation;
 
@@ -345,7 +346,7 @@ fn a_new_group_learns_of_its_losses_from_the_sender() {
 }
 
 #[test]
-fn each_of_several_restores_reports_its_own_losses() {
+fn several_restores_report_all_that_the_state_lacks() {
     let (mut shop, mut stock) = pair();
     let send = |shop: &mut Replica, stock: &mut Replica, count| {
         shop.act(Action::Resume, None);
@@ -371,8 +372,8 @@ fn each_of_several_restores_reports_its_own_losses() {
     send(&mut shop, &mut stock, 5);
     assert_eq!(
         [restore(&mut shop, &sender), restore(&mut stock, &receiver)],
-        [5, 5],
-        "these files know the rest"
+        [6 + 5, 9 + 5],
+        "these files lack the earlier ones, too"
     );
 }
 
@@ -398,8 +399,9 @@ fn a_recovered_sender_learns_from_its_receiver_what_it_has_forgotten() {
             [("stock".into(), Lost { received: 0, sent: 4 })],
             "all that this file lacks"
         );
+        let before = shop.lanes().lost;
         shop.restore(br#"{"key": "k", "value": "v"}"#);
-        assert_eq!(shop.lanes().lost, [], "this restore has lost nothing");
+        assert_eq!(shop.lanes().lost, before, "this restore has lost nothing");
     }
 }
 

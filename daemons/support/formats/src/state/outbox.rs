@@ -181,8 +181,9 @@ encoded! {
         pub peer: Option<Peer>,
         /// The last message to which that receiver has responded.
         pub answered: Place,
-        /// After a recovery of the sender, the last place that it remembers. The receiver then only says what has followed.
-        pub remembered: Option<Place>,
+        /// After a recovery of the sender, the first epoch of which it may have forgotten messages. The receiver then only says
+        /// how far they have got.
+        pub unsure_from: Option<u64>,
         /// The messages.
         pub messages: Vec<(Place, Message)>,
     }
@@ -295,7 +296,7 @@ encoded! {
         pub lane_bytes_max: u64,
         /// The lanes that are allowed, paused or not empty.
         pub lanes: Vec<LaneStatus>,
-        /// What the last restore has lost, by the function, origin or queue at the other end.
+        /// The messages that the state lacks because of restores, by the function, origin or queue at the other end.
         pub lost: Vec<(String, Lost)>,
     }
 }

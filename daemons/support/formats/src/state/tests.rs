@@ -114,7 +114,7 @@ fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {
         epoch: 68,
         peer: Some(peer),
         answered: place,
-        remembered: Some(place),
+        unsure_from: Some(88),
         messages,
     };
     let news = News::Responses(vec![(place, response.clone())]);
