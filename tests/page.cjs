@@ -13,6 +13,8 @@ const { chromium } = require("playwright-core");
 const [quorate, executablePath] = process.argv.slice(2).map((file) => path.resolve(file));
 const FUNCTIONS = 1000;
 const PATIENCE_MS = 30_000;
+/** Options with which a platform does not restart a process that a test has stopped. */
+const PATIENT_PROBES = ["--set", "timeouts.probes_missed=100"];
 const MARKUP = "<img src=x onerror=alert(1)>";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "quorate-page-"));
@@ -242,24 +244,25 @@ test("requests that end after their 202 are counted and listed, with what failed
 });
 
 test("a call says that a replica lied and was outvoted, and the liar is not green", async (t) => {
-  const own = await bank(t, "--play");
+  const own = await bank(t, "--play", ...PATIENT_PROBES);
   await post(own, "/v1/functions/account.open?wait=30", "bob");
   const page = await open(own);
   await page.getByRole("row", { name: "bob 100" }).waitFor();
-  let [reads, quietLooks] = [new Set(), 0];
-  page.on("request", (sent) => /\/(state|alarms|outbox)\b/.test(sent.url()) && reads.add(sent));
-  page.on("requestfinished", (sent) => reads.delete(sent) && (quietLooks = 0));
   await call(page, "account.open", "ada");
   await page.getByRole("row", { name: "ada 100" }).waitFor();
   await figure(page, "requests ended", 2).waitFor();
-  // If the page still had to read the state, that would expose the liar before the call does.
-  for (quietLooks = 0; quietLooks < 2; quietLooks = reads.size ? 0 : quietLooks + 1) await page.waitForResponse("**/v1/requests");
+  // The page and the platform read the state now and then, which would expose the liar before the call does.
+  const worker = (await request(own, "/v1/status")).find(({ pod }) => pod === "account-s1-0-worker");
+  process.kill(worker.pid, "SIGSTOP");
   // As `quorate inject` does it, so the page has to ask who lies.
   await post(own, "/v1/inject", '{"how": "lie", "target": "account-s1-0-replica-0"}');
   const color = (name) => pod(page, "account", name).locator(".dot").evaluate((dot) => getComputedStyle(dot).backgroundColor);
   assert.notEqual(await color("0, lies"), await color("worker"));
   await picture(page, "liar");
+  const accepted = page.waitForResponse("**/v1/expressions?*");
   const answer = await call(page, "account.transfer", '{"from": "ada", "to": "bob", "amount": 30}');
+  await accepted;
+  process.kill(worker.pid, "SIGCONT");
   await answer.getByText('{"balance":70}').waitFor();
   const lie = "Replica 0 of account-s1-0 lied and was outvoted.";
   await answer.getByText(lie).waitFor();
@@ -462,7 +465,7 @@ const TRAPPING = Buffer.from(
 );
 
 test("a refused version, and a function that waits for an operator, are explained", async (t) => {
-  const own = await bank(t);
+  const own = await bank(t, ...PATIENT_PROBES);
   await post(own, "/v1/functions/account.open?wait=30", "ada");
   const page = await open(own);
   assert.equal((await post(own, "/v1/functions?name=account", TRAPPING)).status, 422);

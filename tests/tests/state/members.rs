@@ -117,7 +117,8 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
 
 #[tokio::test]
 async fn reads_that_wait_for_the_replicas_end_when_the_function_stops() {
-    let platform = counter::up(BYZANTINE, &["counter"]).await;
+    // Probes would have the stopped replicas restarted.
+    let platform = counter::up(&format!("{BYZANTINE}[timeouts]\nprobes_missed = 100\n"), &["counter"]).await;
     let lost = &platform.replicas("counter-s1").await[..2];
     lost.iter().for_each(|replica| process::signal(replica.process(), Signal::STOP));
     let read = async |what| platform.get(&format!("/v1/functions/counter/{what}")).await.json();
