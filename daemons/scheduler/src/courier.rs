@@ -108,7 +108,8 @@ impl Courier {
     }
 
     async fn deliver(&self, name: &str, errand: Errand) -> Result<ErrandResult, String> {
-        let mut known = locked(&self.sets).get(name).cloned();
+        // Only a response puts it back, so the set is also forgotten if this attempt runs out of time.
+        let mut known = locked(&self.sets).remove(name);
         loop {
             let is_fresh = known.is_none();
             let set = match known.take() {
@@ -125,7 +126,7 @@ impl Courier {
                 Err(status) if is_fresh => {
                     return Err(format!("`{name}` does not respond: {}", status.message()));
                 }
-                Err(_) => _ = locked(&self.sets).remove(name),
+                Err(_) => {}
             }
         }
     }
