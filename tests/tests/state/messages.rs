@@ -40,7 +40,7 @@ fn notes(numbers: std::ops::Range<usize>) -> Vec<u8> {
 }
 
 /// Waits until a command prints some words, and returns all that it has printed.
-async fn shows(platform: &Platform, command: &str, words: &str) -> String {
+pub(super) async fn shows(platform: &Platform, command: &str, words: &str) -> String {
     let arguments = Vec::from_iter(command.split(' '));
     eventually(words, async || {
         Some(platform.data.answer(&arguments).await).filter(|shown| shown.contains(words))
@@ -77,6 +77,21 @@ async fn messages_arrive_once_and_in_order_although_processes_are_killed() {
         }
     }
     assert_arrived_once(&platform, 1000).await;
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_receiver_whose_worker_falls_silent_gets_its_messages_through_the_next_one() {
+    let platform = Platform::up(NONE).await;
+    let shop = deploy(&platform, "shop", &["--send-to", "stock"]).await;
+    deploy(&platform, "stock", &[]).await;
+    shop.call("send", notes(0..1)).await;
+    assert_arrived_once(&platform, 1).await;
+    let worker = platform.worker("stock-s1").await;
+    process::signal(worker.process(), Signal::STOP);
+    shop.call("send", notes(1..5)).await;
+    platform.replaced(&worker).await;
+    assert_arrived_once(&platform, 5).await;
     platform.stop().await;
 }
 
