@@ -5,6 +5,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod backup;
+pub mod cgi;
 pub mod encoding;
 pub mod environment;
 pub mod function;

@@ -1,4 +1,4 @@
-//! The response that a program has written: headers, an empty line, and the body (RFC 3875, section 6).
+//! Turns the output of a program into an HTTP response.
 
 use crate::{api::Problem, bodies::declared_bytes, problem::WithDetail};
 use axum::{
@@ -6,6 +6,7 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header},
     response::Response,
 };
+use quorate_formats::cgi;
 use quorate_request::ProblemKind;
 use std::convert::Infallible;
 
@@ -23,9 +24,6 @@ pub(super) const OF_THE_CONNECTION: [HeaderName; 10] = [
     HeaderName::from_static("proxy-connection"),
 ];
 
-/// The most headers of an answer.
-const HEADERS_MAX: usize = 1000;
-
 fn malformed(what: &str) -> Problem {
     let example = "`Content-Type: text/plain`";
     ProblemKind::MalformedAnswer
@@ -33,34 +31,13 @@ fn malformed(what: &str) -> Problem {
 }
 
 /// The response to a request with this method.
-pub(super) fn of(mut output: Bytes, method: &Method) -> Result<Response, Problem> {
-    let (mut status, mut headers) = (None, HeaderMap::new());
-    loop {
-        let end = output.iter().position(|byte| *byte == b'\n');
-        let line = output
-            .split_to(end.ok_or_else(|| malformed("its output has no empty line after the headers"))? + 1);
-        let line = line.trim_ascii_end();
-        if line.is_empty() {
-            break;
-        }
-        let header = line.iter().position(|byte| *byte == b':').and_then(|colon| {
-            let value = HeaderValue::from_bytes(line[colon + 1..].trim_ascii()).ok()?;
-            Some((HeaderName::from_bytes(&line[..colon]).ok()?, value))
-        });
-        let wrong = |what| malformed(&format!("its line `{:.80}` {what}", String::from_utf8_lossy(line)));
-        let (name, value) = header.ok_or_else(|| wrong("is no header"))?;
-        if name == "status" {
-            let code = value.as_bytes().get(..3).and_then(|code| StatusCode::from_bytes(code).ok());
-            status = Some(
-                code.filter(|code| !code.is_informational()).ok_or_else(|| wrong("has no status code"))?,
-            );
-        } else if headers.len() >= HEADERS_MAX || headers.try_append(name, value).is_err() {
-            return Err(malformed(&format!("it has more than {HEADERS_MAX} headers")));
-        }
-    }
-    if headers.is_empty() && status.is_none() {
-        return Err(malformed("its output begins with an empty line"));
-    }
+pub(super) fn of(output: Bytes, method: &Method) -> Result<Response, Problem> {
+    let written = cgi::Response::parse(&output).map_err(|why| malformed(&why))?;
+    let header = |(name, value)| HeaderName::from_bytes(name).ok().zip(HeaderValue::from_bytes(value).ok());
+    let mut headers: HeaderMap =
+        written.headers.into_iter().map(header).collect::<Option<_>>().expect("they were checked");
+    let status = written.status.map(|code| StatusCode::from_u16(code).expect("it has three digits"));
+    let output = output.slice_ref(written.body);
     // For HEAD, a program may leave out the body, with or without its length.
     let length = if method == Method::HEAD && output.is_empty() {
         declared_bytes(&headers)
@@ -152,6 +129,24 @@ mod tests {
         ] {
             let problem = answer(output).expect_err(cause);
             assert!(problem.detail.contains(cause) && problem.status == 502, "{problem:?}");
+        }
+    }
+
+    #[test]
+    fn the_replicas_and_the_gateway_agree_on_what_a_server_error_is() {
+        let long = [65_535, 65_536].map(|bytes| format!("{}: b\n\n", "a".repeat(bytes)).into_bytes());
+        let usual = b"Status: 200\r\nab: cde\nstatus:599 No\n\n";
+        let changed = (0..usual.len())
+            .flat_map(|at| (0..=u8::MAX).map(move |byte| [&usual[..at], &[byte], &usual[at + 1..]].concat()));
+        for output in changed.chain(long) {
+            let status = of(output.clone().into(), &Method::GET)
+                .map_or_else(|problem| problem.status, |response| response.status().into());
+            assert_eq!(
+                cgi::is_server_error(&output),
+                (500..600).contains(&status),
+                "{}",
+                output.escape_ascii()
+            );
         }
     }
 
