@@ -288,6 +288,7 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
     let card = fs::read_to_string(parties.path("dyn.card")).expect("written");
     data.file("moved.card", &card.replace(":7506", ":7600"));
     std::os::unix::fs::symlink(data.file("empty.card", ""), parties.path("link")).expect("made");
+    let migrating = crate::state::programs::shelf(data, r#"(func (export "migrate"))"#);
     let postman = crate::state::messages::module(data);
     let create = |last: &'static str| {
         vec!["group", "create", "first.wasm", "acme.card", "bolt.card", "cora.card", last]
@@ -303,6 +304,10 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
         (
             vec!["group", "create", &postman, "acme.card", "bolt.card", "cora.card", "dyn.card"],
             "neither messages nor events",
+        ),
+        (
+            vec!["group", "create", &migrating, "acme.card", "bolt.card", "cora.card", "dyn.card"],
+            "would not run this module's migration",
         ),
         (create("dyn.card")[..6].to_vec(), "not 3"),
         (init("Acme", "a.example:1", "acme.pub"), "lower-case"),

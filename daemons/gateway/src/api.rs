@@ -418,6 +418,9 @@ pub struct Amendment {
     /// The functions, origins and queues to which a module with state may send messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub send_to: Option<Vec<String>>,
+    /// Whether a request that a program answers with a status from 500 to 599 is undone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undo_5xx: Option<bool>,
     /// Fuel for each call.
     pub fuel: Option<u32>,
     /// Bytes of memory for each call.
@@ -430,6 +433,29 @@ pub struct Amendment {
     #[schema(value_type = BTreeMap<String, Option<String>>)]
     pub environment: serde_json::Value,
 }
+
+/// A change of one entry of a module's state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct EntryChange {
+    /// The entry's key.
+    pub key: Option<String>,
+    /// The key in hexadecimal, in place of `key`.
+    pub key_hex: Option<String>,
+    /// The value that the entry has to have. Without one, the entry must not exist.
+    pub old: Option<String>,
+    /// That value in hexadecimal, in place of `old`.
+    pub old_hex: Option<String>,
+    /// Its new value.
+    pub value: Option<String>,
+    /// The new value in hexadecimal, in place of `value`.
+    pub value_hex: Option<String>,
+    /// Deletes the entry, in place of a new value.
+    pub delete: bool,
+}
+
+/// How long a dry run may take. Its migration can have many steps.
+pub(crate) const DRY_RUN: std::time::Duration = std::time::Duration::from_secs(3600);
 
 /// Some alarms of a module's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
@@ -588,7 +614,7 @@ impl Deployment {
     /// The same deployment with the settings and limits that an amendment has.
     #[must_use]
     pub fn amended(self, changes: &Amendment) -> Self {
-        let Settings { content_type, public, answers_mib, state_mib, send_to } = self.settings;
+        let Settings { content_type, public, answers_mib, state_mib, send_to, undo_5xx } = self.settings;
         Self {
             settings: Settings {
                 content_type: changes.content_type.clone().or(content_type).filter(|given| !given.is_empty()),
@@ -596,6 +622,7 @@ impl Deployment {
                 answers_mib: changes.answers_mib.or(answers_mib),
                 state_mib: changes.state_mib.or(state_mib),
                 send_to: changes.send_to.clone().unwrap_or(send_to),
+                undo_5xx: changes.undo_5xx.unwrap_or(undo_5xx),
             },
             fuel: changes.fuel.or(self.fuel),
             memory: changes.memory.or(self.memory),

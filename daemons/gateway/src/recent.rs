@@ -56,7 +56,8 @@ pub(crate) struct RecentRequest {
     receipt: bool,
     /// Its state.
     status: Status,
-    /// The HTTP status that a program has answered with. From 500 on, the request counts as failed here.
+    /// The HTTP status that a program has answered with. From 500 on, the request counts as failed here, unless it has
+    /// changed the state.
     #[serde(skip_serializing_if = "Option::is_none")]
     program_status: Option<u16>,
     /// Time from acceptance to the end.
@@ -184,14 +185,14 @@ impl Recent {
     }
 
     /// Notes the status that a program has written, or why its output is no answer.
-    pub(crate) fn answered(&self, id: Uuid, answer: Result<StatusCode, &Problem>) {
+    pub(crate) fn answered(&self, id: Uuid, answer: Result<StatusCode, &Problem>, has_committed: bool) {
         let mut kept = self.kept();
         let Some(Some(request)) = kept.latest.find(id) else { return };
         request.program_status = answer.ok().map(|status| status.as_u16());
         if let Err(problem) = answer {
             (request.kind, request.detail) = (Some(problem.kind.clone()), Some(beginning(&problem.detail)));
         }
-        if answer.ok().is_none_or(|status| status.is_server_error()) {
+        if !has_committed && answer.ok().is_none_or(|status| status.is_server_error()) {
             let request = RecentRequest { status: Status::Failed, ..request.clone() };
             kept.describe(request);
         }
@@ -247,7 +248,7 @@ mod tests {
         };
         recent.accepted(id);
         recent.kept().describe(RecentRequest::of(&record, 0));
-        recent.answered(id, answer);
+        recent.answered(id, answer, false);
         // Its record, which a listing may have read meanwhile, does not know the answer.
         let mut kept = recent.kept();
         kept.describe(RecentRequest::of(&record, 0));

@@ -6,6 +6,7 @@ mod changes;
 mod copies;
 pub(crate) mod deployment;
 mod document;
+mod entries;
 mod environment;
 mod events;
 pub(crate) mod expressions;
@@ -71,7 +72,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
         routes!(functions::functions, deployment::deploy),
         routes!(functions::function, calls::call, deployment::amend, functions::remove),
         routes!(logs::logs),
-        routes!(state::state),
+        routes!(state::state, entries::change_entry),
         routes!(state::alarms),
         routes!(outbox::outbox, outbox::change_outbox),
         routes!(outbox::outbox_messages),

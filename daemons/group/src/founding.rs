@@ -36,7 +36,7 @@ impl GroupFile {
                 "{file} is empty; if the group is to begin without a state, name none"
             )));
         }
-        let (module, engine) = (Attachment::new(path, sha256(module)), Rule::NEWEST.name().to_owned());
+        let (module, engine) = (Attachment::new(path, sha256(module)), Rule::Second.name().to_owned());
         Self::of(Content { format: FORMAT, module, state, engine, limits, members }).map_err(Error::Invalid)
     }
 }
@@ -61,7 +61,15 @@ fn check_module(module: &[u8]) -> Result<(), Error> {
             MODULE_BYTES_MAX >> 20
         )));
     }
-    if Module::new(module).map_err(|error| Error::Invalid(error.to_string()))?.uses_outbox() {
+    let module = Module::new(module).map_err(|error| Error::Invalid(error.to_string()))?;
+    if module.has_migration_steps()
+        || module.oldest_rule() == Rule::Third && module.export(quorate_formats::state::MIGRATE).is_some()
+    {
+        return Err(Error::Invalid(
+            "a group would not run this module's migration; only a platform calls `_migrate_step`, or the `migrate` of a program".into(),
+        ));
+    }
+    if module.uses_outbox() {
         return Err(Error::Invalid(
             "the module imports `send`, `reply`, `emit` or `cursor`, but a group has neither messages nor events; only a platform has"
                 .into(),

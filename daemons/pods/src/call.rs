@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_dag::{Limits, Value};
 use quorate_formats::{
     function::{Answer, Call},
-    state::outbox::reason_of,
+    state::{Alarm, outbox::reason_of},
 };
 use quorate_request::{FunctionLimits, InputKind};
 use quorate_wasm::{
@@ -30,6 +30,15 @@ impl Effects {
             entries: std::mem::take(&mut called.changes),
             alarms: std::mem::take(&mut called.alarms),
             outgoing,
+        }
+    }
+
+    /// Those that add entries and alarms.
+    pub(crate) fn adding(entries: Vec<(Bytes, Bytes)>, alarms: Vec<Alarm>) -> Self {
+        Self {
+            entries: entries.into_iter().map(|(key, value)| (key.into(), Some(value.into()))).collect(),
+            alarms: alarms.into_iter().map(|alarm| (alarm.name, Some(alarm.at_ms))).collect(),
+            ..Self::default()
         }
     }
 

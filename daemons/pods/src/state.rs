@@ -4,6 +4,7 @@
 //! state by a saved one. `modules` loads the code, and `books` and `schedule` say where everything is in the pages. The module is a
 //! part of the state, so a replica that restarts executes each operation with the module that was current then, and with the
 //! version of this service that was: `first` has version 0, and `upgrade` ends it.
+//! `migration` converts the entries for another module, and `edits` changes one for an operator.
 //! `bare` lends all this to services with rules of their own.
 //!
 //! `sending` commits a call with its messages and `events`. `delivery` executes a message at its receiver, `settlement` ends it at
@@ -17,10 +18,12 @@ mod bare;
 mod books;
 mod calls;
 mod delivery;
+mod edits;
 mod events;
 mod first;
 mod mail;
 mod mail_restore;
+mod migration;
 mod modules;
 mod outbox;
 mod releases;
@@ -50,8 +53,8 @@ use quorate_formats::{
     encoding::Encoded,
     environment::{EnvironmentKey, StateKey},
     state::{
-        Order, RULES_OF_ALARMS, RULES_OF_LINEAGE, RULES_OF_MESSAGES, Reply, STATE_BYTES_MAX, Staged, Status,
-        outbox::Terms,
+        Order, RULES_OF_ALARMS, RULES_OF_LINEAGE, RULES_OF_MESSAGES, Release, Reply, STATE_BYTES_MAX, Staged,
+        Status, outbox::Terms,
     },
 };
 use quorate_pbft::{Context, Sequence, State};
@@ -71,6 +74,8 @@ pub(crate) struct StateModule {
     has_wrong_key: AtomicBool,
     /// The module that was used last, with its variables. Compiling it takes long.
     compiled: Mutex<Option<(Variables, Arc<Module>)>>,
+    /// The new module between the steps of its migration.
+    migrating: Mutex<Option<(Release, Arc<Module>)>>,
     size: Arc<StateSize>,
     room: Room,
 }
@@ -97,7 +102,7 @@ impl StateSize {
 impl StateModule {
     pub(crate) fn new(set: String, module: Module, key: Option<&StateKey>) -> Self {
         let new = Self { key: key.map(StateKey::cipher), ..Self::unloaded(set) };
-        new.keep_compiled(None, module);
+        new.keep_compiled(None, module.into());
         new
     }
 
@@ -109,6 +114,7 @@ impl StateModule {
             key: None,
             has_wrong_key: AtomicBool::new(false),
             compiled: Mutex::default(),
+            migrating: Mutex::default(),
             size: Arc::default(),
         }
     }
@@ -145,11 +151,18 @@ impl StateModule {
             Order::InstallWith((install, terms)) => {
                 self.install_within(context, &install, &terms, &mut books, state)
             }
+            Order::Try(install) => self.try_install(context, &install, &mut books, state),
+            Order::Post(_) | Order::Ring(_) if let Some(reply) = migration::holds_writes(state) => {
+                (reply, Bytes::new())
+            }
             Order::Post(post) => self.post(context, post, &mut books, state),
             Order::StageMail((upload, records)) => {
                 (restore::stage_mail(upload, &records, &mut books, state), Bytes::new())
             }
-            Order::Tidy => (restore::tidy(&mut books, state), Bytes::new()),
+            Order::Tidy => {
+                *self.migrating() = None;
+                (restore::tidy(&mut books, state), Bytes::new())
+            }
             Order::Stage(part) => (restore::stage(part, Vec::new(), &mut books, state), Bytes::new()),
             Order::StageAlarms((upload, alarms)) => (
                 restore::stage(Staged { upload, ..Staged::default() }, alarms, &mut books, state),
@@ -159,8 +172,7 @@ impl StateModule {
             Order::Switch(switch) => (self.switch(context, &switch, &mut books, state), Bytes::new()),
             Order::Adopt(adoption) => self.adopt(context, &adoption, &mut books, state),
             Order::Upload(part) => (modules::upload(&part, &books, state), Bytes::new()),
-            Order::Try(_)
-            | Order::Status
+            Order::Status
             | Order::Lineage
             | Order::List(_)
             | Order::Alarms(_)
@@ -194,7 +206,9 @@ impl StateModule {
             Order::Call(call) | Order::Read(call) => {
                 return self.read_call(context, call, books, state, |limits| self.room.enter(limits));
             }
-            Order::Try(install) => return self.try_install(context, install, books, state),
+            Order::Status if migration::target(state).is_some() => {
+                Reply::Done(Status { is_untidy: true, ..books.status() })
+            }
             Order::Status => Reply::Done(books.status()),
             Order::Lineage => Reply::Lineage(adoption::lineage(state)),
             Order::List(_) | Order::Alarms(_) | Order::Lanes | Order::Letters(_) | Order::Events(_)
@@ -214,6 +228,7 @@ impl StateModule {
             Order::Install(_)
             | Order::InstallWithin(_)
             | Order::InstallWith(_)
+            | Order::Try(_)
             | Order::Traced(_)
             | Order::Post(_)
             | Order::StageMail(_)

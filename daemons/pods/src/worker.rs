@@ -132,11 +132,18 @@ async fn serve_with(
             send(&FromPod::Ready);
             return reporting.await;
         };
-        keepers.open(&send).await;
-        send(&FromPod::Ready);
-        send(&FromPod::CaughtUp);
+        let calls = async {
+            keepers.opened.notified().await;
+            send(&FromPod::Ready);
+            send(&FromPod::CaughtUp);
+            reporting.await;
+        };
+        let duties = async {
+            keepers.open(&send).await;
+            tokio::join!(keepers.keep_up(), keepers.ring_alarms(), keepers.send_messages(&send))
+        };
         tokio::select! {
-            _ = async { tokio::join!(reporting, keepers.keep_up(), keepers.ring_alarms(), keepers.send_messages(&send)) } => {}
+            _ = async { tokio::join!(calls, duties) } => {}
             () = keepers.abandoned() => {}
         }
     };

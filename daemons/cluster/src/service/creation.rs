@@ -219,6 +219,8 @@ impl Cluster {
                     keep_s: (self.config.timeouts.request + self.config.timeouts.keep).as_secs(),
                     answer_bytes_max: version.settings.answer_bytes_max(),
                     bytes_max: version.settings.state_bytes_max(),
+                    undoes_5xx: version.settings.undo_5xx
+                        && version.functions.iter().any(|function| function.shape.export == "_start"),
                     // A group that was given up is not upgraded, but its replicas have to read any journal.
                     rules_max: Some(*rules)
                         .filter(|rules| *rules != RULES && !self.replaced.contains(&set.name)),

@@ -1,7 +1,10 @@
 //! Deploys and manages functions, and reads their logs and their state.
 
 use super::{AWAY, Client, ClientError, GRACE, RETRY_EVERY, WAIT, escaped, query};
-use crate::api::{AlarmPart, Amendment, Chosen, DeployedFunction, Deployment, LogPart, StatePart};
+use crate::api::{
+    AlarmPart, Amendment, Answer, Chosen, DRY_RUN, DeployedFunction, Deployment, EntryChange, LogPart,
+    StatePart,
+};
 use bytes::Bytes;
 use hyper::Method;
 use quorate_formats::environment::VariableChanges;
@@ -37,7 +40,7 @@ impl Client {
         changes: &VariableChanges,
     ) -> Result<DeployedFunction, ClientError> {
         let path = format!("/v1/functions?{}", query(how));
-        let patience = upload_time(&module) + if how.dry_run { WAIT * 2 } else { Duration::ZERO };
+        let patience = upload_time(&module) + if how.dry_run { DRY_RUN } else { Duration::ZERO };
         if changes.is_empty() {
             return self.call(Method::POST, &path, module, patience).await;
         }
@@ -115,6 +118,20 @@ impl Client {
         let from = from.map(|from| format!("&from={from}")).unwrap_or_default();
         let path = format!("/v1/functions/{}/state?prefix={}{from}", escaped(name), escaped(prefix));
         self.call(Method::GET, &path, Bytes::new(), WAIT + GRACE).await
+    }
+
+    /// Sets or deletes one entry of a function's state, and waits for that as [`calculate`](Self::calculate) does.
+    ///
+    /// # Errors
+    /// As there, and when the entry does not have the expected value.
+    pub async fn change_entry(
+        &mut self,
+        name: &str,
+        change: &EntryChange,
+        patience: Duration,
+    ) -> Result<Answer, ClientError> {
+        let body = serde_json::to_vec(change).expect("plain texts serialise").into();
+        self.outcome(Some(&format!("/v1/functions/{}/state", escaped(name))), body, false, patience).await
     }
 
     /// Returns the earliest alarms of a function's state, or those after the `next` of an earlier answer.

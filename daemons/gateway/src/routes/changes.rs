@@ -29,8 +29,8 @@ impl<'a> Described<'a> {
     }
 
     /// Each setting with its value.
-    fn values(&self) -> [(&'static str, String); 9] {
-        let Settings { content_type, public, answers_mib: _, state_mib, send_to } = self.settings;
+    fn values(&self) -> [(&'static str, String); 10] {
+        let Settings { content_type, public, answers_mib: _, state_mib, send_to, undo_5xx } = self.settings;
         let FunctionLimits { fuel, memory, input, output } = self.limits;
         [
             ("public", public.to_string()),
@@ -38,6 +38,7 @@ impl<'a> Described<'a> {
             ("answers_mib", (self.settings.answer_bytes_max() >> 20).to_string()),
             ("state_mib", state_mib.map_or(STATE_BYTES_MAX >> 20, u64::from).to_string()),
             ("send_to", listed(send_to)),
+            ("undo_5xx", undo_5xx.to_string()),
             ("fuel", fuel.to_string()),
             ("memory", memory.to_string()),
             ("input", input.to_string()),

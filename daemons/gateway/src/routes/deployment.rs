@@ -213,7 +213,7 @@ async fn checked<'a>(
     let (bytes, config) = (module.clone(), Arc::clone(&gateway.config));
     // Compiling a large module takes long and would delay other requests.
     let checked = tokio::task::spawn_blocking(move || check(&bytes, rule, how, &config)).await;
-    let CheckedModule { name, function, functions, limits } =
+    let CheckedModule { name, function, functions, limits, rule } =
         checked.unwrap_or_else(|error| Err(ProblemKind::Internal.with(error.to_string())))?;
     let (rule, environment) = (rule.number(), NewEnvironment::default());
     Ok((

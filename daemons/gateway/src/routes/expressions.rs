@@ -53,7 +53,7 @@ const FUNCTIONS_MAX: usize = 64;
 pub(crate) struct Options {
     /// Seconds to wait for the result, at most `timeouts.wait`.
     #[serde(default, deserialize_with = "seconds")]
-    wait: Option<f64>,
+    pub(super) wait: Option<f64>,
     /// Adds when and on which worker set each node ran.
     #[serde(default)]
     timeline: bool,
@@ -99,11 +99,22 @@ pub(super) async fn calculate_expression(
     };
     drop(body);
     let record = submit(&gateway, identity, request, wait, None).await?;
+    respond(&gateway, &headers, record, options, arrived)
+}
+
+/// The response to the submission of a request.
+pub(super) fn respond(
+    gateway: &Gateway,
+    headers: &HeaderMap,
+    record: Record,
+    options: Options,
+    arrived: Instant,
+) -> Result<Response, Problem> {
     if record.outcome.is_none() {
-        return Ok(accepted(&gateway, &headers, &record));
+        return Ok(accepted(gateway, headers, &record));
     }
     gateway.metrics.answered(&record, arrived.elapsed());
-    let answer = answer(&gateway, &headers, record, options);
+    let answer = answer(gateway, headers, record, options);
     match answer.error {
         Some(error) => Err(Problem { id: Some(answer.id), ..error }),
         None => Ok(Json(answer).into_response()),

@@ -3,8 +3,8 @@
 //! A request is one like any other. Its expression calls the program with two texts: the environment variables that
 //! describe the request, and the body. A *stranger* is who calls a public program without a token.
 //!
-//! The gateway stores such an anonymous request, too. Unless it has an `Idempotency-Key`, the gateway removes it with
-//! the response: only then does it know that the response is not a 202, for which the record has to stay.
+//! The gateway stores such an anonymous request, too. Unless it has an `Idempotency-Key` or a receipt, the gateway removes
+//! it with the response: only then does it know that the response is not a 202, for which the record has to stay.
 
 mod address;
 mod answer;
@@ -28,6 +28,7 @@ use crate::{
     origins,
     problem::WithDetail,
     storage::Priority,
+    submission::check_signers,
 };
 use axum::{
     body::{Bytes, HttpBody as _},
@@ -38,7 +39,7 @@ use axum::{
 use quorate_dag::Value;
 use quorate_engines::records::Lookup;
 use quorate_formats::{function::is_free_name, hex};
-use quorate_records::deployed::{Version, module_of};
+use quorate_records::deployed::{self, Version, module_of};
 use quorate_request::{Callee, ProblemKind, Record, Visit};
 use quorate_transport::token::Scope;
 use ring::{
@@ -55,6 +56,9 @@ pub(crate) const ROUTE: &str = "/f/{function}";
 /// Below this path of a program, those who can't use the HTTP API fetch an answer: `ID/SECRET`.
 const ANSWERS: &str = "/.well-known/quorate/";
 
+/// The header of a response that has the path of its receipt.
+const RECEIPT: &str = "quorate-receipt";
+
 /// Sends a request to a program.
 ///
 /// The program also receives every other method, and every path below this one. It decides about status, headers and body of the
@@ -62,7 +66,7 @@ const ANSWERS: &str = "/.well-known/quorate/";
 #[utoipa::path(
     post, path = "/f/{function}", security(("token" = ["submit"]), ()), tag = "functions", params(
         ("function" = String, Path, description = "Its name"),
-        ("Prefer" = Option<String>, Header, description = "`wait=5` waits for five seconds at most, and `respond-async` alone not at all"),
+        ("Prefer" = Option<String>, Header, description = "`wait=5` waits for five seconds at most, and `respond-async` alone not at all; `receipt` asks for a receipt, whose path is in the header `Quorate-Receipt` of the response"),
         ("Idempotency-Key" = Option<String>, Header, description = "A repeat with the same key gets the first answer; 1 to 255 visible ASCII characters"),
     ),
     request_body(content = inline(crate::api::Binary), content_type = "application/octet-stream", description = "The program's standard input"),
@@ -178,6 +182,10 @@ impl<'a> Exchange<'a> {
         body: Bytes,
     ) -> Result<quorate_request::Request, Problem> {
         let Self { gateway, address, head, caller, .. } = self;
+        let receipt = self.wants_receipt();
+        if let Some(function) = receipt.then(|| deployed::function(&address.name, &callee)).flatten() {
+            check_signers(&gateway.config, function, &address.name)?;
+        }
         let own = version.environment.as_ref().map_or(&[][..], |environment| &environment.variables);
         let variables = variables::of(
             &gateway.config.gateway,
@@ -201,6 +209,7 @@ impl<'a> Exchange<'a> {
             )]
             .into(),
             caller: caller.clone(),
+            receipt,
             visit: Some(visit),
             traceparent: traceparent(&head.headers),
             ..quorate_request::Request::default()
@@ -270,7 +279,12 @@ impl<'a> Exchange<'a> {
 
     /// Whether nobody can ask for the request again once it has been answered.
     fn is_forgotten(&self) -> bool {
-        self.stranger.is_some() && !self.head.headers.contains_key("idempotency-key")
+        self.stranger.is_some() && !self.head.headers.contains_key("idempotency-key") && !self.wants_receipt()
+    }
+
+    fn wants_receipt(&self) -> bool {
+        forwarded::listed(&self.head.headers, "prefer")
+            .any(|preference| preference.eq_ignore_ascii_case("receipt"))
     }
 
     /// The request that was answered with 202 and this `ID/SECRET`.
@@ -303,6 +317,7 @@ impl<'a> Exchange<'a> {
             }
             return Ok(response);
         }
+        let has_committed = record.outcome.as_ref().is_some_and(|outcome| !outcome.changes.is_empty());
         let result = take_result(gateway, headers, &mut record, self.arrived).map_err(|problem| {
             // Whatever the client sent, the program should have answered.
             let status =
@@ -311,18 +326,22 @@ impl<'a> Exchange<'a> {
         })?;
         let mut response = answer::of(text_of(&result).unwrap_or_default().into(), &self.head.method)
             .map_err(|problem| {
-                let kept = if record.request.uses_state() {
+                let kept = if has_committed {
                     "; it has ended well, so its changes of the state took effect"
                 } else {
                     ""
                 };
-                gateway.recent.answered(id, Err(&problem));
+                gateway.recent.answered(id, Err(&problem), has_committed);
                 Problem { detail: problem.detail + kept, id: Some(id), ..problem }
             })?;
-        gateway.recent.answered(id, Ok(response.status()));
+        gateway.recent.answered(id, Ok(response.status()), has_committed);
         let answered = response.headers_mut();
         if self.has_api && !self.is_forgotten() {
             answered.entry(header::CONTENT_LOCATION).or_insert_with(|| location(headers, id));
+        }
+        if record.request.receipt {
+            let path = format!("{}/v1/receipts/{id}", forwarded::prefix(headers));
+            answered.insert(RECEIPT, path.try_into().expect("all parts are visible ASCII"));
         }
         if self.address.is_own_host {
             answer::confine_cookies(answered);

@@ -1,7 +1,7 @@
 //! The state of modules that keep one: the routes that read it, and the change to another version.
 
 use super::requests::unknown;
-use crate::api::{Alarm, AlarmPart, FailedAlarm, Problem, StateEntry, StatePart, StateSize};
+use crate::api::{Alarm, AlarmPart, DRY_RUN, FailedAlarm, Problem, StateEntry, StatePart, StateSize};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
@@ -265,7 +265,11 @@ impl Gateway {
             is_forced: new.switch.is_forced,
             is_successor: false,
         };
-        match self.ask(deployed, function, &Order::Try(install)).await? {
+        // Replicas that don't respond at all are reported after the usual time.
+        self.ask(deployed, function, &Order::Status).await?;
+        let order = &Order::Try(install);
+        let ask = |set| async move { self.states.ask(&set, order).await };
+        match self.once_running(deployed, function, DRY_RUN, ask).await? {
             (Reply::Done(status), _)
                 if new.settings.state_bytes_max().is_some_and(|limit| limit < status.bytes) =>
             {

@@ -4,7 +4,7 @@ use super::{
     StateModule,
     books::{Books, FAILED, LINEAGE, PAST, name_of},
     mail_restore,
-    releases::{Refused, migrates, migration},
+    migration::{Migrated, Migration, NotDone, Purpose, migrates},
     restore::swap_sides,
 };
 use bytes::Bytes;
@@ -77,9 +77,9 @@ impl StateModule {
         state: &mut State,
     ) -> (Reply, Bytes) {
         if books.restored != adoption.upload
-            && let Err(refused) = self.adopt_once(context, adoption, books, state)
+            && let Err(not_done) = self.adopt_once(context, adoption, books, state)
         {
-            return refused.reply(books);
+            return not_done.reply(books);
         }
         (Reply::Done(books.status()), Bytes::new())
     }
@@ -90,11 +90,11 @@ impl StateModule {
         adoption: &Adoption,
         books: &mut Books,
         state: &mut State,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), NotDone> {
         let current =
             books.release.filter(|_| books.upload == adoption.upload).ok_or(Refusal::Interrupted)?;
         if let Some(heritage) = &adoption.heritage {
-            self.inherit_migrations(context, (heritage, adoption.is_forced), &current, books, state)?;
+            self.inherit_migrations(context, (heritage, adoption.is_forced), current, books, state)?;
             heritage.codes.iter().for_each(|code| PAST.insert(state, &name_of(code), &code.to_bytes()));
             for (number, rung) in heritage.failed.iter().filter(|_| books.is_waiting) {
                 FAILED.insert(state, &number.to_bytes(), &rung.to_bytes());
@@ -136,10 +136,10 @@ impl StateModule {
         &self,
         context: &Context,
         (heritage, is_forced): (&Heritage, bool),
-        &Release { version, code, rule, .. }: &Release,
+        release @ Release { version, code, rule, .. }: Release,
         books: &mut Books,
         state: &mut State,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), NotDone> {
         let module = self.module(code.module, rule, code.environment, state).ok_or(Refusal::Unusable)?;
         let Origin { release: saved, mut migrated, .. } = heritage.origin;
         let mut theirs = BTreeMap::from_iter(heritage.modules.iter().copied());
@@ -150,9 +150,12 @@ impl StateModule {
                 migrated = saved.version;
             }
         } else if migrates(&module) {
-            let changes = migration(context, (&module, &code), saved.version, &books.spare, state)?;
-            books.spare.apply(&changes, state);
-            if !changes.entries.is_empty() {
+            let migration = Migration { context, module: &module, release, from: saved.version };
+            let result = migration.run(Purpose::Restore, books, state)?;
+            if let Migrated::AtOnce(changes) = &result {
+                books.spare.apply(changes, state);
+            }
+            if result.has_changed_entries() {
                 theirs = theirs.into_keys().chain([saved.code.module]).map(|module| (module, true)).collect();
                 migrated = version;
             }

@@ -1,6 +1,7 @@
 //! Where everything is in the pages of a state, and how answers are kept.
 //!
-//! A state has two *sides*, each with entries, alarms and answers. One is live, and a restore fills the other one.
+//! A state has two *sides*, each with entries, alarms and answers. One is live, and a restore or a migration fills the
+//! other one.
 //!
 //! Answers are kept in the order of their calls. The oldest leave when their time has passed, or when there is no room. Long
 //! ones may fill only half of the room, and leave earlier than the fate of their calls. Time passes only by small steps, so
@@ -26,6 +27,8 @@ pub(super) const CODE: SortedMap = SortedMap::new(1..1 << 10);
 pub(super) const MODULE: &[u8] = b"module";
 pub(super) const VARIABLES: &[u8] = b"variables";
 pub(super) const SEND_TO: &[u8] = b"send to";
+pub(super) const UNDO_5XX: &[u8] = b"undo 5xx";
+pub(super) const MIGRATION: &[u8] = b"migration";
 /// Each [`Code`] that has run, by the beginning of its digest, and each module, with [`Books::migrations`] at that time.
 pub(super) const PAST: SortedMap = SortedMap::new(1 << 29..(1 << 29) + (1 << 20));
 /// The kinds of calls of the current module that have to be ordered (`calls::closes_reads`).
@@ -66,6 +69,22 @@ pub(super) fn set_bytes_max(limit: u64, state: &mut State) {
     }
 }
 
+/// Whether the current version has the setting `undo_5xx`.
+pub(super) fn undoes_5xx(state: &State) -> bool {
+    CODE.get(state, UNDO_5XX).and_then(|is_set| bool::from_slice(&is_set)).unwrap_or_default()
+}
+
+/// Writes nothing if the setting stays the same.
+pub(super) fn set_undoes_5xx(is_set: bool, state: &mut State) {
+    if is_set != undoes_5xx(state) {
+        CODE.insert(state, UNDO_5XX, &is_set.to_bytes());
+    }
+}
+
+/// The bits of [`Side::place`]: whether it has the second maps, and whether its entries and alarms are in the other ones.
+const SECOND: u8 = 1;
+const CROSSED: u8 = 2;
+
 /// The maps of a side.
 #[derive(Clone, Copy)]
 struct Maps {
@@ -81,11 +100,13 @@ struct Maps {
 
 impl Maps {
     /// Version 0 has its entries where the first side does.
-    const fn of(is_second: bool) -> Self {
+    const fn of(place: u8) -> Self {
+        let (is_second, is_crossed) = (place & SECOND != 0, place & CROSSED != 0);
         let first = if is_second { 5 } else { 1 };
-        let alarms = Schedule(map(if is_second { 10 } else { 9 }));
+        let (entries, alarms) = if is_second == is_crossed { (1, 9) } else { (5, 10) };
+        let alarms = Schedule(map(alarms));
         Self {
-            entries: map(first),
+            entries: map(entries),
             answers: map(first + 1),
             queue: map(first + 2),
             long: map(first + 3),
@@ -114,7 +135,7 @@ encoded! {
         /// Whether no call is executed until a state is restored.
         pub(super) is_waiting: bool,
         pub(super) live: Side,
-        /// The other side. It is empty unless a restore runs or has left something behind.
+        /// The other side. It is empty unless a restore or a migration runs or has left something behind.
         pub(super) spare: Side,
         /// The restore that fills the spare side, and the last one that has ended; 0 if there is none.
         pub(super) upload: u64,
@@ -136,7 +157,8 @@ encoded! {
     /// The numbers about one side.
     #[derive(Copy, Default)]
     pub(super) struct Side {
-        is_second: bool,
+        /// Which maps it has.
+        place: u8,
         /// The number of entries, and the length of their keys and values and of the alarms.
         pub(super) entries: u64, pub(super) bytes: u64,
         /// The number of the next answer.
@@ -158,7 +180,7 @@ pub(super) fn name_of(code: &Code) -> [u8; 8] {
 impl Books {
     pub(super) fn of(state: &State) -> Self {
         let new = || Self {
-            spare: Side { is_second: true, ..Side::default() },
+            spare: Side { place: SECOND, ..Side::default() },
             position: Some(0),
             ..Self::default()
         };
@@ -193,6 +215,17 @@ impl Books {
         }
     }
 
+    /// Exchanges the entries and alarms of the sides. Each keeps its answers.
+    pub(super) fn swap_entries(&mut self) {
+        let with = |own: Side, Side { entries, bytes, .. }| Side {
+            place: own.place ^ CROSSED,
+            entries,
+            bytes,
+            ..own
+        };
+        (self.live, self.spare) = (with(self.live, self.spare), with(self.spare, self.live));
+    }
+
     /// What [`Side::keep`] needs: the time that has passed, and the most bytes of answers.
     pub(super) fn room(&self) -> (u64, u64) {
         (self.passed_ms, self.release.map_or(0, |release| release.answer_bytes_max))
@@ -212,7 +245,7 @@ fn length_of_long(kept: &Kept) -> u64 {
 
 impl Side {
     fn maps(&self) -> Maps {
-        Maps::of(self.is_second)
+        Maps::of(self.place)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -364,7 +397,7 @@ impl Side {
         }
         let _ = (0..10_000).all(|_| self.forget_oldest(u64::MAX, state));
         if self.is_empty() {
-            *self = Self { is_second: self.is_second, ..Self::default() };
+            *self = Self { place: self.place, ..Self::default() };
         }
     }
 }

@@ -6,25 +6,30 @@
 //!   an expression sees the same.
 //! * *upon one that is not, but may have been forgotten*: say so, and execute nothing.
 //! * *upon the last attempt at any other one*: remember that it is cancelled.
-//! * *upon any other one*: execute it, and remember it. If it fails, it changes nothing.
+//! * *upon any other one*: execute it, and remember it. If it fails, it changes nothing. With `undo_5xx`, neither does a
+//!   request that its program answers with a server error.
+//! * *upon one that would change the state during a migration*: remember nothing, so that the worker can send it again.
 //! * *upon a call that is tried as a read*: answer only if no call of its [kind](kind_of) has changed the state. Otherwise, it
 //!   could say "sold out" while another attempt at the same call books.
 
 use super::{
     StateModule,
-    books::{Books, PAST, WRITERS, name_of},
+    books::{Books, PAST, WRITERS, name_of, undoes_5xx},
+    edits,
     events::correspondence,
+    migration::holds_writes,
     sending::commit,
 };
-use crate::call::{Executed, execute_as};
+use crate::call::{Effects, Executed, execute_as};
 use bytes::Bytes;
 use quorate_dag::{Limits, Value};
 use quorate_formats::{
+    cgi,
     encoding::Encoded,
     function::{self, Answer},
     state::{
-        Answered, Attempt, Call, Code, Content, Fate, Head, Kept, RULES_OF_KINDS, Release, Reply,
-        outbox::Cause,
+        Answered, Attempt, Call, Code, Content, Edit, Fate, Head, Kept, RULES_OF_EDITS, RULES_OF_KINDS,
+        Release, Reply, outbox::Cause,
     },
 };
 use quorate_pbft::{Context, State};
@@ -61,6 +66,9 @@ impl StateModule {
         if let Some(content) = call.content.as_ref().filter(|_| call.attempt != Attempt::Last) {
             let _place = self.room.enter_ordered(&release.code.limits);
             let executed = self.run(context, call, content, books, state);
+            if let Some(reply) = holds_writes(state).filter(|_| !executed.changes.is_empty()) {
+                return (reply, Bytes::new());
+            }
             log = executed.log.clone();
             if closes_reads(&executed, context.version) {
                 note_writer(&kind_of(content, context.version), state);
@@ -119,6 +127,9 @@ impl StateModule {
         let Some(Release { code: Code { module, environment, limits }, rule, .. }) = books.release else {
             return Executed::invalid();
         };
+        if context.version >= RULES_OF_EDITS && Edit::is_export(&content.export) {
+            return edits::run(content, &*books.live.before(state)).unwrap_or_else(Executed::invalid);
+        }
         let Some(compiled) = self.module(module, rule, environment, state) else {
             return Executed::invalid();
         };
@@ -133,8 +144,20 @@ impl StateModule {
         let Content { export, digits_max, input, .. } = content;
         let operands = content.operands.iter().map(|operand| &**operand).collect();
         let call = function::Call { module, environment, export, digits_max: *digits_max, limits, operands };
-        execute_as(Some(*input), &compiled, &call, &world, (around, &correspondence(&compiled, state)))
+        let mut executed =
+            execute_as(Some(*input), &compiled, &call, &world, (around, &correspondence(&compiled, state)));
+        let has_written = *input == InputKind::Request && !executed.changes.is_empty();
+        if has_written && undoes_5xx(state) && is_server_error(&executed.answer) {
+            executed.changes = Effects::default();
+        }
+        executed
     }
+}
+
+fn is_server_error(answer: &Answer) -> bool {
+    let Answer::Value(value) = answer else { return false };
+    Value::from_bytes(value, &Limits::default())
+        .is_ok_and(|value| value.as_text().is_some_and(cgi::is_server_error))
 }
 
 /// What is remembered of a call, unless it is about an earlier request whose key had expired before this one came.

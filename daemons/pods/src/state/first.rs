@@ -220,7 +220,7 @@ impl First<'_> {
         totals.write(state);
         CODE.insert(state, MODULE, module);
         CODE.insert(state, SETTINGS, &code.to_bytes());
-        self.0.keep_compiled(None, new);
+        self.0.keep_compiled(None, new.into());
         Answer::Value(code.to_bytes())
     }
 }

@@ -12,7 +12,7 @@ use quorate_pbft::State;
 use quorate_wasm::{Module, Rule};
 use std::{
     borrow::Cow,
-    sync::{Arc, PoisonError, atomic::Ordering},
+    sync::{Arc, MutexGuard, PoisonError, atomic::Ordering},
 };
 
 pub(super) fn upload(part: &ModulePart, books: &Books, state: &mut State) -> Reply {
@@ -88,7 +88,11 @@ impl StateModule {
         Some(module.with_variables(environment.variables()))
     }
 
-    pub(super) fn keep_compiled(&self, variables: Variables, module: Module) {
-        *self.compiled.lock().unwrap_or_else(PoisonError::into_inner) = Some((variables, Arc::new(module)));
+    pub(super) fn keep_compiled(&self, variables: Variables, module: Arc<Module>) {
+        *self.compiled.lock().unwrap_or_else(PoisonError::into_inner) = Some((variables, module));
+    }
+
+    pub(super) fn migrating(&self) -> MutexGuard<'_, Option<(Release, Arc<Module>)>> {
+        self.migrating.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,63 +1,30 @@
 //! Continues a state with another version.
 //!
-//! The new module's `migrate` runs in the same step, and may refuse. A module without one must not see entries that a later
-//! migration has written, unless that is forced.
+//! The new module's migration ends in the same operation, and may refuse. A module without one must not see entries that a
+//! later migration has written, unless that is forced.
 
 use super::{
     StateModule,
-    books::{Books, CODE, MODULE, PAST, Side, VARIABLES, WRITERS, bytes_max, name_of, set_bytes_max},
+    books::{
+        Books, CODE, MODULE, PAST, VARIABLES, WRITERS, bytes_max, name_of, set_bytes_max, set_undoes_5xx,
+    },
     mail::set_send_to,
-    modules::bytes_of,
+    migration::{self, Migrated, Migration, NotDone, Purpose, migrates},
+    modules::{bytes_of, upload},
 };
-use crate::call::{Effects, limits_of};
+use crate::call::Effects;
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
     state::{
-        Code, Install, MIGRATE, RULES_OF_ALARMS, RULES_OF_MESSAGES, Refusal, Release, Reply, outbox::Terms,
+        Install, ModulePart, RULES_OF_ALARMS, RULES_OF_MESSAGES, RULES_OF_STEPS, Refusal, Release, Reply,
+        Status, outbox::Terms,
     },
 };
 use quorate_pbft::{Context, State};
-use quorate_wasm::{Input, Module, Signature, Surroundings, World};
+use quorate_wasm::{Module, Rule};
 use sha2::{Digest as _, Sha256};
-
-/// A refusal, with the log of the migration that has failed.
-pub(super) struct Refused(pub(super) Refusal, Bytes);
-
-impl From<Refusal> for Refused {
-    fn from(refusal: Refusal) -> Self {
-        Self(refusal, Bytes::new())
-    }
-}
-
-impl Refused {
-    pub(super) fn reply(self, books: &Books) -> (Reply, Bytes) {
-        (Reply::Refused((books.status(), self.0)), self.1)
-    }
-}
-
-pub(super) fn migrates(module: &Module) -> bool {
-    module.exports().get(MIGRATE) == Some(&Signature::Bytes)
-}
-
-/// What a module's `migrate` changes in entries that another version has written.
-pub(super) fn migration(
-    context: &Context,
-    (module, code): (&Module, &Code),
-    from: u32,
-    side: &Side,
-    state: &State,
-) -> Result<Effects, Refused> {
-    let around = Surroundings { entries: Some(side.before(state)), ..Surroundings::default() };
-    let (world, from) = (World { time: context.time, seed: code.module }, from.to_string());
-    let called =
-        module.call_within(&world, MIGRATE, Input::Bytes(from.as_bytes()), &limits_of(&code.limits), around);
-    called
-        .outcome
-        .map_err(|error| Refused(Refusal::Migration(error.to_bytes().into()), called.log.into()))?;
-    let changes = Effects { entries: called.changes, alarms: called.alarms, ..Effects::default() };
-    side.after(&changes, state).map(|_| changes).ok_or(Refusal::TooLarge.into())
-}
+use std::sync::Arc;
 
 impl StateModule {
     /// Installs a version together with its terms. The volumes of new replicas follow from the limit of its state, so
@@ -66,20 +33,21 @@ impl StateModule {
         &self,
         context: &Context,
         install: &Install,
-        &Terms { bytes_max: limit, ref send_to }: &Terms,
+        &Terms { bytes_max: limit, ref send_to, undoes_5xx }: &Terms,
         books: &mut Books,
         state: &mut State,
     ) -> (Reply, Bytes) {
         let former = bytes_max(state);
         if limit < former && limit < books.live.bytes.max(books.spare.bytes) {
-            return Refused::from(Refusal::TooLarge).reply(books);
+            return NotDone::from(Refusal::TooLarge).reply(books);
         }
         set_bytes_max(limit, state);
         let replied = self.install(context, install, books, state);
-        if matches!(replied.0, Reply::Refused(_)) {
-            set_bytes_max(former, state);
-        } else {
+        if matches!(replied.0, Reply::Done(_)) {
             set_send_to(send_to, state);
+            set_undoes_5xx(undoes_5xx, state);
+        } else {
+            set_bytes_max(former, state);
         }
         replied
     }
@@ -93,12 +61,15 @@ impl StateModule {
     ) -> (Reply, Bytes) {
         let Release { version, code, rule, .. } = install.release;
         if books.release.map(|former| (former.code, former.rule)) != Some((code, rule)) {
-            let (module, changes) = match self.prepare(context, install, books, state) {
+            let (module, migrated) = match self.prepare(context, install, Purpose::Install, books, state) {
                 Ok(prepared) => prepared,
-                Err(refused) => return refused.reply(books),
+                Err(not_done) => return not_done.reply(books),
             };
-            books.live.apply(&changes, state);
-            if !changes.entries.is_empty() {
+            match &migrated {
+                Migrated::AtOnce(changes) => _ = books.live.apply(changes, state),
+                Migrated::InSteps { .. } => books.swap_entries(),
+            }
+            if migrated.has_changed_entries() {
                 (books.migrations, books.migrated) = (books.migrations + 1, version);
             } else if install.is_forced {
                 books.migrated = 0;
@@ -114,6 +85,7 @@ impl StateModule {
             books.is_waiting |= books.release.is_none() && install.is_successor;
             books.changed_ms = books.time_ms;
         }
+        migration::abandon(books, state);
         books.release = Some(install.release);
         (Reply::Done(books.status()), Bytes::new())
     }
@@ -123,43 +95,70 @@ impl StateModule {
         &self,
         context: &Context,
         install: &Install,
-        books: &Books,
-        state: &State,
+        books: &mut Books,
+        state: &mut State,
     ) -> (Reply, Bytes) {
         let mut install = install.clone();
         install.release.code.environment = books.release.and_then(|former| former.code.environment);
         install.variables = CODE.get(state, VARIABLES).unwrap_or_default().into_owned().into();
-        match self.prepare(context, &install, books, state) {
-            Ok((_, changes)) => {
-                let live = books.live.after(&changes, state).unwrap_or(books.live);
-                (Reply::Done(Books { live, ..*books }.status()), Bytes::new())
-            }
-            Err(refused) => refused.reply(books),
-        }
+        let after = match self.prepare(context, &install, Purpose::DryRun, books, state) {
+            Ok((_, Migrated::AtOnce(changes))) => books.live.after(&changes, state).unwrap_or(books.live),
+            Ok((_, Migrated::InSteps { .. })) => books.spare,
+            Err(not_done) => return not_done.reply(books),
+        };
+        (Reply::Done(Status { entries: after.entries, bytes: after.bytes, ..books.status() }), Bytes::new())
     }
 
-    /// The new module, and what its migration changes.
+    /// The module of a new version, if the agreed version of the service can run it.
+    fn load(&self, context: &Context, install: &Install, state: &State) -> Option<Arc<Module>> {
+        let Release { code, rule, .. } = install.release;
+        let is_known = |module: &Module| {
+            (context.version >= RULES_OF_ALARMS || !module.has_later_imports())
+                && (context.version >= RULES_OF_MESSAGES || !module.uses_outbox())
+                && (context.version >= RULES_OF_STEPS || module.rule() != Rule::Third)
+        };
+        let bytes = bytes_of(&code.module, &install.module, state);
+        let is_whole = Sha256::digest(&bytes)[..] == code.module;
+        let module = is_whole.then(|| self.compile(&bytes, rule, code.environment, &install.variables));
+        module.flatten().filter(is_known).map(Arc::new)
+    }
+
+    /// The new module, and the result of its migration.
     fn prepare(
         &self,
         context: &Context,
         install: &Install,
-        books: &Books,
-        state: &State,
-    ) -> Result<(Module, Effects), Refused> {
-        let Release { version, code, rule, .. } = install.release;
-        let bytes = bytes_of(&code.module, &install.module, state);
-        let is_whole = Sha256::digest(&bytes)[..] == code.module;
-        let module = is_whole.then(|| self.compile(&bytes, rule, code.environment, &install.variables));
-        let is_known = |module: &Module| {
-            (context.version >= RULES_OF_ALARMS || !module.has_later_imports())
-                && (context.version >= RULES_OF_MESSAGES || !module.uses_outbox())
-        };
-        let module = module.flatten().filter(is_known).ok_or(Refusal::Unusable)?;
+        purpose: Purpose,
+        books: &mut Books,
+        state: &mut State,
+    ) -> Result<(Arc<Module>, Migrated), NotDone> {
+        let release @ Release { version, code, .. } = install.release;
+        // Without a migration under way, the state may lack the module, and a replica that has restarted would refuse it.
+        let kept = self
+            .migrating()
+            .take_if(|(of, _)| *of == release)
+            .filter(|_| migration::target(state) == Some(release));
+        let module = kept
+            .map(|(_, module)| module)
+            .or_else(|| self.load(context, install, state))
+            .ok_or(Refusal::Unusable)?;
         let former = books.release.filter(|former| former.code.module != code.module && !books.is_waiting);
-        let Some(former) = former else { return Ok((module, Effects::default())) };
+        let Some(former) = former else { return Ok((module, Migrated::AtOnce(Effects::default()))) };
         if migrates(&module) {
-            let changes = migration(context, (&module, &code), former.version, &books.live, state)?;
-            return Ok((module, changes));
+            let result = Migration { context, module: &module, release, from: former.version }
+                .run(purpose, books, state);
+            if let Err(NotDone::Migrating(_)) = result {
+                *self.migrating() = Some((release, Arc::clone(&module)));
+                // The repeats of the order need not bring the module.
+                if !install.module.is_empty() {
+                    upload(
+                        &ModulePart { module: code.module, index: 0, bytes: install.module.clone() },
+                        books,
+                        state,
+                    );
+                }
+            }
+            return Ok((module, result?));
         }
         let ran = |module: &[u8]| PAST.get(state, module).and_then(|migrations| u64::from_slice(&migrations));
         // Version 0 did not note whether a migration has changed something.
@@ -176,7 +175,7 @@ impl StateModule {
         };
         match crossed.filter(|migrated| *migrated != 0 && !install.is_forced) {
             Some(migrated) => Err(Refusal::GoesBack(migrated).into()),
-            None => Ok((module, Effects::default())),
+            None => Ok((module, Migrated::AtOnce(Effects::default()))),
         }
     }
 }

@@ -7,8 +7,8 @@ use super::{
     StateModule,
     books::Books,
     mail::Mail,
+    migration::{self, Migration, migrates},
     modules,
-    releases::{migrates, migration},
 };
 use crate::call::Effects;
 use bytes::Bytes;
@@ -20,6 +20,7 @@ const REMOVALS: usize = 10_000;
 
 pub(super) fn tidy(books: &mut Books, state: &mut State) -> Reply {
     books.upload = 0;
+    migration::abandon(books, state);
     books.spare.clear_some(state);
     Mail::spare(state).clear_some(REMOVALS, state);
     modules::tidy(books, state);
@@ -33,10 +34,9 @@ pub(super) fn stage(part: Staged, alarms: Vec<Alarm>, books: &mut Books, state: 
     if books.upload != part.upload && !(books.spare.is_empty() && Mail::spare(state).is_empty(state)) {
         return Reply::Refused((books.status(), Refusal::Interrupted));
     }
+    migration::abandon(books, state);
     books.upload = part.upload;
-    let entries = part.entries.into_iter().map(|(key, value)| (key.into(), Some(value.into()))).collect();
-    let alarms = alarms.into_iter().map(|alarm| (alarm.name, Some(alarm.at_ms))).collect();
-    if !books.spare.apply(&Effects { entries, alarms, ..Effects::default() }, state) {
+    if !books.spare.apply(&Effects::adding(part.entries, alarms), state) {
         return Reply::Refused((books.status(), Refusal::TooLarge));
     }
     let room = books.room();
@@ -105,9 +105,9 @@ impl StateModule {
             let module =
                 self.module(code.module, current.rule, code.environment, state).ok_or(Refusal::Unusable)?;
             if migrates(&module) {
-                let changes =
-                    migration(context, (&module, &code), origin.release.version, &books.spare, state)
-                        .map_err(|refused| refused.0)?;
+                let migration =
+                    Migration { context, module: &module, release: current, from: origin.release.version };
+                let changes = migration.begin(&books.spare, state).map_err(|refused| refused.0)?;
                 books.spare.apply(&changes, state);
             } else if current.version < origin.migrated && !switch.is_forced {
                 return Err(Refusal::GoesBack(origin.migrated));

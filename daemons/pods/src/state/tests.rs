@@ -4,6 +4,7 @@ mod adoption;
 mod alarms;
 mod messages;
 mod reads;
+mod steps;
 
 use super::*;
 use quorate_dag::{Limits, Value};
@@ -74,7 +75,7 @@ impl Replica {
         let release = Release {
             version: 0,
             code,
-            rule: Rule::NEWEST.number(),
+            rule: Rule::Second.number(),
             keep_s: KEEP_S,
             answer_bytes_max: 1 << 20,
         };
@@ -97,6 +98,14 @@ impl Replica {
         Reply::from_bytes(self.raw(&order.to_bytes())).expect("a reply")
     }
 
+    /// Repeats an order until its migration has ended.
+    fn insist(&mut self, order: &Order) -> Reply {
+        (0..100)
+            .map(|_| self.execute(order))
+            .find(|reply| !matches!(reply, Reply::Migrating(_)))
+            .expect("it ends")
+    }
+
     fn read(&self, order: &Order) -> Reply {
         Reply::from_bytes(self.module.read(&self.context, &order.to_bytes(), &self.state).0).expect("a reply")
     }
@@ -113,7 +122,7 @@ impl Replica {
 
     /// Why the version was refused.
     fn install(&mut self, version: u32, module: &[u8], is_forced: bool) -> Option<Refusal> {
-        refused(self.execute(&Order::Install(self.installing(version, module, is_forced))))
+        refused(self.insist(&Order::Install(self.installing(version, module, is_forced))))
     }
 
     /// The fate of a first attempt, and the byte that the function wrote.
@@ -142,7 +151,7 @@ impl Replica {
             Ok(())
         };
         let heritage = snapshot::read(file, Some(&mut stage)).expect("it is intact");
-        refused(self.execute(&Order::Adopt(Box::new(Adoption { upload, heritage, ..how }))))
+        refused(self.insist(&Order::Adopt(Box::new(Adoption { upload, heritage, ..how }))))
     }
 
     fn restore(&mut self, file: &[u8]) {
@@ -380,7 +389,7 @@ fn a_state_of_version_0_goes_on_with_its_entries_and_answers() {
 fn another_rule_for_fuel_needs_another_version_of_the_service() {
     // A replica that lacks a rule refuses what the others install. So `Service::versions` has to make all replicas of a
     // group accept a new one from the same batch on.
-    assert_eq!((quorate_formats::state::RULES, Rule::NEWEST), (5, Rule::Second));
+    assert_eq!((quorate_formats::state::RULES, Rule::NEWEST), (5, Rule::Third));
 }
 
 #[test]
@@ -403,7 +412,7 @@ fn a_version_keeps_its_rule_for_fuel_also_in_a_replica_that_starts_again() {
         replica.module = Replica::empty().module;
         assert_eq!(replica.call(2 * node + 1, "migrate").0, fate);
     }
-    replica.release.rule = 3;
+    replica.release.rule = Rule::NEWEST.number() + 1;
     assert_eq!(replica.install(9, &module, false), Some(Refusal::Unusable));
 }
 

@@ -9,6 +9,7 @@ mod requests;
 mod restore;
 mod running;
 mod service;
+mod versions;
 
 pub(super) use errands::Taken;
 pub(super) use service::StatesService;
@@ -30,15 +31,14 @@ use quorate_formats::{
     group::set_number,
     hex,
     state::{
-        Answered, Attempt, Call, Code, Fate, Install, MODULE_PART_BYTES_MAX, ModulePart, Order,
-        RULES_OF_LINEAGE, RULES_OF_MESSAGES, Refusal, Release, Reply, STATE_BYTES_MAX, Signed, Status,
-        outbox::Terms,
+        Answered, Attempt, Call, Code, Fate, Install, Order, RULES_OF_LINEAGE, RULES_OF_MESSAGES, Refusal,
+        Release, Reply, Signed, Status,
     },
 };
 use quorate_pbft::{Options, Sequence, runtime::ClientFailed};
 use quorate_request::ProblemKind;
 use quorate_transport::{
-    pod::{FromPod, PodSpec, SpecError},
+    pod::{PodSpec, SpecError},
     proto::{self, failure::Kind},
 };
 use running::Running;
@@ -52,7 +52,7 @@ use std::{
 };
 use tokio::{
     sync::{Notify, RwLock, watch},
-    time::sleep,
+    time::{Instant, timeout_at},
 };
 
 /// How long the replicas may take for an order other than a call. They may have to compile a module and to migrate.
@@ -62,9 +62,6 @@ const AGAIN: Duration = Duration::from_millis(20);
 /// How often the replicas remove expired answers, and prove a state that has changed. That state is what a single one of them
 /// can give to a new group.
 const UPKEEP: Duration = Duration::from_secs(15);
-
-/// The size of a part of a large module. Calls wait for one part at most.
-const UPLOAD_BYTES: usize = 1 << 20;
 
 /// How much of the log of a failed migration becomes a part of the reason.
 const LOG_BYTES: usize = 1024;
@@ -80,6 +77,7 @@ pub(super) struct Keepers {
     switches: bool,
     /// The limit of that version's state, if it has one.
     bytes_max: Option<u64>,
+    undoes_5xx: bool,
     /// The receivers of its messages, and the variables for their secret headers.
     send_to: Vec<String>,
     variables: Option<Environment>,
@@ -91,9 +89,14 @@ pub(super) struct Keepers {
     paths: Mutex<BTreeMap<String, FastPath>>,
     /// Shared by the ordered calls in flight, and taken by a backup.
     calls: Arc<RwLock<()>>,
-    /// Taken by a restore or the upload of a module, and by what would remove their parts.
+    /// Taken by a restore, a migration or the upload of a module, and by what would remove their parts.
     spare_side: tokio::sync::Mutex<()>,
-    restored: Notify,
+    /// Taken by a migration while the replicas hold back writes.
+    migrating: RwLock<()>,
+    /// Tells that a restore has ended, or that a migration may have been left behind.
+    untidy: Notify,
+    /// Tells that the replicas can answer calls.
+    pub(super) opened: Notify,
     /// Counts the changes of the state. It begins with the time, so that no other worker has the same count.
     changes: watch::Sender<u64>,
     started_ms: u64,
@@ -134,7 +137,8 @@ impl Keepers {
             is_forced: settings.switch.is_some_and(|switch| switch.is_forced),
             is_successor: set_number(&spec.set) > 0,
         };
-        let (paths, calls, spare_side, restored, bell, epoch, ordered, proven) = Default::default();
+        let (paths, calls, spare_side, migrating, untidy, opened, bell, epoch, ordered, proven) =
+            Default::default();
         let started_ms = alarms::now_ms();
         Ok(Self {
             replicas,
@@ -148,11 +152,14 @@ impl Keepers {
             install,
             switches: settings.switch.is_some(),
             bytes_max: settings.bytes_max,
+            undoes_5xx: settings.undoes_5xx,
             rules: spec.rules(),
             paths,
             calls,
             spare_side,
-            restored,
+            migrating,
+            untidy,
+            opened,
             bell,
             activity: Activity::default(),
             epoch,
@@ -193,82 +200,11 @@ impl Keepers {
         Ok((reply, reason))
     }
 
-    /// Sends an order until the replicas have carried it out or refused it. Returns the status then, and the reason.
-    async fn insist(&self, order: &Order) -> (Option<Status>, Option<String>) {
-        loop {
-            match self.explained(order, false).await {
-                Ok((Reply::Done(status), _)) => return (Some(status), None),
-                Ok((Reply::Refused((status, _)), reason)) => return (Some(status), Some(reason)),
-                Ok((Reply::Lineage(_), _)) => return (None, None),
-                Err((Kind::Invalid, detail)) => return (None, Some(detail)),
-                _ => sleep(AGAIN).await,
-            }
-        }
-    }
-
-    /// Gives an order with a module. If that is too large for one operation, its parts are uploaded first.
-    async fn with_module<T>(&self, mut install: Install, order: impl AsyncFnOnce(Install) -> T) -> T {
-        if install.module.len() <= MODULE_PART_BYTES_MAX {
-            return order(install).await;
-        }
-        let _parts = self.spare_side.lock().await;
-        let (module, whole) = (install.release.code.module, std::mem::take(&mut install.module));
-        for (index, part) in (0..).zip(whole.chunks(UPLOAD_BYTES)) {
-            self.insist(&Order::Upload(ModulePart { module, index, bytes: whole.slice_ref(part) })).await;
-        }
-        let reply = order(install).await;
-        self.tidy().await;
-        reply
-    }
-
-    /// Asks the replicas to switch to this worker's version, and returns the reason of a refusal.
-    async fn install(&self) -> Option<String> {
-        let needs_terms = self.uses_outbox || !self.send_to.is_empty();
-        let order = async |install| match self.bytes_max {
-            _ if needs_terms && self.rules < RULES_OF_MESSAGES => Some(UPGRADING.into()),
-            limit if needs_terms => {
-                let terms =
-                    Terms { bytes_max: limit.unwrap_or(STATE_BYTES_MAX), send_to: self.send_to.clone() };
-                self.insist(&Order::InstallWith((install, terms))).await.1
-            }
-            None => self.insist(&Order::Install(install)).await.1,
-            Some(_) if self.rules < RULES_OF_LINEAGE => Some(UPGRADING.into()),
-            Some(limit) => self.insist(&Order::InstallWithin((install, limit))).await.1,
-        };
-        self.with_module(self.install.clone(), order).await
-    }
-
-    /// Installs this worker's version if that is wanted, reports which one runs, and returns when calls can be executed.
-    pub(super) async fn open(&self, send: impl Fn(&FromPod)) {
-        let (mut refused, mut is_asked) = (None, false);
-        loop {
-            let status = self.insist(&Order::Status).await.0.unwrap_or_default();
-            let Release { version, code, .. } = self.install.release;
-            // The settings of the same version can have changed in the configuration.
-            let is_due = |runs: Release| self.switches || (runs.version, runs.code) == (version, code);
-            if !is_asked && status.release.is_none_or(|runs| runs != self.install.release && is_due(runs)) {
-                (refused, is_asked) = (self.install().await, true);
-                continue;
-            }
-            if self.rules >= RULES_OF_LINEAGE {
-                // This also waits until the replicas have agreed on the newest rules.
-                self.insist(&Order::Lineage).await;
-            }
-            let version = status.release.map_or(0, |runs| runs.version);
-            send(&FromPod::Installed { version, refused: refused.clone(), is_waiting: status.is_waiting });
-            if !status.is_waiting {
-                return;
-            }
-            // A restore of a former worker may still end.
-            let _ = tokio::time::timeout(UPKEEP, self.restored.notified()).await;
-        }
-    }
-
     /// Lets the replicas remove what they no longer need, and prove their state. Never returns.
     pub(super) async fn keep_up(&self) {
         let mut proven_ms = 0;
         loop {
-            let _ = tokio::time::timeout(UPKEEP, self.restored.notified()).await;
+            let _ = tokio::time::timeout(UPKEEP, self.untidy.notified()).await;
             let Ok(Reply::Done(status)) = self.order(&Order::Status, true).await else { continue };
             if let Ok(_spare) = self.spare_side.try_lock()
                 && (status.is_untidy || status.answer_bytes > 0)
@@ -323,6 +259,18 @@ impl Keepers {
     }
 
     async fn answer(&self, asked: &proto::Operation) -> Result<proto::Outcome, Failed> {
+        let end = Instant::now() + Duration::from_millis(asked.patience_ms.into());
+        loop {
+            if let Some(outcome) = self.try_call(asked).await? {
+                return Ok(outcome);
+            }
+            let late = |_| (Kind::Busy, "writes wait for a migration".to_owned());
+            timeout_at(end, self.after_migration()).await.map_err(late)?;
+        }
+    }
+
+    /// `None` if the call has to wait for a migration.
+    async fn try_call(&self, asked: &proto::Operation) -> Result<Option<proto::Outcome>, Failed> {
         let Some(Order::Call(call)) = Order::from_bytes(asked.state_call.clone()) else {
             // A scheduler of another release may soon be replaced.
             return Err((Kind::Unavailable, "the call has another encoding".to_owned()));
@@ -335,7 +283,7 @@ impl Keepers {
         if let Some(kind) = reader.take_if(|_| self.rules >= RULES_OF_LINEAGE)
             && let Some(replied) = self.try_read(Order::Read(call.clone()).to_bytes(), kind, patience).await?
         {
-            return outcome(asked.tag, call.attempt, replied);
+            return outcome(asked.tag, call.attempt, replied).map(Some);
         }
         let _in_flight = self.calls.read().await;
         if asked.epoch_max > 0 {
@@ -366,9 +314,12 @@ impl Keepers {
             let options = Options { receipt: asked.receipt, ..Options::default() };
             self.submit(order, options, patience).await?
         };
+        if let Reply::Migrating(_) = replied.0 {
+            return Ok(None);
+        }
         if is_stale && replied.0 == Reply::Unanswered(Fate::Cancelled) {
             let detail = "the state was restored again before this call could repeat an undone one";
-            return Ok(unanswered(asked.tag, proto::Fate::Stopped, ProblemKind::Undone, detail));
+            return Ok(Some(unanswered(asked.tag, proto::Fate::Stopped, ProblemKind::Undone, detail)));
         }
         if matches!(
             replied.0,
@@ -378,7 +329,7 @@ impl Keepers {
         }
         let head = if let Reply::Answered(answered) = &replied.0 { answered.head } else { None };
         let (epoch, position) = head.map_or((0, 0), |head| (epoch, head.position));
-        Ok(proto::Outcome { epoch, position, ..outcome(asked.tag, attempt, replied)? })
+        Ok(Some(proto::Outcome { epoch, position, ..outcome(asked.tag, attempt, replied)? }))
     }
 }
 

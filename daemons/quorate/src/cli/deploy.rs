@@ -87,6 +87,9 @@ struct Changes {
     /// The opposite of --public.
     #[arg(long, conflicts_with = "public")]
     private: bool,
+    /// The opposite of --undo-5xx.
+    #[arg(long, conflicts_with = "undo_5xx")]
+    keep_5xx: bool,
     /// Fuel for each call; most instructions take one unit.
     #[arg(long, value_name = "UNITS")]
     fuel: Option<u32>,
@@ -109,8 +112,9 @@ struct Changes {
 impl Changes {
     fn amendment(&self) -> Amendment {
         let Self {
-            settings: Settings { ref content_type, public, answers_mib, state_mib, ref send_to },
+            settings: Settings { ref content_type, public, answers_mib, state_mib, ref send_to, undo_5xx },
             private,
+            keep_5xx,
             fuel,
             memory,
             input,
@@ -124,6 +128,7 @@ impl Changes {
             answers_mib,
             state_mib,
             send_to: Some(send_to.clone()).filter(|listed| !listed.is_empty()),
+            undo_5xx: (undo_5xx || keep_5xx).then_some(undo_5xx),
             fuel,
             memory,
             input,
@@ -281,7 +286,9 @@ pub(super) async fn deploy(
     how: &Deployment,
     variables: &VariableChanges,
 ) -> Result<DeployedFunction, Failure> {
+    let trying = how.dry_run.then(|| progress("trying the module"));
     let deployed = client.deploy_with(module.into(), how, variables).await?;
+    drop(trying);
     if how.dry_run {
         note_changes(&deployed, "would change");
         return Ok(deployed);
@@ -328,7 +335,8 @@ pub(super) async fn switched(
         eprintln!("note: removed version {version} of {} to make room for this one", function.name);
     }
     if let Some(version) = function.next {
-        let _progress = progress("waiting for the replicas to switch");
+        let _progress =
+            progress("waiting for the replicas to switch; `quorate logs` shows a migration's steps");
         // If another version is chosen meanwhile, they may still switch to this one first, and refuse the other.
         while function.next.is_some() {
             if let Some(why) = function.stopped {

@@ -209,6 +209,11 @@ fn show(function: &DeployedFunction, global: &GlobalOptions) -> Result<(), Failu
             format!("version {} may send to {}\n", version.version, version.settings.send_to.join(", "))
         }),
     );
+    let undoing = function.versions.iter().filter(|version| version.settings.undo_5xx);
+    let limits = limits
+        .chain(undoing.map(|version| {
+            format!("version {} undoes requests that it answers with 5xx\n", version.version)
+        }));
     let types = function.versions.iter().filter_map(|version| {
         Some(format!(
             "version {} answers with {}\n",
@@ -216,7 +221,7 @@ fn show(function: &DeployedFunction, global: &GlobalOptions) -> Result<(), Failu
             version.settings.content_type.as_ref()?
         ))
     });
-    let is_former = |version: &&FunctionVersion| version.rule < Rule::NEWEST.number();
+    let is_former = |version: &&FunctionVersion| version.rule == Rule::First.number();
     let rule = function.current().filter(is_former).map(|FunctionVersion { version, .. }| {
         format!("version {version} has a former rule for fuel, and is not compiled; deploy its module again to change that\n")
     });

@@ -32,7 +32,7 @@ use tokio::process::Command;
 pub(super) const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The keys that stand before its sections.
-const KEYS: [&str; 11] = [
+const KEYS: [&str; 12] = [
     "name",
     "build",
     "test",
@@ -43,6 +43,7 @@ const KEYS: [&str; 11] = [
     "answers_mib",
     "state_mib",
     "send_to",
+    "undo_5xx",
     "secrets",
 ];
 /// How often a build looks whether another one has ended.
@@ -68,6 +69,8 @@ pub(super) struct Project {
     /// An entry `$NAME` stands for the receiver in that variable.
     #[serde(default, alias = "send-to")]
     send_to: Vec<String>,
+    #[serde(default, alias = "undo-5xx")]
+    undo_5xx: bool,
     /// The variables that a deployment has to have, although their values are not in the file.
     #[serde(default)]
     secrets: Vec<String>,
@@ -195,6 +198,7 @@ impl Project {
             answers_mib,
             state_mib: self.state_mib,
             send_to: self.send_to.clone(),
+            undo_5xx: self.undo_5xx,
         };
         Deployment { name, export, settings, fuel, memory, input, output, ..Deployment::default() }
     }

@@ -13,11 +13,11 @@ use super::{
 };
 use clap::Args;
 use quorate_dag::{Limits as Digits, Value};
-use quorate_formats::hex;
+use quorate_formats::{cgi, hex};
 use quorate_pods::program::here_and_now;
 use quorate_wasm::{
-    ALARM, Call, CallError, CallLimits, Correspondence, Handler, Input, Module, Output, REPLY, Signature,
-    Surroundings,
+    ALARM, Call, CallError, CallLimits, Correspondence, Handler, Input, MIGRATE_STEP, Module, Output, REPLY,
+    Signature, Surroundings,
 };
 use request::Request;
 use state_file::StateFile;
@@ -116,10 +116,11 @@ impl Run {
                 global,
             );
         }
-        if function == REPLY && module.has_reply() {
+        if function == REPLY && module.has_reply() || function == MIGRATE_STEP && module.has_migration_steps()
+        {
             return self.call(
                 &module,
-                REPLY,
+                &function,
                 Input::Bytes(&standard_input(self.input.into())?),
                 &limits,
                 global,
@@ -201,13 +202,19 @@ impl Run {
                 correspondence.reply = messages::fields(&self.reply);
                 Handler::Reply(body)
             }
+            (None, Input::Bytes(cursor)) if function == MIGRATE_STEP => Handler::MigrateStep(cursor),
             _ => Handler::Export(function, input),
         };
         let world = here_and_now();
-        let (Call { mut outcome, fuel, log, mut changes, mut alarms, .. }, outgoing) =
+        let (Call { mut outcome, fuel, log, mut changes, mut alarms, .. }, mut outgoing) =
             module.handle(&world, handler, limits, around, &correspondence);
         let elapsed_ms = start.elapsed().as_secs_f64() * 1e3;
         eprint!("{}", String::from_utf8_lossy(&log));
+        if self.request.undo_5xx
+            && matches!(&outcome, Ok(Output::Bytes(output)) if cgi::is_server_error(output))
+        {
+            (changes, alarms, outgoing) = Default::default();
+        }
         match messages::described(outgoing, world.time / 1_000_000) {
             Ok(lines) => eprint!("{lines}"),
             Err(why) => {

@@ -1,5 +1,7 @@
 //! `quorate state`: the entries and alarms of a module that keeps state.
 
+mod edit;
+
 use super::{
     failure::Failure,
     faults::time,
@@ -9,7 +11,8 @@ use super::{
     table::table,
 };
 use clap::Args;
-use quorate_formats::state::Line;
+use edit::Edit;
+use quorate_formats::{hex, state::Line};
 use quorate_gateway::{
     api::{Alarm, AlarmPart, FailedAlarm, StateEntry},
     client::{Client, ClientError},
@@ -23,6 +26,8 @@ Examples:
   quorate state account --key ada                the value alone, byte for byte
   quorate state account --json > account.jsonl   all entries and alarms, a line for each
   quorate run account.wasm balance --state account.jsonl
+  quorate state account --key ada --old 100 --value 70 --receipt r.json
+  quorate state account --key ada --old 70 --delete
 
 Entries change while they are read, so a long list does not show a single moment. For that, use
 `quorate functions save`.";
@@ -39,33 +44,53 @@ pub(crate) struct State {
     name: String,
     /// The beginning of the keys; without it, all entries are shown.
     prefix: Option<String>,
-    /// Prints the value of this key.
-    #[arg(long, conflicts_with = "prefix")]
+    /// Prints or changes the value of this key.
+    #[arg(long, conflicts_with = "prefix", group = "entry")]
     key: Option<String>,
+    /// The same for a key in hexadecimal.
+    #[arg(long, value_name = "DIGITS", conflicts_with = "prefix", group = "entry", value_parser = digits)]
+    key_hex: Option<Box<[u8]>>,
     #[command(flatten)]
     at: PlatformOptions,
+    #[command(flatten)]
+    edit: Edit,
+}
+
+/// Reads a key as the table shows it, or without its `0x`.
+fn digits(text: &str) -> Result<Box<[u8]>, &'static str> {
+    hex::decode(text.strip_prefix("0x").unwrap_or(text))
+        .map(Into::into)
+        .ok_or("expected pairs of digits, such as ff01")
 }
 
 impl State {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        match self.key.as_deref().map(str::as_bytes).or(self.key_hex.as_deref()) {
+            Some(key) if self.edit.is_given() => self.edit.run(&self.name, key, &self.at, global).await,
+            Some(key) => self.value(key).await,
+            None => self.list(global).await,
+        }
+    }
+
+    async fn value(&self, key: &[u8]) -> Result<(), Failure> {
+        let (mut platform, from) = (Platform::find(&self.at).await?, hex::encode(key));
+        let part =
+            platform.client().state(&self.name, self.key.as_deref().unwrap_or_default(), Some(&from)).await?;
+        let found =
+            part.entries.into_iter().next().and_then(StateEntry::bytes).filter(|(found, _)| found == key);
+        let (_, value) =
+            found.ok_or_else(|| Failure::NoEntry { key: self.key.clone().unwrap_or(format!("0x{from}")) })?;
+        io::stdout().lock().write_all(&value).map_err(Failure::Output)
+    }
+
+    async fn list(&self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
-        let prefix = self.key.as_deref().or(self.prefix.as_deref()).unwrap_or_default();
-        let is_export = global.json && prefix.is_empty() && self.key.is_none();
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        let is_export = global.json && prefix.is_empty();
         let before = if is_export { Some(self.first_alarms(platform.client()).await?) } else { None };
         let (mut from, mut rows) = (None, Vec::new());
         loop {
             let part = platform.client().state(&self.name, prefix, from.as_deref()).await?;
-            if let Some(key) = &self.key {
-                // The key itself is the first one that begins with it.
-                let found = part
-                    .entries
-                    .into_iter()
-                    .next()
-                    .and_then(StateEntry::bytes)
-                    .filter(|(found, _)| found == key.as_bytes());
-                let (_, value) = found.ok_or_else(|| Failure::NoEntry { key: key.clone() })?;
-                return io::stdout().lock().write_all(&value).map_err(Failure::Output);
-            }
             if global.json {
                 // The lines can be imported, so they must stay as they are.
                 let lines: String = part.entries.iter().map(line).collect();

@@ -4,6 +4,7 @@
 //! so version 0 and the later ones refuse each other's operations. `state/encodings.txt` pins the bytes, which journals and
 //! receipts contain.
 
+mod edit;
 mod failure;
 mod lineage;
 mod lines;
@@ -12,6 +13,7 @@ pub mod outbox;
 mod tests;
 
 pub use crate::function::state::{CALLER_BYTES_MAX, CallId, MIGRATE, StateEntries};
+pub use edit::Edit;
 pub use failure::Failure;
 pub use lineage::{Lineage, Point};
 pub use lines::{Line, StateEntry, read_lines};
@@ -38,6 +40,12 @@ pub const RULES_OF_KINDS: u32 = 4;
 
 /// The first version of the service that has messages and events.
 pub const RULES_OF_MESSAGES: u32 = 5;
+
+/// The first version of the service that has the third rule for modules, with its migrations in steps.
+pub const RULES_OF_STEPS: u32 = 5;
+
+/// The first version of the service that executes an [`Edit`].
+pub const RULES_OF_EDITS: u32 = 5;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.
 pub const MODULE_PART_BYTES_MAX: usize = 8 << 20;
@@ -68,13 +76,13 @@ encoded! {
         Call(call: Call) = 6,
         /// Makes another version current.
         Install(install: Install) = 7,
-        /// Tells whether another version would be accepted, and changes nothing.
+        /// Tells whether another version would be accepted, and changes nothing that callers see.
         Try(install: Install) = 8,
         /// Asks for the [`Status`].
         Status = 9,
         /// Lists the entries from a key on.
         List(from: Bytes) = 10,
-        /// Removes some expired answers, and some of what a restore or an upload has left behind or has not finished.
+        /// Removes some expired answers, and some of what a restore, a migration or an upload has left behind or has not finished.
         Tidy = 11,
         /// Adds a part of a saved state beside the current one.
         Stage(part: Staged) = 12,
@@ -99,7 +107,7 @@ encoded! {
         InstallWithin(limited: (Install, u64)) = 37,
         /// Tries a call as a read. It changes nothing even if it is ordered, as every read is whose replies are late or differ.
         Read(call: Call) = 38,
-        /// [`Order::Install`] for a version that may send messages.
+        /// [`Order::Install`] for a version with further [`Terms`].
         InstallWith(install: (Install, Terms)) = 39,
         /// [`Order::Call`] with the `traceparent` that its messages pass on.
         Traced(call: (Call, String)) = 40,
@@ -449,6 +457,19 @@ encoded! {
         Letters(letters: (Vec<Letter>, Option<Bytes>)) = 35,
         /// Some events.
         Events(events: Events) = 36,
+        /// The order was not carried out yet, because a migration in steps is under way. It has to be sent again.
+        Migrating(progress: Migrating) = 37,
+    }
+}
+
+encoded! {
+    /// How far a migration in steps has come.
+    #[derive(Copy)]
+    pub struct Migrating {
+        /// The number of its finished steps.
+        pub steps: u32,
+        /// Whether all that would change the state has to wait.
+        pub holds_writes: bool,
     }
 }
 
@@ -516,7 +537,7 @@ encoded! {
 encoded! {
     /// Why a version or a saved state was refused.
     pub enum Refusal {
-        /// `migrate` failed with this encoded error.
+        /// The migration failed with this encoded error.
         Migration(error: Bytes) = 0,
         /// The module is from before the migration of this version, and has none of its own.
         GoesBack(version: u32) = 1,

@@ -78,6 +78,10 @@ pub struct Settings {
     #[cfg_attr(feature = "openapi", param(value_type = String, required = false))]
     #[serde(deserialize_with = "list_or_text", skip_serializing_if = "Vec::is_empty")]
     pub send_to: Vec<String>,
+    /// Undoes the changes of a request that a program answers with a status from 500 to 599. The client still gets that response.
+    #[cfg_attr(feature = "flags", arg(long))]
+    #[serde(deserialize_with = "or_text", skip_serializing_if = "std::ops::Not::not")]
+    pub undo_5xx: bool,
 }
 
 impl Settings {

@@ -158,6 +158,9 @@ pub struct StateSettings {
     /// The most bytes of the state, if the version has a limit of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_max: Option<u64>,
+    /// Whether it is a program whose requests are undone if it responds with a server error.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undoes_5xx: bool,
     /// The newest version of the service that the group may use, while some of its members may have an older program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules_max: Option<u32>,

@@ -3,7 +3,7 @@
 use crate::{
     correspondence::{Correspondence, Outgoing},
     entries::{AlarmChanges, Changes, Overlay, Surroundings},
-    entry::{ALARM, Entry, Outcome, REPLY, reason},
+    entry::{ALARM, Entry, MIGRATE_STEP, Outcome, REPLY, reason},
     error::CallError,
     host::{Host, LOG_BYTES_MAX, Stop},
     limits::CallLimits,
@@ -46,6 +46,8 @@ pub enum Handler<'a> {
     Alarm(&'a str),
     /// `_reply`, with the body of a reply.
     Reply(&'a [u8]),
+    /// `_migrate_step`, with a cursor.
+    MigrateStep(&'a [u8]),
 }
 
 /// The output of a function.
@@ -121,6 +123,18 @@ impl Module {
         self.enter(Some(world), Handler::Alarm(name), limits, around, None).expect(HAS_WORLD).0
     }
 
+    /// Calls `_migrate_step` with a cursor as its input.
+    #[must_use]
+    pub fn migrate_step(
+        &self,
+        world: &World,
+        cursor: &[u8],
+        limits: &CallLimits,
+        around: Surroundings,
+    ) -> Call {
+        self.enter(Some(world), Handler::MigrateStep(cursor), limits, around, None).expect(HAS_WORLD).0
+    }
+
     /// Like [`call_within`](Self::call_within) and [`ring`](Self::ring), for a function that may send messages and emit events.
     /// Nothing leaves a call that has failed.
     #[must_use]
@@ -148,6 +162,9 @@ impl Module {
             Handler::Export(export, input) => (export, input, operands(self, export, input, limits)),
             Handler::Alarm(name) => (ALARM, Input::Bytes(name.as_bytes()), if_exported(self.has_alarm())),
             Handler::Reply(body) => (REPLY, Input::Bytes(body), if_exported(self.has_reply())),
+            Handler::MigrateStep(cursor) => {
+                (MIGRATE_STEP, Input::Bytes(cursor), if_exported(self.has_migration_steps()))
+            }
         };
         let operands = match &operands {
             Ok(operands) => operands,

@@ -15,6 +15,9 @@ pub const ALARM: &str = "_alarm";
 /// The function that receives the replies to messages.
 pub const REPLY: &str = "_reply";
 
+/// The function that migrates a part of a state. Its input and its output are cursors.
+pub const MIGRATE_STEP: &str = "_migrate_step";
+
 /// What an engine is asked to run.
 pub(crate) struct Entry<'a> {
     /// Whether `_initialize` runs first.

@@ -45,7 +45,7 @@ fn config(rule: Rule) -> Config {
             .set_max_recursion_depth(10_000)
             .set_max_stack_height(1 << 20),
         // The module was validated, and reaches its own limits long before these.
-        Rule::Second => config
+        Rule::Second | Rule::Third => config
             .compilation_mode(CompilationMode::Lazy)
             .set_max_recursion_depth(2 * (STACK_VALUES / FRAME_VALUES) as usize)
             .set_max_stack_height(4 * size_of::<u64>() * (STACK_VALUES + FUNCTION_VALUES_MAX) as usize),
@@ -216,7 +216,7 @@ impl Running {
         if let Some(stop) = self.store.data_mut().stop.take() {
             return stop;
         }
-        let is_metered = host.rule == Rule::Second && self.started.is_some();
+        let is_metered = host.rule != Rule::First && self.started.is_some();
         match error.as_trap_code() {
             Some(TrapCode::OutOfFuel) => Stop::OutOfFuel,
             Some(TrapCode::OutOfSystemMemory) => no_memory_left(),

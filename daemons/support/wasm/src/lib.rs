@@ -110,7 +110,7 @@ pub use entries::{
     ALARM_BYTES_MAX, AlarmChanges, CHANGES_BYTES_MAX, Changes, Entries, KEY_BYTES_MAX, Surroundings,
     VALUE_BYTES_MAX,
 };
-pub use entry::{ALARM, REPLY};
+pub use entry::{ALARM, MIGRATE_STEP, REPLY};
 pub use error::{CallError, ModuleError, Trap};
 pub use limits::{CallLimits, MODULE_BYTES_MAX};
 pub use module::{Module, check_file};

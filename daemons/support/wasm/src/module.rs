@@ -4,7 +4,7 @@
 use crate::compiler::Compiler;
 use crate::{
     complexity,
-    entry::{ALARM, INITIALIZE, REPLY},
+    entry::{ALARM, INITIALIZE, MIGRATE_STEP, REPLY},
     error::ModuleError,
     features, host,
     imports::{Import, SET_ALARM},
@@ -36,6 +36,7 @@ pub struct Module {
     pub(crate) initializes: bool,
     has_alarm: bool,
     has_reply: bool,
+    has_migration_steps: bool,
     uses_outbox: bool,
     pub(crate) sets_alarms: bool,
     exports: BTreeMap<String, Signature>,
@@ -64,15 +65,17 @@ impl Module {
         complexity::check(bytes)?;
         let mut metered = match rule {
             Rule::First => features::validate(bytes).map(|()| None)?,
-            Rule::Second => Some(meter(bytes)?),
+            Rule::Second | Rule::Third => Some(meter(bytes)?),
         };
         let mut interpreter =
             Interpreter::new(metered.as_ref().map_or(bytes, |metered| &metered.bytes), rule)?;
         check_imports(&interpreter.module)?;
-        let exports = exports(&interpreter.module)?;
+        let has_all_exports = rule == Rule::Third && keeps_state(&interpreter.module);
+        let exports = exports(&interpreter.module, has_all_exports)?;
         let has =
             |name| matches!(interpreter.module.get_export(name), Some(ExternType::Func(ty)) if is_bare(&ty));
         let (has_alarm, has_reply) = (has(ALARM), has(REPLY));
+        let has_migration_steps = has_all_exports && has(MIGRATE_STEP);
         let uses_outbox = imported(&interpreter.module).any(Import::is_of_outbox);
         let sets_alarms = imported(&interpreter.module).any(|import| import.name() == SET_ALARM);
         if sets_alarms && !has_alarm {
@@ -98,6 +101,7 @@ impl Module {
             initializes,
             has_alarm,
             has_reply,
+            has_migration_steps,
             uses_outbox,
             sets_alarms,
             exports,
@@ -111,6 +115,14 @@ impl Module {
     #[must_use]
     pub const fn rule(&self) -> Rule {
         self.rule
+    }
+
+    /// The oldest rule under which it behaves the same. Replicas of more releases can run it with that one.
+    #[must_use]
+    pub fn oldest_rule(&self) -> Rule {
+        let needs_third =
+            self.has_migration_steps || self.exports.contains_key(wasi::START) && self.exports.len() > 1;
+        if self.rule == Rule::Third && !needs_third { Rule::Second } else { self.rule }
     }
 
     /// Why its calls will never run as machine code; `None` if they do, or may later. Some reasons appear only when the
@@ -131,7 +143,7 @@ impl Module {
     }
 
     /// The functions that can be called. Names with a leading `_` are reserved for compilers and omitted, except for
-    /// `_start`, the only function of a program.
+    /// a program's `_start`. A program without state has no other function.
     #[must_use]
     pub const fn exports(&self) -> &BTreeMap<String, Signature> {
         &self.exports
@@ -178,6 +190,12 @@ impl Module {
     #[must_use]
     pub const fn has_reply(&self) -> bool {
         self.has_reply
+    }
+
+    /// Whether it exports `_migrate_step`, which [`migrate_step`](Self::migrate_step) calls.
+    #[must_use]
+    pub const fn has_migration_steps(&self) -> bool {
+        self.has_migration_steps
     }
 
     /// Whether it imports a function of messages or events.
@@ -314,8 +332,8 @@ fn is_bare(ty: &wasmi::FuncType) -> bool {
     ty.params().is_empty() && ty.results().is_empty()
 }
 
-/// The functions that can be called.
-fn exports(module: &wasmi::Module) -> Result<BTreeMap<String, Signature>, ModuleError> {
+/// The functions that can be called. Unless it `has_all` of them, a program has only `_start`.
+fn exports(module: &wasmi::Module, has_all: bool) -> Result<BTreeMap<String, Signature>, ModuleError> {
     let mut exports = BTreeMap::new();
     let mut others = Vec::new();
     let input = |import: wasmi::ImportType<'_>| (import.module(), import.name()) == (host::MODULE, "input");
@@ -324,15 +342,19 @@ fn exports(module: &wasmi::Module) -> Result<BTreeMap<String, Signature>, Module
     for export in module.exports() {
         let ExternType::Func(ty) = export.ty() else { continue };
         if export.name() == wasi::START && is_bare(ty) && is_for_wasi(module) {
-            // A program ends with its only function, so nothing else in it can be called.
-            return Ok(BTreeMap::from([(export.name().to_owned(), Signature::Bytes)]));
+            exports.insert(export.name().to_owned(), Signature::Bytes);
         } else if let Some(signature) =
             Signature::of(ty, is_measure).filter(|_| !export.name().starts_with('_'))
         {
             exports.insert(export.name().to_owned(), signature);
-        } else if !(is_bare(ty) && [INITIALIZE, SNAPSHOT, ALARM, REPLY].contains(&export.name())) {
+        } else if !(is_bare(ty)
+            && [INITIALIZE, SNAPSHOT, ALARM, REPLY, MIGRATE_STEP].contains(&export.name()))
+        {
             others.push(format!("`{}{}`", export.name(), described(ty)));
         }
+    }
+    if !has_all && exports.contains_key(wasi::START) {
+        exports.retain(|name, _| name == wasi::START);
     }
     if exports.is_empty() {
         return Err(ModuleError::NoFunction { found: others });

@@ -11,12 +11,15 @@ pub enum Rule {
     /// Code that is added to the module counts the instructions that run, in the same way in every engine. Calls can sleep,
     /// and begin from a snapshot.
     Second = 2,
+    /// Fuel is counted as in the second rule. A program that keeps state has its other exports, too, and `_migrate_step`
+    /// can be called.
+    Third = 3,
 }
 
 impl Rule {
     /// The rule of [`Module::new`](crate::Module::new).
-    pub const NEWEST: Self = Self::Second;
-    const ALL: [Self; 2] = [Self::First, Self::Second];
+    pub const NEWEST: Self = Self::Third;
+    const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
 
     /// Its number in records and journals.
     #[must_use]
@@ -36,6 +39,7 @@ impl Rule {
         match self {
             Self::First => "wasmi 2.0.6+1",
             Self::Second => "quorate 2",
+            Self::Third => "quorate 3",
         }
     }
 
@@ -49,7 +53,7 @@ impl Rule {
     pub(crate) fn price(self, work: Work) -> u64 {
         match self {
             Self::First => first_price(work),
-            Self::Second => second_price(work),
+            Self::Second | Self::Third => second_price(work),
         }
     }
 }

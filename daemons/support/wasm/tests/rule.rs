@@ -39,7 +39,7 @@ fn with(body: &str) -> Engines {
 
 #[test]
 fn instructions_and_imports_have_their_prices() {
-    assert_eq!(ENGINE, "quorate 2");
+    assert_eq!(ENGINE, "quorate 3");
     let (zero, many) = ("(i32.const 0)", "(i32.const 400)");
     for (body, fuel) in [
         ("(block (loop nop))".to_owned(), 0),

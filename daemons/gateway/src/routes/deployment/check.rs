@@ -26,6 +26,7 @@ pub(super) struct CheckedModule {
     /// All functions of such a module.
     pub(super) functions: Vec<ExportedFunction>,
     pub(super) limits: FunctionLimits,
+    pub(super) rule: Rule,
 }
 
 /// What each call may use: what the deployment says, and else what the configuration does.
@@ -167,7 +168,7 @@ pub(super) fn check(
             FunctionLimits::MOST.memory
         )));
     }
-    Ok(CheckedModule { name, function, functions, limits })
+    Ok(CheckedModule { name, function, functions, limits, rule: module.oldest_rule() })
 }
 
 /// The function of a module that is deployed: the one with this name, or the only one.

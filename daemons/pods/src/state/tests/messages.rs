@@ -44,6 +44,7 @@ impl Replica {
         let context = Context { client: ClientId(0), time, sequence: Sequence(0), version: RULES };
         let mut replica = Self { module: service, context, ..Self::empty() };
         let terms = Terms {
+            undoes_5xx: false,
             bytes_max: 8 << 20,
             send_to: ["shop", "stock", HOOK, "sqs:a", "sqs:b"].map(String::from).into(),
         };

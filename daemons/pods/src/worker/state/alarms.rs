@@ -47,6 +47,11 @@ impl Bell {
     pub(super) async fn write(&self, log: AlarmLog) {
         self.logs.send(log).await.expect("the bell has the receiver");
     }
+
+    /// The same for a line that is dropped if there is no room.
+    pub(super) fn offer(&self, request: Uuid, version: u32, line: String) {
+        let _ = self.logs.try_send(AlarmLog { request: request.to_string(), version, text: line.into() });
+    }
 }
 
 impl Keepers {

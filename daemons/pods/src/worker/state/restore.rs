@@ -55,16 +55,17 @@ impl Keepers {
             )));
         }
         let changed_ms = heritage.as_ref().map_or(0, |heritage| heritage.origin.changed_ms);
-        let reply = {
+        let adopt = Order::Adopt(Box::new(Adoption { upload, heritage, is_forced, known, keeps_time }));
+        let reply = loop {
             // Calls that are in flight belong to the former state.
             let _calls = self.calls.write().await;
-            let reply =
-                order(Order::Adopt(Box::new(Adoption { upload, heritage, is_forced, known, keeps_time })))
-                    .await;
-            let _ = order(Order::Lineage).await;
-            reply
+            let reply = order(adopt.clone()).await;
+            if !matches!(reply, Ok((Reply::Migrating(_), _))) {
+                let _ = order(Order::Lineage).await;
+                break reply;
+            }
         };
-        self.restored.notify_one();
+        self.untidy.notify_one();
         self.running.end(None);
         self.note_change();
         Ok(match reply? {

@@ -44,11 +44,7 @@ impl States for StatesService {
         };
         let mut reply = match order {
             // A migration may see the time, which is only fresh in an ordered operation.
-            Some(Order::Try(install)) => {
-                self.0
-                    .with_module(install, async |install| self.0.explained(&Order::Try(install), false).await)
-                    .await
-            }
+            Some(Order::Try(install)) => self.0.with_module(install, Order::Try).await,
             Some(
                 order @ (Order::Status
                 | Order::Lineage

@@ -29,6 +29,9 @@ pub(super) struct Request {
     /// A header.
     #[arg(short = 'H', long, value_name = "NAME: VALUE", value_parser = header)]
     header: Vec<(HeaderName, HeaderValue)>,
+    /// Leaves the state as it was if the status of the response is from 500 to 599.
+    #[arg(long)]
+    pub(super) undo_5xx: bool,
 }
 
 fn header(text: &str) -> Result<(HeaderName, HeaderValue), &'static str> {
@@ -47,7 +50,11 @@ fn encoded(target: &str) -> String {
 
 impl Request {
     pub(super) const fn is_given(&self) -> bool {
-        self.method.is_some() || self.path.is_some() || !self.query.is_empty() || !self.header.is_empty()
+        self.method.is_some()
+            || self.path.is_some()
+            || !self.query.is_empty()
+            || !self.header.is_empty()
+            || self.undo_5xx
     }
 
     pub(super) fn has_body(&self) -> bool {

@@ -35,13 +35,15 @@ pub fn reason_of(
 }
 
 encoded! {
-    /// What a version allows besides its calls.
+    /// The settings of a version that its replicas enforce besides the limits of a call.
     #[derive(Default)]
     pub struct Terms {
         /// The most bytes of its state.
         pub bytes_max: u64,
         /// The receivers of its messages.
         pub send_to: Vec<String>,
+        /// Whether a request to its program changes nothing if the response is a [server error](crate::cgi::is_server_error).
+        pub undoes_5xx: bool,
     }
 }
 

@@ -121,7 +121,7 @@ fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {
     let intervention =
         Intervention { action: Action::Drop, lane: Some("a".into()), id: Some([69; 16]), from: "f".into() };
     let orders = vec![
-        Order::InstallWith((install, Terms { bytes_max: 70, send_to: vec!["a".into()] })),
+        Order::InstallWith((install, Terms { bytes_max: 70, send_to: vec!["a".into()], undoes_5xx: true })),
         Order::Traced((call, "t".into())),
         Order::Post(Post::Deliver(batch.clone())),
         Order::Post(Post::Settle(Settlement { lane: "a".into(), epoch: 71, peer: None, news })),
@@ -155,6 +155,7 @@ fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {
         Reply::Progress(Progress { count: 84, next: Some("f".into()) }),
         Reply::Letters((vec![Letter { shelf: Shelf::Dead, message, bytes: 85, death, problem: None }], None)),
         Reply::Events(Events { last: place, gone: 86, changed_ms: 87, listed: pairs }),
+        Reply::Migrating(Migrating { steps: 89, holds_writes: true }),
     ];
     (orders, replies)
 }

@@ -115,7 +115,7 @@ pub struct Version {
     /// What each call may use.
     #[serde(default)]
     pub limits: FunctionLimits,
-    /// The number of the rule by which its calls count fuel: the newest one when it was deployed.
+    /// The number of the rule by which its calls count fuel. Its deployment has chosen that.
     #[serde(default = "first_rule")]
     pub rule: u8,
     /// The environment variables that its calls see.
@@ -191,6 +191,20 @@ pub struct NewEnvironment {
 }
 
 impl Version {
+    /// The data that a request stores about a function of this version.
+    #[must_use]
+    pub fn callee(&self, shape: Shape) -> Callee {
+        Callee {
+            version: self.version,
+            shape,
+            state: self.state,
+            content_type: self.settings.content_type.clone(),
+            sha256: self.sha256.clone(),
+            environment: self.environment.as_ref().map(|environment| environment.digest.clone()),
+            limits: self.limits,
+        }
+    }
+
     /// What the store keeps under its digest: the module and the encrypted variables, each with its size.
     pub fn contents(&self) -> impl Iterator<Item = (&str, usize)> {
         let environment =
@@ -223,15 +237,7 @@ impl FunctionRecord {
                 current.functions.iter().find(|of| normal_name(&of.shape.export) == super::export_of(name))?
             }
         };
-        Some(Callee {
-            version: current.version,
-            shape: function.shape.clone(),
-            state: current.state,
-            content_type: current.settings.content_type.clone(),
-            sha256: current.sha256.clone(),
-            environment: current.environment.as_ref().map(|environment| environment.digest.clone()),
-            limits: current.limits,
-        })
+        Some(current.callee(function.shape.clone()))
     }
 
     /// The worker sets of the current version.
