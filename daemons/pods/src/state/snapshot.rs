@@ -132,7 +132,9 @@ pub fn check_entry(key: &[u8], value: &[u8]) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(format!(
-        "a key has 1 to {KEY_BYTES_MAX} bytes, and a value at most {VALUE_BYTES_MAX}"
+        "a key has 1 to {KEY_BYTES_MAX} bytes, and a value at most {VALUE_BYTES_MAX}, but this key has {} and its value {}",
+        key.len(),
+        value.len()
     )))
 }
 

@@ -8,6 +8,7 @@ mod edit;
 mod failure;
 mod lineage;
 mod lines;
+mod mistake;
 pub mod outbox;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! The entries and alarms of a state as lines of JSON.
 
-use super::Alarm;
+use super::{Alarm, mistake};
 use crate::{hex, text::utf8};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, Read};
@@ -110,9 +110,11 @@ pub fn read_lines(mut input: impl BufRead, mut each: impl FnMut(Line) -> io::Res
         if text.trim_ascii().is_empty() {
             continue;
         }
-        let wrong = || {
-            let (entry, alarm) = (r#"{"key": "ada", "value": "70"}"#, r#"{"alarm": "a", "at_ms": 0}"#);
-            format!("line {number} is no entry such as {entry}, nor an alarm such as {alarm}")
+        let wrong = || match line.len() as u64 {
+            LINE_BYTES_MAX => {
+                format!("line {number}: it has over {} MiB, more than any entry", LINE_BYTES_MAX >> 20)
+            }
+            _ => format!("line {number}: {}", mistake::of(&text)),
         };
         let parsed = Line::parse(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, wrong()))?;
         each(parsed).map_err(|error| io::Error::new(error.kind(), format!("line {number}: {error}")))?;

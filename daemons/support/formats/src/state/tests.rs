@@ -210,5 +210,5 @@ fn lines_of_entries_can_be_saved_by_any_editor() {
     for file in [text.as_bytes(), marked.as_bytes(), &wide, written.as_bytes()] {
         assert_eq!(read(file), Ok(lines.clone()));
     }
-    assert!(read(b"\n{\"key\":\"a\"}").is_err_and(|error| error.starts_with("line 2 is no entry")));
+    assert!(read(b"\n{\"key\":\"a\"}").is_err_and(|error| error.starts_with("line 2: it has no `value`")));
 }
