@@ -294,6 +294,34 @@ async fn an_unsuitable_module_is_refused_with_the_reason() {
 }
 
 #[tokio::test]
+async fn run_deploy_and_set_refuse_the_same_limits() {
+    let platform = Platform::up(NONE).await;
+    let data = &platform.data;
+    let snapshot = r#"(memory 1) (func (export "_snapshot") (drop (memory.grow (i32.const 31))))"#;
+    for memory in ["(memory 32)", snapshot] {
+        let text = format!(r#"(module {memory} (func (export "f") (param i64) (result i64) (local.get 0)))"#);
+        let file = module(data, "f.wasm", &text);
+        for command in [&["run", &file, "f", "1"][..], &["deploy", &file], &["set", "f"]] {
+            data.answer(&[command, &["--memory=2Mi", "--fuel=4000000000"]].concat()).await;
+            for (limit, says) in [
+                ("--fuel=4000000001", "fuel is 4000000001, but must be from 1 to 4000000000"),
+                ("--memory=1025Mi", "memory is 1074790400, but"),
+                ("--input=5Mi", "input is 5242880, but"),
+                ("--output=5Mi", "output is 5242880, but"),
+                ("--memory=2097151", "each call begins with 2097152 bytes of memory"),
+            ] {
+                let output = data.run(&[command, &[limit]].concat()).await;
+                assert!(
+                    output.code != Some(0) && output.stderr.contains(says),
+                    "{command:?} {limit}: {output:?}"
+                );
+            }
+        }
+    }
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn replicas_agree_on_a_deployed_function_and_a_receipt_contains_its_digest() {
     let platform = Platform::up(BYZANTINE).await;
     open_shop(&platform.data, &["price"]).await;

@@ -301,6 +301,7 @@ async fn mistakes_in_the_setup_are_named_with_the_way_out() {
         (create("moved.card"), "was changed after it was signed"),
         (create("empty.card"), "it is empty"),
         ([create("dyn.card"), vec!["--state", "empty.card"]].concat(), "begin without a state"),
+        ([create("dyn.card"), vec!["--memory", "1000"]].concat(), "each call begins with"),
         (
             vec!["group", "create", &postman, "acme.card", "bolt.card", "cora.card", "dyn.card"],
             "neither messages nor events",

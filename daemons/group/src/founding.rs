@@ -26,7 +26,7 @@ impl GroupFile {
         limits: Limits,
         mut members: Vec<Card>,
     ) -> Result<Self, Error> {
-        check_module(module)?;
+        check_module(module, limits)?;
         members.sort_by(|one, other| one.name.cmp(&other.name));
         let state =
             state.map(|path| import(path, drop).map(|sha256| Attachment::new(path, sha256))).transpose()?;
@@ -47,14 +47,13 @@ impl Change {
     /// # Errors
     /// When a group can't run it.
     pub fn module(module: &[u8], limits: Limits, force: bool) -> Result<Self, Error> {
-        check_module(module)?;
-        limits.check().map_err(Error::Invalid)?;
+        check_module(module, limits)?;
         Ok(Self::Module(Code { sha256: sha256(module), limits, force }))
     }
 }
 
-/// Refuses a module that a group can't run.
-fn check_module(module: &[u8]) -> Result<(), Error> {
+/// Refuses a module that a group can't run with these limits.
+fn check_module(module: &[u8], limits: Limits) -> Result<(), Error> {
     if module.len() > MODULE_BYTES_MAX {
         return Err(Error::Invalid(format!(
             "the module is over a group's limit of {} MiB",
@@ -75,7 +74,8 @@ fn check_module(module: &[u8]) -> Result<(), Error> {
                 .into(),
         ));
     }
-    Ok(())
+    limits.check().map_err(Error::Invalid)?;
+    limits.of_function().check_initial_memory(module.memory_bytes()).map_err(Error::Invalid)
 }
 
 /// Passes on the lines of an exported state in parts and in one spelling, and returns their digest.

@@ -15,6 +15,7 @@ use clap::Args;
 use quorate_dag::{Limits as Digits, Value};
 use quorate_formats::{cgi, hex};
 use quorate_pods::program::here_and_now;
+use quorate_request::FunctionLimits;
 use quorate_wasm::{
     ALARM, Call, CallError, CallLimits, Correspondence, Handler, Input, MIGRATE_STEP, Module, Output, REPLY,
     Signature, Surroundings,
@@ -53,8 +54,8 @@ pub(crate) struct Run {
     #[arg(allow_negative_numbers = true)]
     operands: Vec<String>,
     /// Fuel for the call; most instructions take one unit.
-    #[arg(long, value_name = "UNITS", default_value_t = CallLimits::default().fuel)]
-    fuel: u64,
+    #[arg(long, value_name = "UNITS", default_value = "500000000")]
+    fuel: u32,
     /// Memory for the call, such as 128Mi.
     #[arg(long, value_name = "BYTES", default_value = "64Mi", value_parser = size)]
     memory: u32,
@@ -81,9 +82,12 @@ pub(crate) struct Run {
 
 impl Run {
     pub(super) fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
+        let allowed =
+            FunctionLimits { fuel: self.fuel, memory: self.memory, input: self.input, output: self.output };
+        allowed.check().map_err(Failure::Request)?;
         let bytes = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
         let limits = CallLimits {
-            fuel: self.fuel,
+            fuel: self.fuel.into(),
             memory: bytes(self.memory),
             input: bytes(self.input),
             output: bytes(self.output),
@@ -99,6 +103,7 @@ impl Run {
         let Some(function) = self.function.clone().or(program.clone()) else {
             return list(&module, bytes.len(), global);
         };
+        allowed.check_initial_memory(module.memory_bytes()).map_err(|why| failure("out-of-memory", why))?;
         let variables = self.variables.read(true)?;
         warn_unless_read(&module, &variables);
         let module = module.with_variables(&variables.to_variables()?);

@@ -192,6 +192,39 @@ impl FunctionLimits {
     /// The largest limits that a function can have. This much fuel lasts for several seconds, and inputs and outputs are
     /// stored in records.
     pub const MOST: Self = Self { fuel: 4_000_000_000, memory: 1 << 30, input: 4 << 20, output: 4 << 20 };
+
+    /// Checks that a function can have these limits.
+    ///
+    /// # Errors
+    /// The first limit that is out of its range.
+    pub fn check(self) -> Result<(), String> {
+        for (name, given, most) in [
+            ("fuel", self.fuel, Self::MOST.fuel),
+            ("memory", self.memory, Self::MOST.memory),
+            ("input", self.input, Self::MOST.input),
+            ("output", self.output, Self::MOST.output),
+        ] {
+            if !(1..=most).contains(&given) {
+                return Err(format!("{name} is {given}, but must be from 1 to {most}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that there is room for the memory with which a module or its snapshot begins.
+    ///
+    /// # Errors
+    /// Both sizes, if every call would fail.
+    pub fn check_initial_memory(self, bytes: u64) -> Result<(), String> {
+        if bytes <= self.memory.into() {
+            return Ok(());
+        }
+        Err(format!(
+            "each call begins with {bytes} bytes of memory, but may have only {}; `memory` (`--memory`) allows up to {}",
+            self.memory,
+            Self::MOST.memory
+        ))
+    }
 }
 
 impl Default for FunctionLimits {

@@ -30,20 +30,13 @@ pub(super) struct CheckedModule {
 }
 
 /// What each call may use: what the deployment says, and else what the configuration does.
-fn limits(how: &Deployment, default: FunctionLimits) -> Result<FunctionLimits, Problem> {
-    let limit = |name: &str, given: Option<u32>, default: u32, most: u32| match given {
-        Some(given) if !(1..=most).contains(&given) => {
-            Err(ProblemKind::NotDeployable.with(format!("{name} is {given}, but must be from 1 to {most}")))
-        }
-        given => Ok(given.unwrap_or(default)),
-    };
-    let most = FunctionLimits::MOST;
-    Ok(FunctionLimits {
-        fuel: limit("fuel", how.fuel, default.fuel, most.fuel)?,
-        memory: limit("memory", how.memory, default.memory, most.memory)?,
-        input: limit("input", how.input, default.input, most.input)?,
-        output: limit("output", how.output, default.output, most.output)?,
-    })
+fn limits(how: &Deployment, default: FunctionLimits) -> FunctionLimits {
+    FunctionLimits {
+        fuel: how.fuel.unwrap_or(default.fuel),
+        memory: how.memory.unwrap_or(default.memory),
+        input: how.input.unwrap_or(default.input),
+        output: how.output.unwrap_or(default.output),
+    }
 }
 
 /// The entries of `send_to` in their one spelling and order. An empty one stands for none.
@@ -159,15 +152,9 @@ pub(super) fn check(
              (`--name`) gives it another one"
         )));
     }
-    let limits = limits(&how, config.call_limits(&name))?;
-    if module.memory_bytes() > limits.memory.into() {
-        return Err(ProblemKind::NotDeployable.with(format!(
-            "each call begins with {} bytes of memory, but may have only {}; `memory` (`--memory`) allows up to {}",
-            module.memory_bytes(),
-            limits.memory,
-            FunctionLimits::MOST.memory
-        )));
-    }
+    let limits = limits(&how, config.call_limits(&name));
+    let fit = limits.check().and_then(|()| limits.check_initial_memory(module.memory_bytes()));
+    fit.map_err(|why| ProblemKind::NotDeployable.with(why))?;
     Ok(CheckedModule { name, function, functions, limits, rule: module.oldest_rule() })
 }
 
