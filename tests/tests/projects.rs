@@ -122,6 +122,51 @@ async fn deploy_builds_a_project_and_wants_its_secrets_once() {
 }
 
 #[tokio::test]
+async fn dev_comes_to_rest_and_keeps_an_edit_during_a_build() {
+    let data = Data::empty();
+    project(&data, WORDS, "");
+    data.file("shop/function.toml", "name = 'shop'\nbuild = 'sh build'\nmodule = 'out.wasm'");
+    data.file(
+        "shop/build",
+        "cp src/source out.wasm; echo same > src/generated; echo more >> src/stamp
+         mkdir -p __pycache__ env; touch env/pyvenv.cfg __pycache__/$$ env/$$
+         echo building; while test -e .hold; do sleep 0.05; done",
+    );
+    let mut dev = command(&data, "shop", &["dev", "--listen", "127.0.0.1:0"]).spawn().expect("it starts");
+    let mut notes = BufReader::new(dev.stderr.take().expect("piped")).lines();
+    until(&mut notes, "it answers at http://shop.localhost:").await;
+    until(&mut notes, "building").await;
+    until(&mut notes, "building").await;
+    let said = until(&mut notes, "src/stamp").await;
+    assert!(said.contains("note: src/stamp changes during each build"), "{said}");
+
+    data.file("shop/.hold", "");
+    data.file("shop/src/saved", "");
+    assert_eq!(until(&mut notes, "building").await, "src/saved has changed\nbuilding\n");
+    fs::copy(ledger::MODULE, data.place("shop/src/source")).expect("it is there");
+    fs::remove_file(data.place("shop/.hold")).expect("it is there");
+    assert!(until(&mut notes, "version 2").await.contains("src/source has changed"));
+    process::signal(dev.id().expect("it runs"), Signal::INT);
+    assert!(timeout(PATIENCE, dev.wait()).await.expect("it ends").expect("it was started").success());
+}
+
+#[tokio::test]
+async fn tests_get_the_variables_of_the_project_and_the_program() {
+    let data = Data::empty();
+    let test = r#"echo "$QUORATE_VARIABLES $FEE $MODE $URL" && "$QUORATE" --version"#;
+    project(
+        &data,
+        WORDS,
+        &format!("test = '{test}'\nsecrets = ['KEY']\n[variables]\nFEE = '3'\nMODE = 'live'"),
+    );
+    data.file("shop/.env", "\u{feff}MODE='a b'\r\nURL={gateway}/f\r\n");
+    let mut test = command(&data, "shop/src", &["test"]);
+    test.env("FEE", "9").env("QUORATE", "another");
+    let tested = run(test).await;
+    assert!(tested.stdout.starts_with("FEE,MODE,URL 3 a b http://127.0.0.1:7400/f\nquorate "), "{tested:?}");
+}
+
+#[tokio::test]
 async fn dev_ends_when_its_data_is_deleted() {
     let data = Data::empty();
     project(&data, WORDS, "");

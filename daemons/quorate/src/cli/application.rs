@@ -126,9 +126,11 @@ impl Application {
         let others: Vec<_> = self.all().flat_map(Project::products).chain([data.to_owned()]).collect();
         walk.filter_entry(move |entry| {
             let name = entry.file_name().to_string_lossy();
-            let is_written = matches!(&*name, "target" | "node_modules")
+            let is_written = matches!(&*name, "target" | "node_modules" | "__pycache__")
                 || name.ends_with(['~', '#'])
-                || name.ends_with(".log");
+                || [".log", ".pyc", ".egg-info"].iter().any(|end| name.ends_with(end))
+                || entry.file_type().is_some_and(|kind| kind.is_dir())
+                    && entry.path().join("pyvenv.cfg").exists();
             !is_written && !others.iter().any(|other| other == entry.path())
         });
         let files =

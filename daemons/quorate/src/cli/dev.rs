@@ -3,6 +3,7 @@
 //! That platform has its own data folder, so that it can't replace a function of another platform on the same
 //! machine.
 
+mod products;
 mod watch;
 
 use super::{
@@ -14,10 +15,9 @@ use super::{
     options::GlobalOptions,
     output::print,
     platform::Up,
-    project::{Project, resolve_receivers},
+    project::{ENV, Project, resolve_receivers},
     project_error::ProjectError,
     up::{UpCommand, serve},
-    variables::read_file,
 };
 use clap::Args;
 use futures::future::select_all;
@@ -31,13 +31,13 @@ use quorate_gateway::{
 use quorate_process::retry::until;
 use quorate_transport::token::{Scope, Tokens};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::TcpListener,
     path::{self, PathBuf},
     time::Duration,
 };
 use tokio::time::sleep;
-use watch::{LOOK_EVERY, Stamps};
+use watch::Watch;
 use zeroize::Zeroizing;
 
 const AFTER_HELP: &str = "\
@@ -54,8 +54,8 @@ command and delete that folder.
 A project.toml lists several functions, which all run. Functions may send to each origin that their
 `send_to` lists, also on this machine. In .env, {gateway} stands for the URL of the platform.";
 
-/// The file with the variables that are only for development.
-const ENV: &str = ".env";
+/// How often the command asks for a log that it could not read.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// The name of the command's token.
 const TOKEN: &str = "quorate-dev";
 
@@ -84,6 +84,7 @@ impl Dev {
         config.outbound.private_ranges.extend(["127.0.0.0/8", "::1"].map(String::from));
         let (data, tokens) =
             (path::absolute(&config.data).map_err(Failure::Runtime)?, config.gateway.tokens(&config.data));
+        let domain = config.gateway.domain.clone();
         serve("dev", program, config, async |up| {
             data::announce(&usual.data, &data);
             let names: Vec<_> = project.all().map(|function| &*function.name).collect();
@@ -92,7 +93,7 @@ impl Dev {
                 up.url,
                 names.join(", ")
             );
-            Session { project, up, data, tokens, token: Zeroizing::default(), json: global.json }
+            Session { project, up, domain, data, tokens, token: Zeroizing::default(), json: global.json }
                 .develop()
                 .await
         })
@@ -104,6 +105,8 @@ impl Dev {
 struct Session {
     project: Application,
     up: Up,
+    /// The domain below which programs have their hostnames.
+    domain: Option<String>,
     data: PathBuf,
     /// The file of the platform's tokens, and the one of this command, if there is such a file.
     tokens: PathBuf,
@@ -115,9 +118,8 @@ impl Session {
     /// Deploys the project whenever it changes, and prints its log.
     async fn develop(mut self) -> Result<(), Failure> {
         let (mut logs, since_ms, mut has_run) = (BTreeMap::new(), epoch_ms(), false);
+        let (mut watch, mut changed) = (Watch::new(&self.project, self.data.clone()), BTreeSet::new());
         loop {
-            // A file that is saved during the build causes another one.
-            let before = Stamps::of(&self.project, &self.data);
             let read = Application::at(&self.project.folder)
                 .map(|project| std::mem::replace(&mut self.project, project));
             let names: Vec<_> = self.project.all().map(|function| function.name.clone()).collect();
@@ -138,9 +140,12 @@ impl Session {
             }
             let round = async {
                 has_run = read.inspect_err(|failure| self.explain(failure, "")).is_ok()
-                    && self.deploy_all(&mut client, has_run).await;
-                let changed = before.changed(&self.project, &self.data).await?;
-                eprintln!("{} has changed", tame(&changed.display().to_string()));
+                    && self.deploy_all(&mut client, has_run, &changed).await;
+                changed = watch.changed(&self.project, has_run).await?;
+                // An editor's temporary file may be among them.
+                if let Some(path) = changed.iter().min_by_key(|path| !path.exists()) {
+                    eprintln!("{} has changed", watch::shown(path, &self.project));
+                }
                 Ok::<_, Failure>(())
             };
             tokio::select! {
@@ -165,8 +170,13 @@ impl Session {
     }
 
     /// Builds and deploys the functions up to the first failure, and returns whether there was none.
-    async fn deploy_all(&self, client: &mut Client, has_run: bool) -> bool {
-        for function in self.project.all() {
+    async fn deploy_all(&self, client: &mut Client, has_run: bool, changed: &BTreeSet<PathBuf>) -> bool {
+        let mut functions = Vec::from_iter(self.project.all());
+        if has_run {
+            // The author waits for those whose files have changed. The others follow, because they may use these files, too.
+            functions.sort_by_key(|function| !changed.iter().any(|path| path.starts_with(&function.folder)));
+        }
+        for function in functions {
             if let Err(failure) = self.deploy(function, client, has_run).await {
                 self.explain(&failure, &function.name);
                 return false;
@@ -182,14 +192,7 @@ impl Session {
         let former = client.function(&project.name).await.ok();
         let mut variables: VariableChanges =
             former.iter().flat_map(DeployedFunction::variables).map(|name| (name.clone(), None)).collect();
-        variables.extend(project.variables()?);
-        let own = project.folder.join(ENV);
-        if own.exists() {
-            let mut read = VariableChanges::default();
-            read_file(&own, &mut read)?;
-            let filled = |value: &str| value.replace("{gateway}", &self.up.url);
-            variables.extend(read.iter().map(|(name, value)| (name.to_owned(), value.map(filled))).collect());
-        }
+        variables.extend(project.local_variables(&self.up.url)?);
         if let Some(name) = project.lacking_secret(&[], &variables) {
             let advice = format!("add a line {name}=… to {ENV}");
             return Err(ProjectError::NoSecret { name, advice }.into());
@@ -206,7 +209,7 @@ impl Session {
             version.export == "_start" || version.functions.iter().any(|function| function.name == "_start")
         });
         if is_program {
-            eprintln!("it answers at {}/f/{}/", self.up.url, function.name);
+            eprintln!("it answers at {}", addresses(&self.up.url, self.domain.as_deref(), &function.name));
         }
         Ok(())
     }
@@ -222,6 +225,23 @@ impl Session {
             );
         }
         eprintln!("waiting for a change");
+    }
+}
+
+/// Where a program answers. Its own hostname comes first, because browsers sandbox the pages below `/f/`.
+fn addresses(gateway: &str, domain: Option<&str>, name: &str) -> String {
+    let own = || {
+        let (scheme, address) = gateway.split_once("://")?;
+        let (host, port) = address.rsplit_once(':')?;
+        let is_local = ["127.0.0.1", "[::1]", "0.0.0.0", "[::]", "localhost"].contains(&host);
+        let domain = if is_local { "localhost" } else { domain? };
+        Some(format!("{scheme}://{}.{domain}:{port}/", name.replace('_', "-")))
+    };
+    match own() {
+        Some(own) => format!("{own} for browsers, and for other clients at {gateway}/f/{name}/"),
+        None => format!(
+            "{gateway}/f/{name}/ where browsers sandbox its pages; `gateway.domain` gives it a hostname"
+        ),
     }
 }
 
@@ -252,6 +272,24 @@ impl Log {
                     return failure;
                 }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_address_is_one_that_browsers_can_use() {
+        for (gateway, domain, expected) in [
+            ("http://127.0.0.1:7", None, "http://my-shop.localhost:7/ "),
+            ("http://[::1]:7", Some("apps.example"), "http://my-shop.localhost:7/ "),
+            ("https://192.0.2.1:7", Some("apps.example"), "https://my-shop.apps.example:7/ "),
+            ("http://192.0.2.1:7", None, "http://192.0.2.1:7/f/my_shop/ where browsers sandbox"),
+        ] {
+            let found = addresses(gateway, domain, "my_shop");
+            assert!(found.starts_with(expected), "{found}");
         }
     }
 }

@@ -5,8 +5,9 @@ use super::{
     input::{read_at_most, read_module, size},
     project_error::{FILE, ProjectError},
     tools,
+    variables::read_file,
 };
-use quorate_config::{excerpt::Excerpt, nearest};
+use quorate_config::{Config, excerpt::Excerpt, nearest};
 use quorate_formats::{
     environment::VariableChanges,
     function::{NAME_MAX, is_free_name},
@@ -30,6 +31,9 @@ use tokio::process::Command;
 
 /// The largest [`FILE`].
 pub(super) const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The file with the variables that are only for development and tests.
+pub(super) const ENV: &str = ".env";
 
 /// The keys that stand before its sections.
 const KEYS: [&str; 12] = [
@@ -209,6 +213,19 @@ impl Project {
         Ok(changes)
     }
 
+    /// The variables of the file and of [`ENV`], where `{gateway}` stands for this URL.
+    pub(super) fn local_variables(&self, gateway: &str) -> Result<VariableChanges, Failure> {
+        let (mut variables, path) = (self.variables()?, self.folder.join(ENV));
+        // Some people give this name to a virtual environment of Python.
+        if path.exists() && !path.is_dir() {
+            let mut read = VariableChanges::default();
+            read_file(&path, &mut read)?;
+            let filled = |value: &str| value.replace("{gateway}", gateway);
+            variables.extend(read.iter().map(|(name, value)| (name.to_owned(), value.map(filled))).collect());
+        }
+        Ok(variables)
+    }
+
     /// Whether the file mentions a variable.
     pub(super) fn names(&self, variable: &str) -> bool {
         self.variables.contains_key(variable)
@@ -236,7 +253,7 @@ impl Project {
             self.lock().await.map_err(|source| Failure::Read { path: self.folder.clone(), source })?;
         let _former = Aside::put(&path);
         // Standard input may have secrets, and standard output is for results.
-        self.run(command, &[], Stdio::null(), io::stderr().into()).await?;
+        self.run(command, self.shell(command, &[]).stdin(Stdio::null()).stdout(io::stderr())).await?;
         if path.exists() {
             read_module(&path)
         } else {
@@ -257,16 +274,18 @@ impl Project {
     pub(super) async fn test(&self, arguments: &[String]) -> Result<(), Failure> {
         let command =
             self.test.as_ref().ok_or_else(|| ProjectError::NoTest { path: self.folder.join(FILE) })?;
-        self.run(command, arguments, Stdio::inherit(), Stdio::inherit()).await
+        let variables = self.local_variables(&format!("http://{}", Config::default().listen))?;
+        let values = || variables.iter().filter_map(|(name, value)| Some((name, value?)));
+        let mut shell = self.shell(command, arguments);
+        shell
+            .envs(values())
+            .env("QUORATE_VARIABLES", Vec::from_iter(values().map(|(name, _)| name)).join(","));
+        self.run(command, &mut shell).await
     }
 
-    async fn run(
-        &self,
-        command: &str,
-        arguments: &[String],
-        input: Stdio,
-        output: Stdio,
-    ) -> Result<(), Failure> {
+    fn shell(&self, command: &str, arguments: &[String]) -> Command {
+        // An upgrade may have removed the file of this process.
+        let program = std::env::current_exe().ok().filter(|path| path.exists());
         let script =
             if arguments.is_empty() { command.to_owned() } else { format!("{} \"$@\"", command.trim_end()) };
         let mut shell = Command::new("/bin/sh");
@@ -274,9 +293,12 @@ impl Project {
             .args(["-c", &script, "sh"])
             .args(arguments)
             .current_dir(&self.folder)
-            .stdin(input)
-            .stdout(output)
+            .env("QUORATE", program.unwrap_or_else(|| "quorate".into()))
             .kill_on_drop(true);
+        shell
+    }
+
+    async fn run(&self, command: &str, shell: &mut Command) -> Result<(), Failure> {
         let status = shell.status().await.map_err(Failure::Runtime)?;
         if status.success() {
             return Ok(());
