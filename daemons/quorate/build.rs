@@ -3,6 +3,8 @@
 use std::{env, fs, path::Path, process::Command};
 
 fn main() {
+    // `include_dir!` does not notice a new file.
+    println!("cargo::rerun-if-changed=templates");
     // A build without Git, such as that of the image, gets its commit from this variable.
     println!("cargo::rerun-if-env-changed=SOURCE_COMMIT");
     let given = env::var("SOURCE_COMMIT").ok().map(|commit| commit.trim().to_owned());
