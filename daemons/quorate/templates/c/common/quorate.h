@@ -71,9 +71,37 @@ typedef struct {
 
 #ifdef __wasm__
 
-// Exports a `void function(void)` under a name. A program has the one export `_start`.
-#define QUORATE_EXPORT(name, function) \
-    __attribute__((export_name(#name))) void quorate_export_##name(void) { function(); }
+#include <unistd.h>
+
+// The platform leaves it to a program to run its constructors. The flag is volatile, or the compiler would set it in
+// advance. It is weak like the definitions below, so that all source files share it.
+__attribute__((weak)) volatile bool quorate_is_constructed;
+__attribute__((constructor)) static void quorate_note_construction(void) { quorate_is_constructed = true; }
+void __wasm_call_ctors(void);
+
+// Exports a `void function(void)` under a name. A program exports `_start`, and can have other exports if it keeps state.
+#define QUORATE_EXPORT(name, function)                                     \
+    __attribute__((export_name(#name))) void quorate_export_##name(void) { \
+        if (!quorate_is_constructed) __wasm_call_ctors();                  \
+        function();                                                        \
+    }
+
+// The C library's `rand` and `random` would begin each call with the same seed. These ask the platform instead, unless
+// you set a seed. Leave out `srand(time(NULL))`, which gives all calls of one second the same numbers.
+__attribute__((weak)) bool quorate_is_seeded;
+__attribute__((weak)) unsigned quorate_seed;
+
+__attribute__((weak)) void srand(unsigned seed) { quorate_seed = seed, quorate_is_seeded = true; }
+
+__attribute__((weak)) int rand(void) {
+    if (quorate_is_seeded) return rand_r(&quorate_seed);
+    unsigned bits;
+    if (getentropy(&bits, sizeof bits)) abort();
+    return bits & RAND_MAX;
+}
+
+__attribute__((weak)) void srandom(unsigned seed) { srand(seed); }
+__attribute__((weak)) long random(void) { return rand(); }
 
 // Those with a `capacity` copy at most this many bytes, and return the whole length, or -1.
 #define QUORATE_IMPORT(name) __attribute__((import_module("quorate"), import_name(#name)))
@@ -144,7 +172,7 @@ __attribute__((format(printf, 1, 2))) static inline char *quorate_format(const c
 // Ends the call with an error, after which it has changed nothing.
 _Noreturn static inline void quorate_fail(const char *message) { quorate_host_fail(message, strlen(message)); }
 
-// The exact bytes of the input.
+// The exact bytes of the input, such as the cursor of the export `_migrate_step`.
 static inline QuorateBytes quorate_input(void) { return quorate_copy(quorate_host_input); }
 
 // The input as a string, without a line break at its end.

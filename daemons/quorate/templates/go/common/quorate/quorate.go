@@ -1,7 +1,8 @@
 // Package quorate connects a function to the platform, and in tests to a stand-in in memory.
 //
 // Packages are initialised once, before a snapshot, and each call begins where that has ended. At that time there are
-// no variables and no state. math/rand is seeded then, too, so use crypto/rand for numbers that differ between calls.
+// no variables and no state. The functions of math/rand, math/rand/v2 and crypto/rand give each call other numbers, but
+// a generator that rand.New has made at that time repeats its own.
 package quorate
 
 import (
@@ -38,7 +39,7 @@ func Run[T any](function func(input string) (T, error)) {
 	}
 }
 
-// Input returns the exact bytes of the input.
+// Input returns the exact bytes of the input, such as the cursor of the export _migrate_step.
 func Input() []byte { return input() }
 
 // Caller returns the name of the token that the request came with. It is empty if the platform needs none.

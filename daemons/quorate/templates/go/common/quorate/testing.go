@@ -85,7 +85,7 @@ func Advance[T any](by time.Duration, handler func(string) (T, error)) (err erro
 	return err
 }
 
-// ReadVariables does nothing in a test, which sets variables with t.Setenv.
+// ReadVariables does nothing in a test. `quorate test` sets the project's variables, and t.Setenv sets others.
 func ReadVariables() {}
 
 func input() []byte       { return slices.Clone(world.input) }
