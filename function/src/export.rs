@@ -31,19 +31,33 @@ use std::fmt::Display;
 /// | `expire as _alarm` | the same under another name, here as the handler of [alarms](crate::alarm). That of [replies](crate::message) is `_reply` |
 /// | `price(pieces: i64, each: i64)` | a function of numbers, whose operands have the types `i32`, `i64`, `f32` or `f64` |
 ///
-/// `migrate`, `_alarm`, `_reply` and `_snapshot` must not return a number. The messages of panics are logged, except for
-/// functions of numbers, which are faster in a module without imports.
+/// A program that keeps state can have exports beside its `main`. `_migrate_step` takes `&[u8]`, which is the exact cursor that
+/// the former step has returned.
+///
+/// `migrate`, `_migrate_step`, `_alarm`, `_reply` and `_snapshot` must not return a number. The messages of panics are logged,
+/// except for functions of numbers, which are faster in a module without imports.
 ///
 /// Outside WebAssembly, the macro only checks the types, and defines no symbols. For `wasm32-unknown-unknown`, exports can
 /// have names such as `open` and `read`, too. For `wasm32-wasip1`, these belong to the C library, so choose others there.
 #[macro_export]
 macro_rules! export {
+    // Each call runs the constructors, so a snapshot must not contain their effects.
+    (@start _snapshot) => {};
+    (@start $name:ident) => {
+        const __IS_PROGRAM: bool = ::core::option_env!("CARGO_BIN_NAME").is_some();
+        if __IS_PROGRAM {
+            $crate::__start_program();
+        }
+    };
     (@as $name:ident $($_function:ident)?, ($($operands:tt)*) $body:block) => {
         const _: () = {
             // The result is the `Answer::Number` of a type that the macro can't name.
             #[allow(dead_code, improper_ctypes_definitions)]
             #[cfg_attr(target_family = "wasm", export_name = ::core::stringify!($name))]
-            extern "C" fn __exported($($operands)*) -> impl ::core::marker::Sized $body
+            extern "C" fn __exported($($operands)*) -> impl ::core::marker::Sized {
+                $crate::export!(@start $name);
+                $body
+            }
         };
     };
     (@one $function:ident $(as $name:ident)?) => {

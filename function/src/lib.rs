@@ -86,6 +86,22 @@ pub fn now() -> Duration {
     host::now()
 }
 
+/// Returns 64 random bits, which differ from call to call. All replicas know them, so they are no secret.
+///
+/// Unlike crates for random numbers, this also works for `wasm32-unknown-unknown` and after a snapshot.
+#[must_use]
+pub fn random() -> u64 {
+    host::random()
+}
+
+/// Prepares an export of a program, which the platform calls without `_start`.
+#[doc(hidden)]
+#[inline]
+pub fn __start_program() {
+    #[cfg(all(target_os = "wasi", target_env = "p1"))]
+    host::construct();
+}
+
 /// Writes the messages of panics to the function's log, as programs do anyway.
 ///
 /// [`input`] and [`export!`] do this, so only functions of numbers and exports without the macro need it.

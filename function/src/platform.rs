@@ -54,6 +54,7 @@ mod imports {
     extern "C" {
         pub(super) fn fd_write(to: i32, parts: *const Part, count: usize, written: *mut usize) -> i32;
         pub(super) fn clock_time_get(clock: i32, precision: u64, nanoseconds: *mut u64) -> i32;
+        pub(super) fn random_get(to: *mut u8, length: usize) -> i32;
         pub(super) fn environ_sizes_get(count: *mut usize, bytes: *mut usize) -> i32;
         pub(super) fn environ_get(starts: *mut *mut u8, text: *mut u8) -> i32;
     }
@@ -90,6 +91,13 @@ pub(crate) fn now() -> Duration {
     // SAFETY: the platform writes one number.
     unsafe { imports::clock_time_get(REALTIME, 0, &mut nanoseconds) };
     Duration::from_nanos(nanoseconds)
+}
+
+pub(crate) fn random() -> u64 {
+    let mut bytes = [0; 8];
+    // SAFETY: the array has this many bytes.
+    unsafe { imports::random_get(bytes.as_mut_ptr(), bytes.len()) };
+    u64::from_le_bytes(bytes)
 }
 
 /// Most values are shorter, so that the platform copies them at once.
@@ -221,4 +229,15 @@ pub(crate) fn report_panics() {
     if !cfg!(target_os = "wasi") {
         ONCE.call_once(|| set_hook(Box::new(|panic| log(&panic.to_string()))));
     }
+}
+
+/// It is inlined so that only programs mention the symbol. A mention keeps the linker from calling it in the exports of a library.
+#[inline]
+#[cfg(all(target_os = "wasi", target_env = "p1"))]
+pub(crate) fn construct() {
+    extern "C" {
+        fn __wasm_call_ctors();
+    }
+    // SAFETY: the linker defines this function, and each call enters its new instance through only one export.
+    unsafe { __wasm_call_ctors() }
 }

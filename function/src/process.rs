@@ -3,8 +3,9 @@
 use crate::testing::{find, Event, Sent};
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
+    collections::{hash_map::RandomState, BTreeMap},
     env,
+    hash::{BuildHasher, Hasher},
     io::{stdin, stdout, Read, Write},
     ops::Bound,
     panic::resume_unwind,
@@ -268,6 +269,10 @@ fn cursor_after(events: usize) -> String {
 
 pub(crate) fn now() -> Duration {
     with(|world| world.time).unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
+}
+
+pub(crate) fn random() -> u64 {
+    RandomState::new().build_hasher().finish()
 }
 
 pub(crate) fn caller() -> Vec<u8> {

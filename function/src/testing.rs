@@ -33,7 +33,7 @@ pub use outbox::{events, reply, sent, Event, Response, Sent};
 use crate::{
     export::Number,
     host::{put, with, Call},
-    now, Answer, Function,
+    now, variable, Answer, Function,
 };
 use std::{
     any::Any,
@@ -45,6 +45,9 @@ use std::{
 const RINGS_MAX: usize = 10_000;
 
 /// Calls a function with an input, and returns its output, or its number as text. A program's `main` is a function, too.
+///
+/// With the variable `REQUEST_METHOD`, the call is an HTTP request. A status from 500 to 599 then undoes it if the variable
+/// `QUORATE_UNDO_5XX` is `true`, as it is under `quorate test` in a project with `undo_5xx`. The response is still returned.
 ///
 /// # Errors
 /// The message, if the function returns an error, [fails](crate::fail), panics or exceeds a limit. State and alarms are then
@@ -128,20 +131,29 @@ fn run<P>(function: impl Function<P>, call: Call) -> Result<Vec<u8>, String> {
     let (sent, events) = with(|world| (world.sent.len(), world.events.len()));
     let outcome = catch_unwind(AssertUnwindSafe(|| function.run().deliver().text()));
     let call = with(|world| world.call.take()).expect("only this function ends calls");
+    if outcome.is_err() || is_undone(&call.output) {
+        with(|world| {
+            call.former_entries.into_iter().for_each(|(key, value)| _ = put(&mut world.entries, key, value));
+            call.former_alarms.into_iter().for_each(|(name, at)| _ = put(&mut world.alarms, name, at));
+            world.sent.truncate(sent);
+            world.events.truncate(events);
+        });
+    }
     match outcome {
         Ok(number) => Ok(number.map_or(call.output, String::into_bytes)),
-        Err(panic) => {
-            with(|world| {
-                call.former_entries
-                    .into_iter()
-                    .for_each(|(key, value)| _ = put(&mut world.entries, key, value));
-                call.former_alarms.into_iter().for_each(|(name, at)| _ = put(&mut world.alarms, name, at));
-                world.sent.truncate(sent);
-                world.events.truncate(events);
-            });
-            Err(message(&*panic))
-        }
+        Err(panic) => Err(message(&*panic)),
     }
+}
+
+/// Whether the platform undoes the call that has written this output.
+fn is_undone(output: &[u8]) -> bool {
+    if variable("QUORATE_UNDO_5XX").as_deref() != Some("true") || variable("REQUEST_METHOD").is_none() {
+        return false;
+    }
+    let response = String::from_utf8_lossy(output);
+    let headers = response.lines().map_while(|line| line.split_once(':'));
+    let status = headers.filter(|(name, _)| name.eq_ignore_ascii_case("status")).last();
+    matches!(status, Some((_, code)) if code.trim_start().starts_with('5'))
 }
 
 fn message(panic: &(dyn Any + Send)) -> String {

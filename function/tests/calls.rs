@@ -167,3 +167,22 @@ fn an_alarm_that_is_always_due_does_not_hang_the_test() {
     alarm::set("now", MINUTE);
     let _ = advance(MINUTE, |name: &str| alarm::set(name, now()));
 }
+
+#[test]
+fn a_server_error_is_undone_if_the_project_says_so() {
+    let respond = |response: &[u8]| {
+        state::set("kept", "");
+        response.to_vec()
+    };
+    set_variable("REQUEST_METHOD", "POST");
+    for (setting, response, is_kept) in [
+        ("true", "Status: 500\n\n", false),
+        ("true", "Retry-After: 1\r\nstatus:503 Later\r\n\r\n", false),
+        ("true", "Status: 499\r\n\r\nStatus: 500\n\n", true),
+        ("false", "Status: 500\n\n", true),
+    ] {
+        set_variable("QUORATE_UNDO_5XX", setting);
+        assert_eq!(call(respond, response).as_deref(), Ok(response));
+        assert_eq!(state::delete("kept"), is_kept, "{setting}: {response}");
+    }
+}

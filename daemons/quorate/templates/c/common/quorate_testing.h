@@ -73,6 +73,23 @@ static inline void quorate_reset(void) {
     quorate_test = (struct QuorateTest){.caller = "", .now_ms = (int64_t)time(NULL) * 1000};
 }
 
+static inline void quorate_test_undo(const struct QuorateTest *before) {
+    quorate_test.entries = before->entries, quorate_test.alarms = before->alarms;
+    quorate_test.sent_count = before->sent_count, quorate_test.event_count = before->event_count;
+}
+
+// Whether the platform undoes the call that has written this output.
+static inline bool quorate_test_is_undone(const char *output) {
+    const char *setting = getenv("QUORATE_UNDO_5XX");
+    if (!setting || strcmp(setting, "true") || !getenv("REQUEST_METHOD")) return false;
+    int status = 0;
+    for (const char *line = output, *end; (end = strchr(line, '\n')); line = end + 1) {
+        if (line + strspn(line, " \t\r") == end) break;
+        if (!strncasecmp(line, "Status:", 7)) status = atoi(line + 7);
+    }
+    return status / 100 == 5;
+}
+
 // Calls a function, and returns whether it has succeeded.
 static inline bool quorate_test_run(void (*function)(void), const char *input, size_t length) {
     const struct QuorateTest before = quorate_test;
@@ -83,18 +100,19 @@ static inline bool quorate_test_run(void (*function)(void), const char *input, s
     quorate_test.calls++;
     quorate_test.written = quorate_test.outgoing = 0;
     if (setjmp(failure)) {
-        quorate_test.entries = before.entries, quorate_test.alarms = before.alarms;
-        quorate_test.sent_count = before.sent_count, quorate_test.event_count = before.event_count;
+        quorate_test_undo(&before);
         quorate_test.failure = NULL;
         return false;
     }
     function();
+    if (quorate_test_is_undone(quorate_test.output.data)) quorate_test_undo(&before);
     quorate_test.failure = NULL;
     return true;
 }
 
 // Calls a function, and returns its output. If it fails, it changes, sends and emits nothing, and this returns
-// `error: ` and the message.
+// `error: ` and the message. Under `quorate test`, an HTTP request that it answers with a status from 500 to 599 is
+// undone, too, if the project has `undo_5xx`.
 static inline char *quorate_call(void (*function)(void), const char *input) {
     quorate_test_run(function, input, strlen(input));
     return quorate_test.output.data;

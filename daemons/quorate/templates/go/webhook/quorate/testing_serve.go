@@ -1,0 +1,1 @@
+../../http/quorate/testing_serve.go
