@@ -103,7 +103,7 @@ async function start(args, ready) {
 }
 
 /** Runs `quorate dev` until it has deployed all three functions. */
-const develop = (/** @type {string} */ address) => start(["dev", "--listen", address], /\/f\/shop\/$/);
+const develop = (/** @type {string} */ address) => start(["dev", "--listen", address], /at http:\/\/shop\.localhost:\d+\/ /);
 
 /**
  * Sends a request to the shop. That is safe to repeat, so it does until the shop itself answers.
@@ -254,7 +254,7 @@ after(async () => {
   await Promise.all([...running].map((stop) => stop("SIGTERM")));
 });
 
-test("the tutorial's code is in the project", () => {
+test("the tutorial's code is in the project", { skip: !fs.existsSync("Cargo.toml") && "the tutorial is in Rust" }, () => {
   const flat = (/** @type {string} */ code) => code.replace(/^ +/gm, "");
   const files = ["shop", "stock"].flatMap((folder) => [
     `${folder}/function.toml`,
