@@ -23,8 +23,9 @@ const AFTER_HELP: &str = "\
 Examples:
   quorate new shop                                       a ledger in Rust
   quorate new shop --template checkout                   a whole application
-  quorate new site --template http --language go
-  quorate new hook --template webhook --language javascript
+  quorate new site --template http --language typescript
+  quorate new bank --language python
+  quorate new hook --template webhook --language go
 
 The project has a test, and needs nothing but the compiler of its language. `quorate dev` in its
 folder builds and runs it.";
@@ -50,13 +51,17 @@ enum Template {
     Http,
     /// A program that checks the signature of what it receives
     Webhook,
-    /// A ticket shop of several functions, with messages, a payment API and a live page; only in Rust
+    /// A ticket shop of several functions, with messages, a payment API and a live page; in Rust, TypeScript and Python
     Checkout,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Language {
     Rust,
+    #[value(alias = "ts")]
+    Typescript,
+    #[value(alias = "py")]
+    Python,
     #[value(alias = "golang")]
     Go,
     #[value(alias = "js")]
@@ -89,8 +94,10 @@ impl New {
         if there.any(|entry| entry.file_name() != ".git") {
             return Err(NewError::NotEmpty(self.folder).into());
         }
-        let files = files(self.language, self.template, &name)
-            .ok_or_else(|| NewError::NoSuchLanguage { template: name_of(&self.template) })?;
+        let files = files(self.language, self.template, &name).ok_or_else(|| NewError::NoSuchLanguage {
+            template: name_of(&self.template),
+            languages: languages_of(self.template),
+        })?;
         for (path, text) in &files {
             let path = self.folder.join(path);
             let written =
@@ -117,6 +124,11 @@ fn function_name(folder: &Path) -> Result<String, NewError> {
 
 fn name_of(choice: &impl ValueEnum) -> String {
     choice.to_possible_value().expect("none is hidden").get_name().to_owned()
+}
+
+fn languages_of(template: Template) -> Vec<String> {
+    let has_it = |language: &String| TEMPLATES.contains(Path::new(language).join(name_of(&template)));
+    Language::value_variants().iter().map(name_of).filter(has_it).collect()
 }
 
 /// The texts of a new project, by their paths in it; `None` if the language lacks the template.
@@ -155,7 +167,7 @@ mod tests {
         for &language in Language::value_variants() {
             for &template in Template::value_variants() {
                 let Some(files) = files(language, template, "shop") else {
-                    assert!(matches!(template, Template::Checkout) && !matches!(language, Language::Rust));
+                    assert!(matches!(template, Template::Checkout | Template::Webhook), "{language:?}");
                     continue;
                 };
                 let projects = files.iter().filter(|(path, _)| path.ends_with(FILE));
@@ -172,6 +184,11 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn the_checkout_exists_in_the_languages_that_the_help_names() {
+        assert_eq!(languages_of(Template::Checkout), ["rust", "typescript", "python"]);
     }
 
     #[test]

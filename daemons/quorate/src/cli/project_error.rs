@@ -46,6 +46,6 @@ pub(crate) enum NewError {
     Name(String),
     #[error("{} is not empty; choose another name", .0.display())]
     NotEmpty(PathBuf),
-    #[error("the template `{template}` is not available in this language; use `--language rust`")]
-    NoSuchLanguage { template: String },
+    #[error("the template `{template}` is not available in this language; `--language` can be {}", languages.join(", "))]
+    NoSuchLanguage { template: String, languages: Vec<String> },
 }

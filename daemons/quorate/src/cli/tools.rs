@@ -54,6 +54,11 @@ const TOOLS: &[(&str, &str, Missing)] = &[
         Missing { what: "Node.js", install: "sudo apt install nodejs    # macOS: brew install node" },
     ),
     (
+        "npm",
+        "npm --version",
+        Missing { what: "npm", install: "sudo apt install nodejs npm    # macOS: brew install node" },
+    ),
+    (
         "cc",
         "cc --version",
         Missing { what: "a C compiler", install: "sudo apt install gcc    # macOS: xcode-select --install" },
