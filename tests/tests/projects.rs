@@ -153,7 +153,7 @@ async fn dev_comes_to_rest_and_keeps_an_edit_during_a_build() {
 #[tokio::test]
 async fn tests_get_the_variables_of_the_project_and_the_program() {
     let data = Data::empty();
-    let test = r#"echo "$QUORATE_VARIABLES $FEE $MODE $URL" && "$QUORATE" --version"#;
+    let test = r#"echo "$QUORATE_VARIABLES $QUORATE_UNDO_5XX $FEE $MODE $URL" && "$QUORATE" --version"#;
     project(
         &data,
         WORDS,
@@ -163,7 +163,10 @@ async fn tests_get_the_variables_of_the_project_and_the_program() {
     let mut test = command(&data, "shop/src", &["test"]);
     test.env("FEE", "9").env("QUORATE", "another");
     let tested = run(test).await;
-    assert!(tested.stdout.starts_with("FEE,MODE,URL 3 a b http://127.0.0.1:7400/f\nquorate "), "{tested:?}");
+    assert!(
+        tested.stdout.starts_with("FEE,MODE,URL false 3 a b http://127.0.0.1:7400/f\nquorate "),
+        "{tested:?}"
+    );
 }
 
 #[tokio::test]

@@ -171,6 +171,12 @@ mod tests {
                     continue;
                 };
                 let projects = files.iter().filter(|(path, _)| path.ends_with(FILE));
+                for (path, text) in projects.clone() {
+                    assert!(
+                        !text.contains("public = true") || text.contains("undo_5xx = true"),
+                        "{language:?}: {path:?}"
+                    );
+                }
                 let names: Result<Vec<_>, _> = projects
                     .map(|(_, text)| Project::parse(text.as_bytes()).map(|project| project.name))
                     .collect();

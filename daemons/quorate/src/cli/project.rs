@@ -280,6 +280,7 @@ impl Project {
         shell
             .envs(values())
             .env("QUORATE_VARIABLES", Vec::from_iter(values().map(|(name, _)| name)).join(","));
+        shell.env("QUORATE_UNDO_5XX", self.undo_5xx.to_string());
         self.run(command, &mut shell).await
     }
 

@@ -79,7 +79,8 @@ fn migrate() {
 }
 
 fn step(cursor: &[u8]) -> Result<Vec<u8>, &'static str> {
-    let after = if cursor.is_empty() { b"entry/" } else { cursor.strip_suffix(b"\n").ok_or("no line feed")? };
+    let after =
+        if cursor.is_empty() { b"entry/" } else { cursor.strip_suffix(b"\n").ok_or("no line feed")? };
     let Some(key) = state::next(after).filter(|key| key.starts_with(b"entry/")) else {
         return Ok(Vec::new());
     };
