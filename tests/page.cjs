@@ -662,6 +662,29 @@ test("a platform with tokens asks for one, refuses a wrong one, and offers only 
   }
 });
 
+test("a token for one function shows that function, its processes and its requests, and nothing else", async (t) => {
+  const make = (words) => execFileSync(quorate, ["tokens", "make", ...words.split(" "), "--data", "teams"], { encoding: "utf8", cwd: folder }).trim();
+  const admin = { authorization: `Bearer ${make("admin --scope admin")}` };
+  const token = make("team --scope submit --scope read --function account");
+  const own = await up("teams");
+  t.after(own.stop);
+  await deploy(own, "state/account", "name=account", admin);
+  await deploy(own, "rust/words", "name=payroll", admin);
+  await post(own, "/v1/functions/payroll?wait=30", "ada", admin);
+  const page = await open(own);
+  page.on("response", (response) => response.status() === 403 && page.wrong.push(response.url()));
+  await page.getByLabel("Token", { exact: true }).fill(token);
+  await page.getByRole("button", { name: "Use it" }).click();
+  await page.getByText("with submit, read for account").waitFor();
+  await (await call(page, "account.open", "ada")).getByText("Signed by").waitFor();
+  await page.locator("#requests").getByText("by team").waitFor();
+  await pod(page, "account", "worker").waitFor();
+  assert.doesNotMatch(await page.content(), /payroll/);
+  for (const part of ["#figures", "#faults", "#load"]) assert.ok(await page.locator(part).isHidden(), part);
+  await picture(page, "token-limited");
+  await close(page);
+});
+
 test("a platform that was not started for it is not played with", async (t) => {
   const own = await bank(t);
   const page = await open(own);

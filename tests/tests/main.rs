@@ -23,3 +23,4 @@ mod state;
 mod stored;
 mod sudo;
 mod tls;
+mod tokens;

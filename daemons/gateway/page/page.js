@@ -40,8 +40,9 @@ async function part(section, show) {
 
 /** Returns the recent requests. */
 async function lookAtPlatform() {
-  const paths = ["v1/status", "v1/scaling", "v1/queues", "v1/faults", "v1/requests", ...(may("play") ? ["v1/inject"] : [])];
-  const [processes, scaling, queues, faults, recent, told = []] = await Promise.all(paths.map((path) => call(path)));
+  const needs = { status: "read", scaling: "oversee", queues: "oversee", faults: "oversee", requests: "read", inject: "play" };
+  const asked = Object.entries(needs).map(([path, need]) => (may(need) ? call(`v1/${path}`) : []));
+  const [processes, scaling, queues, faults, recent, told] = await Promise.all(asked);
   showSets(processes, faults, told);
   showWorkers(processes);
   showFigures(recent, queues, scaling);
@@ -70,7 +71,7 @@ async function look(number) {
   // After a time without answers, nothing tells what has changed.
   if (number === 0) doubtFunctions();
   if (may("list")) refreshFunctions(requests);
-  if (may("read")) await part("load", () => showChart(isSeldom));
+  if (may("oversee")) await part("load", () => showChart(isSeldom));
 }
 
 /** Says whether the platform answers. From outside, one that was stopped looks like one that has crashed, until that is back. */

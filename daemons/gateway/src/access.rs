@@ -1,13 +1,13 @@
 //! Authentication by bearer tokens, authorisation by their scopes, and their rate limits.
 
 use super::problem::WithDetail;
-use crate::api::Problem;
+use crate::{api::Problem, grant::Grant};
 use axum::{
     extract::{FromRequestParts, MatchedPath},
     http::{HeaderMap, Method, header, request::Parts},
 };
 use quorate_config::{Access as Rule, Config};
-use quorate_request::ProblemKind;
+use quorate_request::{ProblemKind, Request};
 use quorate_transport::token::{Scope, Token, TokenError, Tokens};
 use std::{
     collections::HashMap,
@@ -161,8 +161,8 @@ impl Access {
         headers: &HeaderMap,
         scopes: &[Scope],
         now: Instant,
-    ) -> Result<Caller, Problem> {
-        let Some((tokens, mut known)) = self.tokens(now) else { return Ok(Caller::default()) };
+    ) -> Result<(Caller, Grant), Problem> {
+        let Some((tokens, mut known)) = self.tokens(now) else { return Ok((Caller::default(), Grant::ALL)) };
         if known.version.is_none() {
             return Err(ProblemKind::Unavailable.with(
                 "the gateway can't read its file of tokens, so it accepts none; its log has the cause",
@@ -182,7 +182,18 @@ impl Access {
             )));
         }
         known.take(token, self.rate, now)?;
-        Ok(Caller(token.name.clone()))
+        Ok((Caller(token.name.clone()), Grant::of(token)))
+    }
+
+    /// Checks that the headers carry a token that may call this program.
+    pub(super) fn check_visitor(
+        &self,
+        headers: &HeaderMap,
+        program: &str,
+        now: Instant,
+    ) -> Result<Caller, Problem> {
+        let (caller, grant) = self.check(headers, &[Scope::Submit], now)?;
+        grant.check(program).map(|()| caller)
     }
 
     /// Checks that a caller without a token is within its rate limit at a program.
@@ -202,16 +213,22 @@ impl Access {
             .with(format!("the address {from} has reached its limit of {rate} requests per second")))
     }
 
-    /// Whether the client that sent these headers may read the logs of functions.
-    pub(super) fn may_read_logs(&self, headers: &HeaderMap, now: Instant) -> bool {
-        self.allows(headers, LOGS, now)
+    /// Whether the client that sent these headers may read the logs of all functions of a request.
+    pub(super) fn may_read_logs(&self, headers: &HeaderMap, request: &Request, now: Instant) -> bool {
+        self.has_token(headers, now, |token| {
+            token.allows(LOGS) && Grant::of(token).has_request(&request.caller, request.functions.keys())
+        })
     }
 
     /// Whether the client that sent these headers has one of `scopes`. This does not count towards its rate.
     pub(super) fn allows(&self, headers: &HeaderMap, scopes: &[Scope], now: Instant) -> bool {
-        self.tokens(now).is_none_or(|(tokens, _)| {
-            bearer(headers).and_then(|text| tokens.find(text)).is_some_and(|token| token.allows(scopes))
-        })
+        self.has_token(headers, now, |token| token.allows(scopes))
+    }
+
+    /// Whether the headers carry such a token, or need none.
+    fn has_token(&self, headers: &HeaderMap, now: Instant, fits: impl FnOnce(&Token) -> bool) -> bool {
+        self.tokens(now)
+            .is_none_or(|(tokens, _)| bearer(headers).and_then(|text| tokens.find(text)).is_some_and(fits))
     }
 }
 

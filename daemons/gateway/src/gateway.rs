@@ -26,7 +26,7 @@ use quorate_engines::{
 };
 use quorate_process::shutdown::Shutdown;
 use quorate_records::states::States;
-use quorate_request::Failure;
+use quorate_request::{Failure, Request};
 use quorate_transport::network::Network;
 use std::{
     collections::BTreeMap,
@@ -77,8 +77,8 @@ pub(crate) struct Gateway {
 impl Gateway {
     /// The problem for a failure that a scheduler recorded. Only clients that may read logs learn what the failed
     /// function wrote.
-    pub(super) fn problem_of(&self, failure: &Failure, headers: &HeaderMap) -> Problem {
-        let log = failure.log.clone().filter(|_| self.access.may_read_logs(headers, Instant::now()));
+    pub(super) fn problem_of(&self, request: &Request, failure: &Failure, headers: &HeaderMap) -> Problem {
+        let log = failure.log.clone().filter(|_| self.access.may_read_logs(headers, request, Instant::now()));
         Problem { log, ..problem::of_failure(failure) }
     }
 }

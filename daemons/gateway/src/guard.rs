@@ -1,5 +1,7 @@
 //! The middleware that every request passes on its way to its route.
 
+mod confinement;
+
 use crate::{
     api::Problem,
     gateway::Gateway,
@@ -80,14 +82,14 @@ async fn guarded(gateway: &Arc<Gateway>, program: Option<Address>, request: Requ
         return Box::pin(programs::run(gateway, &address, request)).await.into_response();
     }
     let (mut head, body) = request.into_parts();
-    match authorise(gateway, &mut head) {
+    match authorise(gateway, &mut head).await {
         Ok(()) => next.run(Request::from_parts(head, body)).await,
         Err(problem) => problem.into_response(),
     }
 }
 
 /// Refuses unauthorised requests. The files of the page need no token, nor do unknown paths, which are answered with 404.
-fn authorise(gateway: &Gateway, head: &mut Parts) -> Result<(), Problem> {
+async fn authorise(gateway: &Gateway, head: &mut Parts) -> Result<(), Problem> {
     // Load balancers check a gateway's health by whatever name they know it.
     if gateway.scopes.is_public(head) {
         return Ok(());
@@ -98,7 +100,11 @@ fn authorise(gateway: &Gateway, head: &mut Parts) -> Result<(), Problem> {
     let Some(scopes) = route.and_then(|route| gateway.scopes.get(&head.method, route)) else {
         return Ok(());
     };
-    let caller = gateway.access.check(&head.headers, scopes, Instant::now())?;
+    let (caller, grant) = gateway.access.check(&head.headers, scopes, Instant::now())?;
+    if grant.functions().is_some() {
+        Box::pin(confinement::check(gateway, &grant, head)).await?;
+        head.extensions.insert(grant);
+    }
     if !caller.0.is_empty() {
         head.extensions.insert(caller);
     }

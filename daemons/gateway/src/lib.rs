@@ -19,6 +19,7 @@ mod extract;
 mod feeds;
 mod forwarded;
 mod gateway;
+mod grant;
 mod guard;
 mod history;
 mod metrics;

@@ -3,7 +3,10 @@
 //! Records can't be listed, and those of strangers are removed when they are answered, so each gateway keeps a few lines about
 //! them in memory. It keeps no input and no result.
 
-use crate::api::{Problem, Status};
+use crate::{
+    api::{Problem, Status},
+    grant::Grant,
+};
 use axum::http::StatusCode;
 use quorate_engines::{
     clock::epoch_ms,
@@ -29,10 +32,20 @@ const SETS_MAX: usize = 16;
 /// What a gateway has accepted lately.
 #[derive(Debug, Serialize, utoipa::ToSchema)]
 pub(crate) struct RecentRequests {
-    /// How many requests have ended since the gateway started, whether or not their clients waited.
+    /// How many requests have ended since the gateway started, whether or not their clients waited. It is 0 for a token that is
+    /// limited to some functions.
     ended: u64,
     /// The latest 50 requests and the latest 50 that failed, newest first.
     requests: Vec<RecentRequest>,
+}
+
+impl RecentRequests {
+    /// The part that a token may see.
+    pub(crate) fn within(mut self, grant: &Grant) -> Self {
+        self.requests
+            .retain(|one| grant.has_request(one.caller.as_deref().unwrap_or_default(), one.functions.iter()));
+        Self { ended: grant.functions().map_or(self.ended, |_| 0), ..self }
+    }
 }
 
 /// A request, without its input and its result.

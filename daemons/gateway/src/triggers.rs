@@ -10,7 +10,7 @@ mod delivery;
 mod message;
 mod status;
 
-use crate::{gateway::Gateway, routes::requests::meant};
+use crate::{gateway::Gateway, grant::Grant, routes::requests::meant};
 use quorate_config::TriggerConfig;
 use quorate_engines::{
     queue::external::{Description, ExternalQueue},
@@ -129,8 +129,10 @@ impl Trigger {
         if let Some(name) = function
             && self.gateway.callees.find(store, name).await?.is_none()
         {
-            let advice =
-                meant(&self.gateway, name).await.map(|meant| format!("; {meant}")).unwrap_or_default();
+            let advice = meant(&self.gateway, &Grant::ALL, name)
+                .await
+                .map(|meant| format!("; {meant}"))
+                .unwrap_or_default();
             return Err(format!("no function `{name}` is deployed, so the messages wait{advice}").into());
         }
         for name in allow {

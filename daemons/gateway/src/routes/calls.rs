@@ -11,6 +11,7 @@ use crate::{
     access::Caller,
     extract::{Path, Query},
     gateway::Gateway,
+    grant::Grant,
     problem::WithDetail,
     submission::check_signers,
 };
@@ -70,6 +71,7 @@ pub(super) async fn call(
     Path(name): Path<String>,
     Query(options): Query<Options>,
     Caller(caller): Caller,
+    grant: Grant,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -77,7 +79,7 @@ pub(super) async fn call(
     let wait = waiting(options.wait, gateway.config.timeouts.wait)?;
     let identity = identity(&headers)?;
     let name = normal_name(&name);
-    let callee = callee(&gateway, &identity, &name).await?;
+    let callee = callee(&gateway, &grant, &identity, &name).await?;
     let body = gateway.bodies.read(&headers, body, input_limit(&gateway, &callee)).await?;
     let request = Request {
         caller,
@@ -108,12 +110,18 @@ pub(super) async fn call(
 }
 
 /// The version that a request calls.
-pub(crate) async fn callee(gateway: &Gateway, identity: &Identity, name: &str) -> Result<Callee, Problem> {
-    if let Some(callee) = identity.callee(gateway, name).await? {
+pub(crate) async fn callee(
+    gateway: &Gateway,
+    grant: &Grant,
+    identity: &Identity,
+    name: &str,
+) -> Result<Callee, Problem> {
+    if let Some(callee) = identity.callee(gateway, grant, name).await? {
         return Ok(callee);
     }
-    let advised =
-        meant(gateway, name).await.map(|meant| format!("no function `{name:.80}` was deployed; {meant}"));
+    let advised = meant(gateway, grant, name)
+        .await
+        .map(|meant| format!("no function `{name:.80}` was deployed; {meant}"));
     Err(advised.map_or_else(|| unknown(name), |detail| ProblemKind::UnknownFunction.with(detail)))
 }
 

@@ -4,6 +4,7 @@ use crate::{
     api::{Problem, StateStatus},
     extract::{Path, Query},
     gateway::Gateway,
+    grant::Grant,
     problem::WithDetail,
 };
 use axum::{Json, extract::State, http::StatusCode};
@@ -24,8 +25,13 @@ const CONNECT: Duration = Duration::from_secs(5);
     get, path = "/v1/states", security(("token" = ["read"])), tag = "functions",
     responses((status = 200, description = "One entry for each function", body = [StateStatus])),
 )]
-pub(super) async fn states(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<StateStatus>>, Problem> {
-    Ok(Json(gateway.all_states().await?))
+pub(super) async fn states(
+    State(gateway): State<Arc<Gateway>>,
+    grant: Grant,
+) -> Result<Json<Vec<StateStatus>>, Problem> {
+    let mut states = gateway.all_states().await?;
+    states.retain(|state| grant.has(&state.function));
+    Ok(Json(states))
 }
 
 /// Query parameters.

@@ -12,6 +12,7 @@ use crate::api::{Amendment, DeployedFunction, Deployment, Problem, Settings};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
+    grant::Grant,
     problem::WithDetail,
 };
 use axum::{
@@ -54,6 +55,7 @@ type Deployed = (StatusCode, Json<DeployedFunction>);
 pub(super) async fn deploy(
     State(gateway): State<Arc<Gateway>>,
     Query(how): Query<Deployment>,
+    grant: Grant,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Deployed, Problem> {
@@ -68,7 +70,7 @@ pub(super) async fn deploy(
         let before = deployed::find(gateway.engine.store(), &name).await?;
         let before =
             before.unwrap_or_else(|| FunctionRecord { name: name.clone(), ..FunctionRecord::default() });
-        if let Some(deployed) = follow(&gateway, before, &mut new, &changes, is_dry).await? {
+        if let Some(deployed) = follow(&gateway, &grant, before, &mut new, &changes, is_dry).await? {
             return Ok(deployed);
         }
     }
@@ -94,6 +96,7 @@ pub(super) async fn deploy(
 pub(super) async fn amend(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
+    grant: Grant,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Deployed, Problem> {
@@ -128,7 +131,7 @@ pub(super) async fn amend(
             (Rule::of(current.rule).ok_or_else(later)?, again(&before.name, current).amended(&amendment));
         let mut new =
             NewVersion { amends: Some(current.version), ..checked(&gateway, &module, rule, how).await?.1 };
-        if let Some(deployed) = follow(&gateway, before, &mut new, &changes, false).await? {
+        if let Some(deployed) = follow(&gateway, &grant, before, &mut new, &changes, false).await? {
             return Ok(deployed);
         }
     }
@@ -151,11 +154,13 @@ fn again(name: &str, version: &Version) -> Deployment {
 /// Lets a new version follow the current one of a record. Returns `None` if another deployment has come first.
 async fn follow(
     gateway: &Gateway,
+    grant: &Grant,
     before: FunctionRecord,
     new: &mut NewVersion<'_>,
     changes: &VariableChanges,
     is_dry: bool,
 ) -> Result<Option<Deployed>, Problem> {
+    grant.check_version(&before, &new.settings.send_to)?;
     let name = &before.name;
     if new.functions.is_empty() && before.state().is_some() {
         return Err(ProblemKind::KeepsState.with(format!(

@@ -9,6 +9,7 @@ use crate::{
     access::Caller,
     extract::{Path, Query},
     gateway::Gateway,
+    grant::Grant,
     problem::{WithDetail, of_expression},
     submission::{self, InvalidSubmission},
 };
@@ -83,6 +84,7 @@ pub(super) async fn calculate_expression(
     State(gateway): State<Arc<Gateway>>,
     Query(options): Query<Options>,
     Caller(caller): Caller,
+    grant: Grant,
     received: axum::extract::Request,
 ) -> Result<Response, Problem> {
     let arrived = Instant::now();
@@ -95,7 +97,7 @@ pub(super) async fn calculate_expression(
     let request = Request {
         caller,
         traceparent: traceparent(&headers),
-        ..read_request(&gateway, &identity, &body).await?
+        ..read_request(&gateway, &grant, &identity, &body).await?
     };
     drop(body);
     let record = submit(&gateway, identity, request, wait, None).await?;
@@ -124,6 +126,7 @@ pub(super) fn respond(
 /// Parses a submission.
 pub(crate) async fn read_request(
     gateway: &Gateway,
+    grant: &Grant,
     identity: &Identity,
     body: &Bytes,
 ) -> Result<Request, Problem> {
@@ -143,8 +146,8 @@ pub(crate) async fn read_request(
             Err(InvalidSubmission { unknown: Some(unknown), problem }) => (unknown, problem),
             Err(refused) => return Err(refused.problem),
         };
-        let Some(callee) = identity.callee(gateway, &unknown).await? else {
-            let advised = meant(gateway, &unknown)
+        let Some(callee) = identity.callee(gateway, grant, &unknown).await? else {
+            let advised = meant(gateway, grant, &unknown)
                 .await
                 .map(|meant| format!("there is no function `{unknown:.80}`; {meant}"));
             return Err(Problem { detail: advised.unwrap_or(problem.detail), ..problem });
@@ -177,7 +180,8 @@ pub(crate) fn answer(gateway: &Gateway, headers: &HeaderMap, record: Record, opt
                 }
             }
             Err(failure) => {
-                (answer.status, answer.error) = (Status::Failed, Some(gateway.problem_of(&failure, headers)));
+                (answer.status, answer.error) =
+                    (Status::Failed, Some(gateway.problem_of(&record.request, &failure, headers)));
             }
         }
     }
@@ -349,7 +353,7 @@ fn json_bytes(bytes: Bytes) -> Response {
     ([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], bytes).into_response()
 }
 
-fn parse_id(id: &str) -> Result<Uuid, Problem> {
+pub(crate) fn parse_id(id: &str) -> Result<Uuid, Problem> {
     Uuid::try_parse(id).map_err(|error| ProblemKind::MalformedId.with(format!("`{id:.80}`: {error}")))
 }
 

@@ -5,6 +5,7 @@ use crate::api::{Chosen, DeployedFunction, FunctionEnvironment, FunctionVersion,
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
+    grant::Grant,
     problem::WithDetail,
 };
 use axum::{
@@ -86,8 +87,10 @@ pub(super) fn after_change(
 )]
 pub(super) async fn functions(
     State(gateway): State<Arc<Gateway>>,
+    grant: Grant,
 ) -> Result<Json<Vec<DeployedFunction>>, Problem> {
-    Ok(Json(deployed::all(gateway.engine.store()).await?.into_iter().map(Into::into).collect()))
+    let all = deployed::all(gateway.engine.store()).await?;
+    Ok(Json(all.into_iter().filter(|function| grant.has(&function.name)).map(Into::into).collect()))
 }
 
 /// Returns a deployed function with its versions.
@@ -124,6 +127,7 @@ pub(super) async fn function(
 pub(super) async fn choose(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
+    grant: Grant,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<DeployedFunction>), Problem> {
@@ -139,6 +143,7 @@ pub(super) async fn choose(
         return Err(ProblemKind::KeepsState
             .with(format!("`{name}` keeps state, which version {version} can't continue")));
     }
+    grant.check_version(&deployed, &deployed.version(version).ok_or_else(unknown)?.settings.send_to)?;
     let is_bare = gateway.lacks_state(&deployed).await?;
     let described = |number| deployed.version(number).map(Described::of);
     let changed =

@@ -4,7 +4,7 @@ use crate::{
     api::{DeadMessage, Health, Problem, ProcessStatus, QueueStatus, Redriven, Scale},
     monitor,
 };
-use crate::{extract::Path, gateway::Gateway, problem::WithDetail, storage::disk_left};
+use crate::{extract::Path, gateway::Gateway, grant::Grant, problem::WithDetail, storage::disk_left};
 use axum::{Json, body::Body, extract::State, http::HeaderMap, response::Response};
 use futures::future::join_all;
 use quorate_dag::BuiltIn;
@@ -12,7 +12,7 @@ use quorate_engines::{
     clock::millis,
     queue::{Depth, Queue, QueueName},
 };
-use quorate_formats::function::Function;
+use quorate_formats::function::{Function, version_in};
 use quorate_records::{
     deployed,
     set::{AnnouncedDaemon, DaemonRecord, Member, MemberState, SetRecord, SetState, desired_sets},
@@ -41,7 +41,10 @@ const DEAD_LETTERS: usize = 100;
         (status = 503, description = "The store is not available", body = Problem, content_type = "application/problem+json"),
     ),
 )]
-pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<Vec<ProcessStatus>>, Problem> {
+pub(super) async fn status(
+    State(gateway): State<Arc<Gateway>>,
+    grant: Grant,
+) -> Result<Json<Vec<ProcessStatus>>, Problem> {
     let store = gateway.engine.store();
     let (daemons, sets) = (AnnouncedDaemon::table(store), SetRecord::table(store));
     let (daemons, sets) = tokio::try_join!(daemons.list(), sets.list())?;
@@ -66,6 +69,11 @@ pub(super) async fn status(State(gateway): State<Arc<Gateway>>) -> Result<Json<V
         }
     }
     all.extend(sleepers.iter().map(of_sleeper));
+    if grant.functions().is_some() {
+        all.retain(|one| {
+            one.function.as_deref().and_then(version_in).is_some_and(|(name, _)| grant.has(&name))
+        });
+    }
     Ok(Json(all))
 }
 

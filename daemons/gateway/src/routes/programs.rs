@@ -41,7 +41,6 @@ use quorate_engines::records::Lookup;
 use quorate_formats::{function::is_free_name, hex};
 use quorate_records::deployed::{self, Version, module_of};
 use quorate_request::{Callee, ProblemKind, Record, Visit};
-use quorate_transport::token::Scope;
 use ring::{
     digest::{SHA256, digest},
     rand::{SystemRandom, generate},
@@ -149,7 +148,7 @@ impl<'a> Exchange<'a> {
         is_public: bool,
     ) -> Result<Self, Problem> {
         let (arrived, access) = (Instant::now(), &gateway.access);
-        let checked = access.check(&head.headers, &[Scope::Submit], arrived.into_std());
+        let checked = access.check_visitor(&head.headers, &address.name, arrived.into_std());
         let is_welcome = match &checked {
             Ok(Caller(token)) if token.is_empty() => {
                 origins::check(access, &gateway.config.gateway.origins, head)

@@ -1,6 +1,6 @@
 //! The route that lists the latest requests.
 
-use crate::{api::Problem, gateway::Gateway, recent::RecentRequests};
+use crate::{api::Problem, gateway::Gateway, grant::Grant, recent::RecentRequests};
 use axum::{Json, extract::State};
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use std::sync::Arc;
 )]
 pub(super) async fn recent_requests(
     State(gateway): State<Arc<Gateway>>,
+    grant: Grant,
 ) -> Result<Json<RecentRequests>, Problem> {
-    Ok(Json(gateway.recent.list(gateway.engine.records()).await?))
+    Ok(Json(gateway.recent.list(gateway.engine.records()).await?.within(&grant)))
 }

@@ -3,7 +3,7 @@
 use super::repeats::difference;
 use crate::api::{Answer, FunctionVersion, Problem};
 use crate::{
-    access::bearer, admission::Place, direct::inbound_message, forwarded, gateway::Gateway,
+    access::bearer, admission::Place, direct::inbound_message, forwarded, gateway::Gateway, grant::Grant,
     problem::WithDetail, storage::Priority, waiters::Waiter,
 };
 use axum::{
@@ -69,7 +69,13 @@ impl Identity {
     }
 
     /// The version of a function that the request calls. A repeat is answered even if its function was removed since.
-    pub(super) async fn callee(&self, gateway: &Gateway, name: &str) -> Result<Option<Callee>, Problem> {
+    pub(super) async fn callee(
+        &self,
+        gateway: &Gateway,
+        grant: &Grant,
+        name: &str,
+    ) -> Result<Option<Callee>, Problem> {
+        grant.check(name)?;
         match gateway.callees.find(gateway.engine.store(), name).await? {
             None => Ok(self.earlier(gateway).await?.and_then(|mut earlier| earlier.functions.remove(name))),
             current => Ok(current),
@@ -286,7 +292,7 @@ pub(super) async fn finished(
     Ok(record)
 }
 
-pub(super) fn existing(id: Uuid, found: Lookup) -> Result<Record, Problem> {
+pub(crate) fn existing(id: Uuid, found: Lookup) -> Result<Record, Problem> {
     match found {
         Lookup::Found(record) => Ok(record),
         Lookup::Expired => Err(ProblemKind::Expired.with(format!("request {id} has expired"))),
@@ -325,7 +331,7 @@ pub(super) fn take_result(
     result.map_err(|failure| Problem {
         id: Some(record.id),
         span: None,
-        ..gateway.problem_of(&failure, headers)
+        ..gateway.problem_of(&record.request, &failure, headers)
     })
 }
 
@@ -348,7 +354,7 @@ pub(super) fn unknown(name: &str) -> Problem {
 }
 
 /// Advice for somebody who has called a function that does not exist: a similar one, or those of the same module.
-pub(crate) async fn meant(gateway: &Gateway, name: &str) -> Option<String> {
+pub(crate) async fn meant(gateway: &Gateway, grant: &Grant, name: &str) -> Option<String> {
     let (store, module) = (gateway.engine.store(), deployed::module_of(name));
     let own = deployed::find(store, module).await.ok()?;
     let records = match own.clone() {
@@ -359,7 +365,8 @@ pub(crate) async fn meant(gateway: &Gateway, name: &str) -> Option<String> {
         let current = FunctionVersion::from(deployed.version(deployed.current)?.clone());
         Some(current.called(&deployed.name).into_iter().map(|(name, _)| name).collect::<Vec<_>>())
     };
-    let names: Vec<_> = records.into_iter().filter_map(called).flatten().collect();
+    let names: Vec<_> =
+        records.into_iter().filter_map(called).flatten().filter(|name| grant.has(name)).collect();
     // The name of a module would make all of its functions look alike.
     let export = |name| if own.is_some() { deployed::export_of(name) } else { name };
     let written = export(name).get(..export(name).floor_char_boundary(80))?;

@@ -11,6 +11,7 @@
 use super::{Trigger, message::Work};
 use crate::{
     api::{Answer, Problem},
+    grant::Grant,
     problem::WithDetail,
     routes::{
         calls,
@@ -115,13 +116,13 @@ impl Trigger {
             Work::Call { function, input, receipt } => {
                 let name = normal_name(function);
                 self.check_allowed(&name)?;
-                let callee = calls::callee(gateway, identity, &name).await?;
+                let callee = calls::callee(gateway, &Grant::ALL, identity, &name).await?;
                 check_size(input, calls::input_limit(gateway, &callee))?;
                 calls::request(gateway, &name, callee, input.as_bytes(), *receipt)?
             }
             Work::Submission(body) => {
                 check_size(body, (gateway.config.limits.body_bytes, "limits.body_bytes"))?;
-                expressions::read_request(gateway, identity, &body.clone().into()).await?
+                expressions::read_request(gateway, &Grant::ALL, identity, &body.clone().into()).await?
             }
         };
         request.functions.keys().try_for_each(|name| self.check_allowed(name))?;

@@ -11,7 +11,10 @@ use super::{
 };
 use clap::Args;
 use quorate_formats::function::version_in;
-use quorate_gateway::api::{Backlog, BuildInfo, ProcessStatus, QueueStatus};
+use quorate_gateway::{
+    api::{Backlog, BuildInfo, ProcessStatus, QueueStatus},
+    client::ClientError,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -31,7 +34,12 @@ impl Status {
         if global.json {
             return print_json(&processes);
         }
-        let (queues, states) = (client.queues().await?, client.states().await?);
+        let queues = match client.queues().await {
+            // The token is limited to some functions.
+            Err(ClientError::Problem(problem)) if problem.status == 403 => String::new(),
+            queues => of_queues(&queues?),
+        };
+        let states = client.states().await?;
         let unready = client.unready().await.map(|why| format!("The gateway is not ready: {why}"));
         let stops =
             processes.iter().map(|process| &process.stopped).chain(states.iter().map(|state| &state.stopped));
@@ -40,7 +48,7 @@ impl Status {
             "platform at {}\n\n{}\n{}\n{}{}{}{}{}{}",
             client.url(),
             of_processes(&processes),
-            of_queues(&queues),
+            queues,
             of_builds(&processes),
             of_times(&processes),
             of_interpreters(&processes),

@@ -23,6 +23,7 @@ pub(crate) enum Tokens {
 const AFTER_HELP: &str = "\
 Examples:
   quorate tokens make ci --scope submit                 prints quorate_…
+  quorate tokens make team --scope deploy --function shop
   QUORATE_TOKEN=quorate_… quorate eval '1+1' --url http://HOST:7400
   curl -H 'Authorization: Bearer quorate_…' http://HOST:7400/v1/status
 
@@ -40,6 +41,9 @@ pub(crate) struct Make {
     #[arg(long = "scope", value_enum, required = true, hide_possible_values = true)]
     #[arg(value_name = "submit|read|deploy|admin")]
     scopes: Vec<Scope>,
+    /// Limits the scopes to this function, which need not exist yet. Can be given several times.
+    #[arg(long = "function", value_name = "NAME", value_delimiter = ',')]
+    functions: Vec<String>,
     /// Limit of requests per second; without it, limits.requests_per_second.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
@@ -72,8 +76,8 @@ impl Tokens {
         let _lock = writes.then(|| Known::lock(&path)).transpose()?;
         let mut known = Known::read(&path)?.unwrap_or_default();
         match self {
-            Self::Make(Make { name, scopes, rate, .. }) => {
-                let text = known.make(&name, scopes, rate)?;
+            Self::Make(Make { name, scopes, functions, rate, .. }) => {
+                let text = known.make_for(&functions, &name, scopes, rate)?;
                 known.write(&path)?;
                 if global.json { print_json(&json!({ "name": name, "token": *text })) } else { print(&text) }
             }
@@ -83,6 +87,7 @@ impl Tokens {
                     let all = all.into_iter().map(|token| {
                         json!({
                             "name": token.name, "scopes": token.scopes,
+                            "functions": Some(&token.functions).filter(|functions| !functions.is_empty()),
                             "requests_per_second": token.requests_per_second, "made": token.made,
                         })
                     });
@@ -97,7 +102,11 @@ impl Tokens {
                         let scopes: Vec<_> = token.scopes.iter().map(Scope::to_string).collect();
                         let rate =
                             token.requests_per_second.map_or("default".into(), |rate| rate.to_string());
-                        [token.name.clone(), scopes.join(", "), rate, token.made.to_string()]
+                        let mut scopes = scopes.join(", ");
+                        if !token.functions.is_empty() {
+                            scopes += &format!(" for {}", token.functions.join(", "));
+                        }
+                        [token.name.clone(), scopes, rate, token.made.to_string()]
                     })
                     .collect();
                 print(&table(["NAME", "SCOPES", "REQUESTS/S", "MADE"], &rows))

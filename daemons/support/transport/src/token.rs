@@ -4,6 +4,8 @@
 //! SHA-256 digest, so reading the file does not give access. A slower hash is not necessary, because nobody
 //! can guess 256 bits. `quorate tokens` writes the file, and gateways reload it when it changes.
 
+mod limited;
+
 use crate::ownership::keep_readers;
 use quorate_formats::{hex, text::utf8};
 use quorate_process::files::{folder_of, persist, temporary_file};
@@ -64,6 +66,9 @@ pub struct Token {
     sha256: String,
     /// The permissions.
     pub scopes: Vec<Scope>,
+    /// The only functions to which the permissions apply; empty if they apply to the whole platform.
+    #[serde(skip)]
+    pub functions: Vec<String>,
     /// The limit in requests per second; `None`: `limits.requests_per_second`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests_per_second: Option<u32>,
@@ -138,6 +143,19 @@ pub enum TokenError {
         /// The name.
         name: String,
     },
+    /// No deployed function can have this name.
+    #[error(
+        "`{name:.80}` can't be the name of a deployed function; name a whole one, such as `shop` for `shop.buy`"
+    )]
+    Function {
+        /// The name.
+        name: String,
+    },
+    /// The scope `admin` was combined with functions.
+    #[error(
+        "the scope admin concerns the whole platform; a token for some functions can have submit, read and deploy"
+    )]
+    LimitedAdmin,
     /// A token with this name already exists.
     #[error("a token named {name} already exists; revoke it first, or choose another name")]
     Exists {
@@ -179,7 +197,7 @@ impl Tokens {
         for token in file.tokens {
             let hash = hex::decode(&token.sha256).and_then(|bytes| bytes.try_into().ok());
             let hash = hash.ok_or_else(|| malformed(format!("`{:.80}` has no SHA-256", token.name)))?;
-            tokens.insert(hash, token);
+            tokens.insert(hash, limited::unpacked(token).map_err(malformed)?);
         }
         Ok(Some(Self(tokens)))
     }
@@ -208,6 +226,21 @@ impl Tokens {
         scopes: Vec<Scope>,
         requests_per_second: Option<u32>,
     ) -> Result<Zeroizing<String>, TokenError> {
+        self.make_for(&[], name, scopes, requests_per_second)
+    }
+
+    /// Creates a token that is limited to these functions, unless there are none.
+    ///
+    /// # Errors
+    /// As [`make`](Self::make), and when no function can have one of the names, or a scope can't be limited.
+    pub fn make_for(
+        &mut self,
+        functions: &[String],
+        name: &str,
+        scopes: Vec<Scope>,
+        requests_per_second: Option<u32>,
+    ) -> Result<Zeroizing<String>, TokenError> {
+        let functions = limited::checked(functions, &scopes)?;
         let letter = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if name.is_empty() || name.len() > NAME_MAX || !name.bytes().all(letter) {
             return Err(TokenError::Name { name: name.into() });
@@ -227,6 +260,7 @@ impl Tokens {
             name: name.into(),
             sha256: hex::encode(&hash),
             scopes,
+            functions,
             requests_per_second,
             made: CreationTime(SystemTime::now()),
         };
@@ -262,7 +296,7 @@ impl Tokens {
     /// # Errors
     /// When the file can't be written.
     pub fn write(&self, path: &Path) -> Result<(), TokenError> {
-        let file = File { tokens: self.all().into_iter().cloned().collect() };
+        let file = File { tokens: self.all().into_iter().cloned().map(limited::packed).collect() };
         let text = serde_json::to_vec_pretty(&file).expect("tokens are plain data");
         let write = || {
             fs::create_dir_all(path.parent().unwrap_or(Path::new("")))?;
