@@ -311,3 +311,22 @@ tests:
               summary: 3 dead letters in the outbox of shop
               description: "`quorate outbox shop list` has their reasons. Mend the cause and run `quorate outbox shop retry`, or delete them with `quorate outbox shop discard --all`."
       - {eval_time: 7m, alertname: QuorateOutboxDeadLetters, exp_alerts: []}
+  - name: the first failure of an alarm raises an alert for an hour
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_failure_timestamp_seconds{function="shop", instance="gateway-0"}
+        values: _x5 300x70
+      - series: quorate_alarm_failure_timestamp_seconds{function="shop", instance="gateway-1"}
+        values: _x5 300x70
+      - series: quorate_alarm_failure_timestamp_seconds{function="removed", instance="gateway-0"}
+        values: 0x75
+    alert_rule_test:
+      - {eval_time: 4m, alertname: QuorateAlarmFailed, exp_alerts: []}
+      - eval_time: 6m
+        alertname: QuorateAlarmFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, function: shop}
+            exp_annotations:
+              summary: An alarm of shop has failed in the last hour
+              description: "It is not retried. `quorate state shop` lists the failures, and `quorate logs shop` has their logs."
+      - {eval_time: 66m, alertname: QuorateAlarmFailed, exp_alerts: []}

@@ -91,6 +91,13 @@ groups:
         annotations:
           summary: "{{ $value }} dead letters in the outbox of {{ $labels.function }}"
           description: "`quorate outbox {{ $labels.function }} list` has their reasons. Mend the cause and run `quorate outbox {{ $labels.function }} retry`, or delete them with `quorate outbox {{ $labels.function }} discard --all`."
+      - alert: QuorateAlarmFailed
+        expr: time() - max by (function) (quorate_alarm_failure_timestamp_seconds > 0) < 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: An alarm of {{ $labels.function }} has failed in the last hour
+          description: "It is not retried. `quorate state {{ $labels.function }}` lists the failures, and `quorate logs {{ $labels.function }}` has their logs."
 
   - name: quorate-daemons
     rules:

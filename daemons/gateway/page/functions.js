@@ -1,7 +1,7 @@
 // The deployed functions, each with its calls, its state, its outbox, its log and its versions.
 
 import { Calls } from "./calls.js";
-import { byId, count, el, list, setText } from "./dom.js";
+import { age, byId, count, el, list, setText } from "./dom.js";
 import { Log } from "./log.js";
 import { backlogBadges, Outbox } from "./outbox.js";
 import { State } from "./state.js";
@@ -10,6 +10,9 @@ import { Versions } from "./versions.js";
 /** The most functions that are listed at once, and the most that are listed without a filter. */
 const SHOWN = 30;
 const FEW = 8;
+
+/** How long a function is marked after one of its alarms has failed. */
+const FAILURE_SHOWN_MS = 86_400_000;
 
 /** The end of a function's name in `/v1/status` if it keeps state. */
 const STATE = /-s\d+$/;
@@ -42,7 +45,7 @@ export function showFunctions(functions) {
   if (wasEmpty && deployed.length <= FEW) box.firstChild?.toggleAttribute("open", true);
 }
 
-/** Marks the functions that have a backlog, as `/v1/status` lists their processes. */
+/** Marks the functions that have a backlog or failed alarms, as `/v1/status` lists their processes. */
 export function showWorkers(processes) {
   const own = processes.filter((one) => one.daemon === "worker" && STATE.test(one.function));
   workers = new Map(own.map((one) => [one.function.replace(STATE, ""), one]));
@@ -59,11 +62,17 @@ export function doubtFunctions() {
   for (const { card } of box.children) card.doubt(true);
 }
 
+/** The kinds and texts of the badges for what a worker of `/v1/status` reports. */
+function warnings({ backlog, failed_alarms: failed } = {}) {
+  const since = failed ? Date.now() - failed.latest_ms : Infinity;
+  return [...backlogBadges(backlog), since < FAILURE_SHOWN_MS && ["failed", `an alarm failed ${age(since)} ago`]];
+}
+
 function draw() {
   const fitting = deployed.filter(({ name }) => name.includes(filter.value.trim()));
-  // A backlog must not be among what is left out.
-  const hasBacklog = ({ name }) => backlogBadges(workers.get(name)?.backlog).some(Boolean);
-  const shown = new Set([...fitting.filter(hasBacklog), ...fitting.filter((one) => !hasBacklog(one))].slice(0, SHOWN));
+  // A warning must not be among what is left out.
+  const hasWarning = ({ name }) => warnings(workers.get(name)).some(Boolean);
+  const shown = new Set([...fitting.filter(hasWarning), ...fitting.filter((one) => !hasWarning(one))].slice(0, SHOWN));
   const create = (one) => {
     const card = new Card(one);
     return Object.assign(card.element, { card });
@@ -125,7 +134,7 @@ class Card {
       this.#state && ["state", "keeps state"],
       isProgram && (isPublic ? ["public", "public program"] : ["program", "program, not public"]),
       deployed.stopped && ["refused", "stopped"],
-      ...backlogBadges(worker?.backlog),
+      ...warnings(worker),
     ];
     list(this.#badges, badges.filter(Boolean), String, ([kind, text]) => el("span", { class: "badge", "data-kind": kind }, text));
     list(this.#troubles, troubles(deployed), String, (text) => el("p", { class: "error" }, withCode(text)));
@@ -134,8 +143,9 @@ class Card {
     this.#calls.show(functionsOf(deployed));
     this.#versions.show(deployed);
     this.#outbox?.know(send_to.length > 0, worker);
-    // A new version may have migrated the state, and that of a function which has stopped can't be read.
-    const situation = `${version} ${deployed.stopped}`;
+    // A new version may have migrated the state, and that of a function which has stopped can't be read. The state also
+    // lists the failed alarms.
+    const situation = `${version} ${deployed.stopped} ${worker?.failed_alarms?.count}`;
     if (situation !== this.#situation) this.doubt();
     this.#situation = situation;
   }

@@ -11,7 +11,10 @@ pub use outbox::{
     Action, Backlog, LaneStatus, Lost, MessagePart, OutboxChange, OutboxChanged, OutboxMessage, OutboxStatus,
     Shelf,
 };
-pub use quorate_formats::state::{Alarm, StateEntry};
+pub use quorate_formats::{
+    alarms::FailedAlarms,
+    state::{Alarm, StateEntry},
+};
 pub use quorate_process::build_info::BuildInfo;
 pub use quorate_records::{
     deployed::RefusedVersion,
@@ -249,6 +252,9 @@ pub struct ProcessStatus {
     /// For the worker of a state, the messages that are stuck in its outbox, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog: Option<Backlog>,
+    /// For the worker of a state, the alarms that have failed, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_alarms: Option<FailedAlarms>,
     /// Why it will never compile its function to machine code, if that is so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interprets: Option<String>,

@@ -4,7 +4,7 @@ use metrics::{
     Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 use quorate_engines::{clock, queue::Depth};
-use quorate_formats::{function::Function, state::outbox::Backlog};
+use quorate_formats::{alarms::FailedAlarms, function::Function, state::outbox::Backlog};
 use quorate_request::Record;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +20,8 @@ pub(super) struct Metrics {
     responses: Mutex<BTreeMap<(u16, &'static str), BTreeMap<String, Counter>>>,
     /// The functions that had a backlog at the last look.
     backlogged: Mutex<BTreeSet<String>>,
+    /// Those that had failed alarms.
+    alarmed: Mutex<BTreeSet<String>>,
 }
 
 impl Metrics {
@@ -54,6 +56,15 @@ impl Metrics {
         describe_gauge!("quorate_outbox_dead_letters", "Dead letters in a function's outbox");
         describe_gauge!("quorate_outbox_paused", "Receivers for which a function's messages are paused");
         describe_gauge!(
+            "quorate_alarm_failures",
+            "Alarms of a function that have failed since its state began"
+        );
+        describe_gauge!(
+            "quorate_alarm_failure_timestamp_seconds",
+            Unit::Seconds,
+            "When the latest of them failed"
+        );
+        describe_gauge!(
             "quorate_backup_timestamp_seconds",
             Unit::Seconds,
             "When the newest complete backup was taken; 0 if a schedule has taken none"
@@ -68,6 +79,7 @@ impl Metrics {
             failed: histogram!("quorate_expression_duration_seconds", "outcome" => "failed"),
             responses: Mutex::default(),
             backlogged: Mutex::default(),
+            alarmed: Mutex::default(),
         }
     }
 
@@ -87,6 +99,18 @@ impl Metrics {
                 .set(Duration::from_millis(age_ms));
             gauge!("quorate_outbox_dead_letters", "function" => name.clone()).set(float(dead));
             gauge!("quorate_outbox_paused", "function" => name.clone()).set(float(paused));
+        }
+    }
+
+    /// The gauges of a function go back to 0 when its state is deleted.
+    pub(super) fn failed_alarms(&self, all: BTreeMap<String, FailedAlarms>) {
+        let mut alarmed = self.alarmed.lock().unwrap_or_else(PoisonError::into_inner);
+        let former = std::mem::replace(&mut *alarmed, all.keys().cloned().collect());
+        for name in former.union(&alarmed) {
+            let (count, latest_ms) = all.get(name).map_or((0, 0), |failed| (failed.count, failed.latest_ms));
+            gauge!("quorate_alarm_failures", "function" => name.clone()).set(float(count));
+            gauge!("quorate_alarm_failure_timestamp_seconds", "function" => name.clone())
+                .set(Duration::from_millis(latest_ms));
         }
     }
 

@@ -140,7 +140,12 @@ async fn serve_with(
         };
         let duties = async {
             keepers.open(&send).await;
-            tokio::join!(keepers.keep_up(), keepers.ring_alarms(), keepers.send_messages(&send))
+            tokio::join!(
+                keepers.keep_up(),
+                keepers.ring_alarms(),
+                keepers.report_failed_alarms(&send),
+                keepers.send_messages(&send)
+            )
         };
         tokio::select! {
             _ = async { tokio::join!(calls, duties) } => {}

@@ -1,5 +1,6 @@
 //! Alarms, on a platform and in the file of `quorate run`.
 
+use super::sleep::{DROWSY, asleep};
 use quorate_tests::{Data, NONE, Platform, eventually, process};
 use rustix::process::Signal;
 use std::fs;
@@ -70,6 +71,41 @@ async fn an_alarm_rings_once_also_after_the_sudden_end_of_all_processes() {
         shown.lines().last().is_some_and(|line| line.starts_with("no ") && line.contains("trapped")),
         "{shown}"
     );
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn failed_alarms_stay_in_the_status_and_the_metrics_while_their_function_sleeps() {
+    let platform = Platform::up(DROWSY).await;
+    let data = &platform.data;
+    data.answer(&["deploy", &module(data)]).await;
+    let metric = async |name: &str| {
+        let (all, series) = (platform.get("/metrics").await.text, format!("{name}{{function=\"clock\"}} "));
+        all.lines().find_map(|line| line.strip_prefix(&series)?.parse::<f64>().ok())
+    };
+    assert_eq!(metric("quorate_alarm_failures").await, None);
+    data.file(
+        "due.jsonl",
+        &["n1", "n2", "fine"].map(|name| format!("{{\"alarm\":\"{name}\",\"at_ms\":5}}\n")).concat(),
+    );
+    data.answer(&["functions", "restore", "clock", "due.jsonl"]).await;
+    // The second round has another worker.
+    for _ in 0..2 {
+        await_rung(&platform, &["fine".into()], 0).await;
+        asleep(&platform, "clock").await;
+        let status = data.answer(&["status"]).await;
+        assert!(status.contains("2 alarms of clock failed"), "{status}");
+        assert_eq!(metric("quorate_alarm_failures").await, Some(2.0));
+        assert!(
+            metric("quorate_alarm_failure_timestamp_seconds").await > Some(1.0),
+            "it is not their due time"
+        );
+    }
+    data.answer(&["functions", "remove", "clock", "--delete-state"]).await;
+    eventually("the end of the alert", async || {
+        metric("quorate_alarm_failure_timestamp_seconds").await.filter(|at| *at == 0.0)
+    })
+    .await;
     platform.stop().await;
 }
 

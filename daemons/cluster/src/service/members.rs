@@ -307,7 +307,14 @@ fn apply_message(set: &mut SetRecord, pod: &str, message: &FromPod, now_ms: u64)
         FromPod::Backlog { backlog } if is_worker => {
             set.backlog = Some(*backlog).filter(|it| *it != Default::default())
         }
-        FromPod::Backlog { .. } => {}
+        FromPod::FailedAlarms { failed } if is_worker => {
+            // A new worker knows only when the alarm was due.
+            let known = set.failed_alarms.filter(|known| {
+                failed.is_some_and(|failed| failed.count == known.count && failed.latest_ms < known.latest_ms)
+            });
+            set.failed_alarms = known.or(*failed);
+        }
+        FromPod::Backlog { .. } | FromPod::FailedAlarms { .. } => {}
         FromPod::Succeeded { succession } => apply_succession(set, succession, now_ms),
         // The record of the function has the version that is current.
         FromPod::Installed { is_waiting, .. } => set.is_waiting = *is_waiting,

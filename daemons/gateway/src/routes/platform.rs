@@ -117,6 +117,7 @@ fn of_member(daemon: &str, set: &SetRecord, member: &Member) -> ProcessStatus {
 fn of_worker(set: &SetRecord) -> ProcessStatus {
     let mut status = ProcessStatus {
         stopped: set.stopped.clone(),
+        failed_alarms: set.failed_alarms,
         backlog: set.backlog,
         ..of_member("worker", set, &set.worker)
     };
@@ -136,6 +137,7 @@ fn of_sleeper(set: &SetRecord) -> ProcessStatus {
     ProcessStatus {
         state: "asleep".into(),
         incarnation: None,
+        failed_alarms: set.failed_alarms,
         backlog: set.backlog,
         state_bytes: set.sleep.map(|sleep| sleep.bytes),
         answer_bytes: set.sleep.map(|sleep| sleep.answer_bytes),
@@ -384,6 +386,9 @@ impl Gateway {
             self.metrics.stopped(states.iter().filter(|state| state.stopped.is_some()).count());
         }
         if let Ok(sets) = SetRecord::table(self.engine.store()).list().await {
+            let failed =
+                |set: &SetRecord| set.function.version().map(|(name, _)| name).zip(set.failed_alarms);
+            self.metrics.failed_alarms(sets.readable.values().filter_map(failed).collect());
             let backlog = |set: SetRecord| set.function.version().map(|(name, _)| name).zip(set.backlog);
             self.metrics.backlogs(sets.readable.into_values().filter_map(backlog).collect());
         }

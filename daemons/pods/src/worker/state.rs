@@ -2,6 +2,7 @@
 
 mod alarms;
 mod errands;
+mod failed_alarms;
 mod idle;
 mod lanes;
 mod post;

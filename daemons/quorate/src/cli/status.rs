@@ -45,7 +45,7 @@ impl Status {
             processes.iter().map(|process| &process.stopped).chain(states.iter().map(|state| &state.stopped));
         let stops: BTreeSet<_> = stops.chain([&unready]).flatten().map(|why| format!("\n{why}.\n")).collect();
         print(&format!(
-            "platform at {}\n\n{}\n{}\n{}{}{}{}{}{}",
+            "platform at {}\n\n{}\n{}\n{}{}{}{}{}{}{}",
             client.url(),
             of_processes(&processes),
             queues,
@@ -53,6 +53,7 @@ impl Status {
             of_times(&processes),
             of_interpreters(&processes),
             of_backlogs(&processes),
+            of_alarms(&processes),
             of_copies(&states),
             String::from_iter(stops)
         ))
@@ -138,6 +139,16 @@ fn of_backlogs(processes: &[ProcessStatus]) -> String {
         ];
         let parts = Vec::from_iter(parts.into_iter().flatten()).join(", ");
         Some(format!("\nThe outbox of {name} has {parts}; see `quorate outbox {name}`.\n"))
+    };
+    processes.iter().filter_map(line).collect()
+}
+
+/// A line for each function whose alarms have failed.
+fn of_alarms(processes: &[ProcessStatus]) -> String {
+    let line = |process: &ProcessStatus| {
+        let (failed, (name, _)) = (process.failed_alarms?, version_in(process.function.as_ref()?)?);
+        let (alarms, age) = (counted(failed.count, "alarm"), since(failed.latest_ms));
+        Some(format!("\n{alarms} of {name} failed, most recently {age} ago; see `quorate state {name}`.\n"))
     };
     processes.iter().filter_map(line).collect()
 }

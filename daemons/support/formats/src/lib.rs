@@ -4,6 +4,7 @@
 //! The feature `openapi` describes the types for the OpenAPI document.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+pub mod alarms;
 pub mod backup;
 pub mod cgi;
 pub mod encoding;

@@ -15,7 +15,7 @@ use quorate_engines::{
     },
 };
 use quorate_formats::group::{self, Abridged, Replication};
-use quorate_formats::{function::Function, hex, state::outbox::Backlog};
+use quorate_formats::{alarms::FailedAlarms, function::Function, hex, state::outbox::Backlog};
 use quorate_pbft::{Configuration, ReplicaId, membership::Chain};
 use quorate_process::build_info::BuildInfo;
 use quorate_transport::pod::Switch;
@@ -106,6 +106,9 @@ pub struct SetRecord {
     /// What its worker has last reported about the outbox, if anything waits there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog: Option<Backlog>,
+    /// What its worker has last reported about alarms, if any have failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_alarms: Option<FailedAlarms>,
 }
 
 /// What is known about a state whose members have ended because it was idle.
@@ -179,6 +182,7 @@ impl SetRecord {
             is_restored: false,
             sleep: None,
             backlog: None,
+            failed_alarms: None,
         }
     }
 

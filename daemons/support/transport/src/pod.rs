@@ -19,6 +19,7 @@ use crate::{
 use bytes::Bytes;
 use quorate_formats::group::{self, Abridged, Replication};
 use quorate_formats::{
+    alarms::FailedAlarms,
     environment::{Environment, StateKey},
     function::Function,
     hex,
@@ -465,6 +466,11 @@ pub enum FromPod {
     Backlog {
         /// What waits there.
         backlog: Backlog,
+    },
+    /// A worker has looked at the alarms of its state.
+    FailedAlarms {
+        /// Those that have failed, if any have.
+        failed: Option<FailedAlarms>,
     },
     /// A replica can't use its journal, so it has to be replaced.
     Damaged {

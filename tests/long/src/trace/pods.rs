@@ -101,6 +101,9 @@ fn told_of(event: &PodEvent) -> (String, What) {
         PodEvent::Message { pod, incarnation, message: FromPod::Backlog { .. } } => {
             (pod, incarnation, "backlog")
         }
+        PodEvent::Message { pod, incarnation, message: FromPod::FailedAlarms { .. } } => {
+            (pod, incarnation, "failed alarms")
+        }
         PodEvent::Message { pod, incarnation, message: FromPod::Succeeded { .. } } => {
             (pod, incarnation, "succeeded")
         }

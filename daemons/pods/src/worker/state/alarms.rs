@@ -12,7 +12,7 @@ use quorate_pbft::Options;
 use quorate_transport::proto::AlarmLog;
 use std::time::{Duration, SystemTime};
 use tokio::{
-    sync::{Mutex, mpsc},
+    sync::{Mutex, mpsc, watch},
     time::{sleep, timeout},
 };
 use uuid::Uuid;
@@ -30,16 +30,18 @@ pub(super) fn now_ms() -> u64 {
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The logs of calls that no request has made.
+/// What there is to report about calls that no request has made.
 pub(super) struct Bell {
     logs: mpsc::Sender<AlarmLog>,
     unsent: Mutex<mpsc::Receiver<AlarmLog>>,
+    /// When this worker has last seen an alarm fail; 0 if it has not.
+    pub(super) failed_ms: watch::Sender<u64>,
 }
 
 impl Default for Bell {
     fn default() -> Self {
         let (logs, unsent) = mpsc::channel(LOGS_MAX);
-        Self { logs, unsent: Mutex::new(unsent) }
+        Self { logs, unsent: Mutex::new(unsent), failed_ms: watch::Sender::new(0) }
     }
 }
 
@@ -102,6 +104,9 @@ impl Keepers {
         drop(in_flight);
         let Ok((Reply::Rung(Some(rung)), _, log)) = replied else { return false };
         self.note_change();
+        if rung.error.is_some() {
+            self.bell.failed_ms.send_replace(now_ms());
+        }
         if let Some(log) = logged(rung, &log) {
             self.bell.write(log).await;
         }

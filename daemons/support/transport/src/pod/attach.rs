@@ -10,7 +10,7 @@ use crate::{
     tls::Role,
 };
 use quorate_process::shutdown;
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{mem::discriminant, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf},
     net::TcpListener,
@@ -41,15 +41,27 @@ pub async fn listen(address: SocketAddr, replicas: u32, network: &Network) -> st
     Ok(attachment(network.listen(listener, "attach", &[Role::Control])?, replicas, ended))
 }
 
+/// The messages that a new connection receives, each with its number.
+type Sent = Vec<(u64, FromPod)>;
+
+/// Adds a message. A report that can recur without end replaces the former one of its kind.
+fn keep(sent: &mut Sent, message: &FromPod) {
+    let number = sent.last().map_or(0, |(number, _)| *number) + 1;
+    if matches!(message, FromPod::Backlog { .. } | FromPod::FailedAlarms { .. }) {
+        sent.retain(|(_, former)| discriminant(former) != discriminant(message));
+    }
+    sent.push((number, message.clone()));
+}
+
 fn attachment(listener: Incoming, replicas: u32, ended: watch::Receiver<bool>) -> Attachment {
     let (sender, sent) = watch::channel(Vec::new());
-    let send = move |message: &FromPod| sender.send_modify(|sent| sent.push(message.clone()));
+    let send = move |message: &FromPod| sender.send_modify(|sent| keep(sent, message));
     let (latest, attachment) = LatestMessages::new(replicas, Box::new(send), ended);
     tokio::spawn(accept(listener, sent, Arc::new(latest)));
     attachment
 }
 
-async fn accept(mut listener: Incoming, sent: watch::Receiver<Vec<FromPod>>, latest: Arc<LatestMessages>) {
+async fn accept(mut listener: Incoming, sent: watch::Receiver<Sent>, latest: Arc<LatestMessages>) {
     let free = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Some(stream) = listener.next().await {
         let Ok(place) = Arc::clone(&free).try_acquire_owned() else {
@@ -65,7 +77,7 @@ async fn accept(mut listener: Incoming, sent: watch::Receiver<Vec<FromPod>>, lat
 }
 
 /// Serves a connection until it ends or sends a malformed line.
-async fn serve(stream: Stream, sent: watch::Receiver<Vec<FromPod>>, latest: Arc<LatestMessages>) {
+async fn serve(stream: Stream, sent: watch::Receiver<Sent>, latest: Arc<LatestMessages>) {
     let (from, to) = tokio::io::split(stream);
     let (answer, asked) = mpsc::channel(1);
     tokio::select! {
@@ -74,21 +86,17 @@ async fn serve(stream: Stream, sent: watch::Receiver<Vec<FromPod>>, latest: Arc<
     }
 }
 
-async fn send(
-    mut to: WriteHalf<Stream>,
-    mut sent: watch::Receiver<Vec<FromPod>>,
-    mut asked: mpsc::Receiver<()>,
-) {
+async fn send(mut to: WriteHalf<Stream>, mut sent: watch::Receiver<Sent>, mut asked: mpsc::Receiver<()>) {
     let mut written = 0;
     loop {
         let mut lines = String::new();
         {
             let sent = sent.borrow_and_update();
-            for message in &sent[written..] {
+            for (number, message) in &sent[sent.partition_point(|(number, _)| *number <= written)..] {
+                written = *number;
                 lines.push_str(&serde_json::to_string(message).expect("plain strings serialise"));
                 lines.push('\n');
             }
-            written = sent.len();
         }
         if !lines.is_empty() && to.write_all(lines.as_bytes()).await.is_err() {
             return;
@@ -145,6 +153,13 @@ mod tests {
 
     fn listening() -> FromPod {
         FromPod::Listening { address: "0.0.0.0:7401".into(), transport: None }
+    }
+
+    #[test]
+    fn only_the_latest_report_of_a_kind_is_kept() {
+        let (mut sent, report) = (Sent::new(), FromPod::FailedAlarms { failed: None });
+        [&report, &FromPod::Ready, &report, &report].into_iter().for_each(|message| keep(&mut sent, message));
+        assert_eq!(sent, [(2, FromPod::Ready), (4, report)]);
     }
 
     async fn line(reader: &mut BufReader<TcpStream>) -> String {

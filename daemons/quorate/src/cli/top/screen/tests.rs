@@ -38,6 +38,7 @@ fn process(set: &str, daemon: &str, index: Option<u32>, state: &str) -> ProcessS
         build: None,
         interprets: None,
         backlog: None,
+        failed_alarms: None,
     }
 }
 
