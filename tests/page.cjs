@@ -160,6 +160,45 @@ test("each call has a receipt, also a refused one, and the state follows calls f
   await close(page);
 });
 
+test("the charts of a function have the figures of its metrics, and its failures are in its log", async (t) => {
+  const own = await bank(t);
+  const page = await open(own);
+  await page.getByText("No call was counted in the last hour.").waitFor();
+  for (const name of ["ada", "bob", "eve", "ada"]) await post(own, "/v1/functions/account.open?wait=30", name);
+  const chart = (name) => page.getByRole("img", { name });
+  for (const name of [/^Calls: 4$/, "Errors: 1 (25%)", /^Latency: mean [\d.]+ m?s, max/]) await chart(name).locator(".value").last().waitFor();
+  const [, fuel] = (await (await fetch(`${own.url}/metrics`)).text()).match(/quorate_function_fuel_total{function="account"} (\d+)/);
+  await chart(`Fuel: mean ${(fuel / 4).toLocaleString("en", { notation: "compact", maximumSignificantDigits: 3 })},`).waitFor();
+  await page.locator(".log").getByText("the call of account.open has failed: ada already has an account").waitFor();
+  await picture(page, "usage");
+
+  // No test can wait for an hour of calls.
+  const usage = await request(own, "/v1/functions/account/usage");
+  const last = usage.steps.at(-1);
+  const step = (at) => ({ ...last, at_ms: last.at_ms - (359 - at) * usage.step_ms, calls: 1 + (at % 90), errors: at ? 0 : 1 });
+  const json = { ...usage, now_ms: last.at_ms, complete: false, steps: Array.from({ length: 360 }, (_, at) => step(at)) };
+  await page.route("**/usage", (route) => route.fulfill({ json }));
+  await page.getByText(/Each bar stands for 120 s.*a scheduler that does not respond/).waitFor();
+  const bars = await chart("Calls: 16,380").locator("title").allTextContents();
+  assert.deepEqual([bars.length, bars.reduce((sum, bar) => sum + Number(bar.split(": ")[1].replace(",", "")), 0)], [30, 16_380]);
+  await picture(page, "usage-hour");
+  await close(page);
+});
+
+test("a function is marked when its alarm fails", async (t) => {
+  const own = await up("alarm");
+  t.after(own.stop);
+  const input = `(module (import "quorate" "set_alarm" (func $set (param i32 i32 i64))) (memory (export "memory") 1) (data (i32.const 0) "night")
+    (func (export "plan") (call $set (i32.const 0) (i32.const 5) (i64.const 0))) (func (export "_alarm") unreachable))`;
+  await post(own, "/v1/functions?name=jobs", execFileSync("wat2wasm", ["-", "--output=-"], { input }));
+  const page = await open(own);
+  await call(page, "jobs.plan", "now");
+  await page.locator("summary").getByText(/an alarm failed .* ago/).waitFor();
+  await page.getByRole("img", { name: "Errors: 1 (50%)" }).waitFor();
+  await picture(page, "failed-alarm");
+  await close(page);
+});
+
 test("state is paged and searched, with alarms beside it", async (t) => {
   const own = await bank(t);
   const names = Array.from({ length: 24 }, (_, number) => `${number < 12 ? "a" : "ü&"}/${String(number).padStart(2, "0")}`);

@@ -102,7 +102,7 @@ fn no_source_file_is_too_long_to_read() {
 /// another one (`Records::now_ms`, `Instant`).
 #[test]
 fn daemons_read_the_system_clock_only_for_dates() {
-    const DATES: [&str; 16] = [
+    const DATES: [&str; 17] = [
         "daemons/cluster/src/backup/schedule.rs",
         "daemons/cluster/src/backup/take.rs",
         "daemons/cluster/src/service/states/sleep.rs", // alarms have its times
@@ -119,6 +119,7 @@ fn daemons_read_the_system_clock_only_for_dates() {
         "daemons/support/engines/src/clock.rs",
         "daemons/pods/src/program.rs", // functions see it
         "daemons/scheduler/src/logs.rs",
+        "daemons/scheduler/src/usage.rs",
     ];
     let words = words(&[("SystemTime::", "now"), ("epoch_", "ms()")]);
     let is_daemon =

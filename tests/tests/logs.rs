@@ -28,7 +28,7 @@ async fn deploy(data: &Data, function: &str) {
 }
 
 /// Reads a function's log until it has this many entries.
-async fn entries(platform: &Platform, function: &str, count: usize) -> Vec<Value> {
+pub(crate) async fn entries(platform: &Platform, function: &str, count: usize) -> Vec<Value> {
     let (mut entries, mut after) = (Vec::new(), 0);
     while entries.len() < count {
         let part = platform.get(&format!("/v1/functions/{function}/logs?after={after}&wait=30")).await.json();
@@ -51,7 +51,8 @@ async fn functions_have_logs(replication: &str) {
     assert_eq!(problem["log"], "\u{1b}[31mout of luck\n");
     assert_eq!(platform.post("/v1/functions/echo?wait=60", "x").await.status, 200);
 
-    let log = entries(&platform, "half", 3).await;
+    let mut log = entries(&platform, "half", 4).await;
+    assert_eq!(log.pop().expect("the failure")["request"], problem["id"]);
     assert_eq!(log.len(), 3, "the replicas' texts are one: {log:?}");
     assert!(log.iter().all(|entry| entry["text"] == problem["log"] && entry["version"] == 1), "{log:?}");
     assert_eq!(log[2]["request"], problem["id"]);
@@ -64,7 +65,7 @@ async fn functions_have_logs(replication: &str) {
     assert!(failed.stderr.contains("out of luck\nerror: half: the function trapped"), "{failed:?}");
 
     // Nothing waits for the store, so an entry that is still on its way would outlive the removal.
-    assert_eq!(entries(&platform, "half", 4).await.len(), 4);
+    assert_eq!(entries(&platform, "half", 6).await.len(), 6);
     data.answer(&["functions", "remove", "half"]).await;
     assert_eq!(platform.get("/v1/functions/half/logs").await.status, 404);
     deploy(data, "half").await;

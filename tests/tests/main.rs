@@ -24,3 +24,4 @@ mod stored;
 mod sudo;
 mod tls;
 mod tokens;
+mod usage;

@@ -1,10 +1,11 @@
-// The deployed functions, each with its calls, its state, its outbox, its log and its versions.
+// The deployed functions, each with its calls, its state, its outbox, its usage, its log and its versions.
 
 import { Calls } from "./calls.js";
 import { age, byId, count, el, list, setText } from "./dom.js";
 import { Log } from "./log.js";
 import { backlogBadges, Outbox } from "./outbox.js";
 import { State } from "./state.js";
+import { Usage } from "./usage.js";
 import { Versions } from "./versions.js";
 
 /** The most functions that are listed at once, and the most that are listed without a filter. */
@@ -102,6 +103,7 @@ class Card {
   #calls = new Calls(() => (this.doubt(), this.refresh()));
   #state;
   #outbox;
+  #usage;
   #log;
   #versions = new Versions();
   #situation;
@@ -112,6 +114,7 @@ class Card {
     this.#name = deployed.name;
     this.#state = keepsState(deployed) ? new State(this.#name) : null;
     this.#outbox = this.#state && new Outbox(this.#name, () => this.#state.touch());
+    this.#usage = new Usage(this.#name);
     this.#log = new Log(this.#name);
     const url = new URL(`f/${encodeURIComponent(this.#name)}`, document.baseURI).href;
     this.#address = el("p", {}, el("span"), el("code", {}, url));
@@ -121,7 +124,7 @@ class Card {
       el("summary", {}, el("strong", {}, this.#name), " ", this.#badges),
       this.#troubles,
       this.#address,
-      [this.#calls, this.#state, this.#outbox, this.#log, this.#versions].map((part) => part?.element),
+      [this.#calls, this.#state, this.#outbox, this.#usage, this.#log, this.#versions].map((part) => part?.element),
     );
   }
 
@@ -154,6 +157,7 @@ class Card {
     if (isAfterPause) this.#log.rewind();
     this.#state?.touch();
     this.#outbox?.touch();
+    this.#usage.touch();
   }
 
   refresh(requests) {
@@ -166,6 +170,7 @@ class Card {
     }
     this.#state?.refresh();
     this.#outbox?.refresh();
+    this.#usage.refresh();
     this.#log.refresh();
   }
 }

@@ -26,6 +26,7 @@ mod state;
 mod token;
 mod triggers;
 mod undone;
+mod usage;
 
 use crate::{
     access::RouteScopes, api::Problem, gateway::Gateway, guard::around, problem, problem::WithDetail,
@@ -71,6 +72,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
         routes!(triggers::failed_messages, triggers::forget_failures),
         routes!(functions::functions, deployment::deploy),
         routes!(functions::function, calls::call, deployment::amend, functions::remove),
+        routes!(usage::usage),
         routes!(logs::logs),
         routes!(state::state, entries::change_entry),
         routes!(state::alarms),

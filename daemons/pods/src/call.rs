@@ -51,6 +51,7 @@ impl Effects {
 pub(crate) struct Executed {
     pub(crate) answer: Answer,
     pub(crate) log: Bytes,
+    pub(crate) fuel: u64,
     pub(crate) changes: Effects,
     /// Whether the function has read a clock.
     pub(crate) saw_time: bool,
@@ -59,7 +60,13 @@ pub(crate) struct Executed {
 impl Executed {
     /// A call that is malformed.
     pub(crate) fn invalid() -> Self {
-        Self { answer: Answer::Invalid, log: Bytes::new(), changes: Effects::default(), saw_time: false }
+        Self {
+            answer: Answer::Invalid,
+            log: Bytes::new(),
+            fuel: 0,
+            changes: Effects::default(),
+            saw_time: false,
+        }
     }
 }
 
@@ -115,7 +122,7 @@ fn convert(
         Ok(Output::Bytes(text)) => Answer::Value(Value::from_text(text).to_bytes().into()),
         Err(error) => Answer::Failed(error.to_bytes().into()),
     };
-    Some(Executed { answer, log: called.log.into(), changes, saw_time: called.saw_time })
+    Some(Executed { answer, log: called.log.into(), fuel: called.fuel, changes, saw_time: called.saw_time })
 }
 
 /// The operands in a text, with white space between them. More than `count` are wrong in any case.

@@ -5,6 +5,7 @@
 mod call;
 pub mod liar;
 pub mod program;
+mod remark;
 pub mod replica;
 mod room;
 pub mod state;

@@ -2,6 +2,7 @@
 
 use crate::{
     call::{execute, execute_without_world},
+    remark::Spent,
     room::{Room, calls_at_once},
     state::{StateModule, StateSize},
 };
@@ -178,7 +179,7 @@ impl Program {
         }
     }
 
-    /// Executes an operation without replicas, and returns the function's log, too; `None` if the operation belongs to
+    /// Executes an operation without replicas, and returns its remark, too; `None` if the operation belongs to
     /// another function or module.
     pub(crate) fn execute(&self, asked: &proto::Operation) -> Option<(Answer, Bytes)> {
         match &self.code {
@@ -195,9 +196,8 @@ impl Program {
         }
     }
 
-    /// The encoded answer to an encoded operation, in a world on which the replicas have agreed, and what the function
-    /// wrote to its log.
-    fn answer_and_log(&self, operation: &[u8], world: &World) -> (Bytes, Bytes) {
+    /// The encoded answer to an encoded operation, in a world on which the replicas have agreed, and its remark.
+    fn answer_and_remark(&self, operation: &[u8], world: &World) -> (Bytes, Bytes) {
         match &self.code {
             Code::BuiltIn(function) => (answer_of(*function, operation), Bytes::new()),
             Code::Deployed(deployed) => {
@@ -262,11 +262,11 @@ impl DeployedModule {
             && (call.export, call.limits) == (&*self.export, self.limits)
     }
 
-    /// The answer and the log are the same on every replica that sees the same world, because functions have no state,
+    /// The answer and the remark are the same on every replica that sees the same world, because functions have no state,
     /// and their fuel is counted.
     fn execute(&self, call: &Call<'_>, world: &World) -> (Answer, Bytes) {
         let executed = execute(&self.module, call, world, Surroundings::default());
-        (executed.answer, executed.log)
+        (executed.answer, Spent::default().and(executed.fuel).remark(&executed.log))
     }
 }
 
@@ -306,14 +306,14 @@ impl Service for Program {
         self.execute_with_remark(context, operation, state).0
     }
 
-    /// The remark is the function's log.
+    /// The remark has the function's fuel and its log.
     fn execute_with_remark(&self, context: &Context, operation: &[u8], state: &mut State) -> (Bytes, Bytes) {
         if let Code::State(module) = &self.code {
             return module.execute(context, operation, state);
         }
         let _place = self.deployed().map(|deployed| deployed.room.enter_ordered_in_turn(&deployed.limits));
         let world = self.agreed_world(context, state);
-        self.answer_and_log(operation, &world)
+        self.answer_and_remark(operation, &world)
     }
 
     fn read(&self, context: &Context, operation: &[u8], state: &State) -> Result<Bytes, NotReadOnly> {
@@ -334,9 +334,12 @@ impl Service for Program {
             && let Some(call) = Call::from_bytes(operation).filter(|call| deployed.is(call))
         {
             let executed = execute_without_world(&deployed.module, &call).ok_or(NotReadOnly)?;
-            return Ok((executed.answer.to_bytes(), executed.log));
+            return Ok((
+                executed.answer.to_bytes(),
+                Spent::default().and(executed.fuel).remark(&executed.log),
+            ));
         }
-        Ok(self.answer_and_log(operation, &World::default()))
+        Ok(self.answer_and_remark(operation, &World::default()))
     }
 
     fn is_quick(&self, operation: &[u8]) -> bool {

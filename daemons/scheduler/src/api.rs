@@ -20,6 +20,7 @@ use quorate_transport::{
     network::Incoming,
     proto::{
         ReportRequest, ReportResponse, RunRequest, RunResponse, SamplesRequest, SamplesResponse,
+        UsageRequest, UsageResponse,
         scheduler_server::{Scheduler, SchedulerServer},
     },
 };
@@ -53,6 +54,13 @@ impl Scheduler for Api {
 
     async fn run(&self, request: tonic::Request<RunRequest>) -> Result<tonic::Response<RunResponse>, Status> {
         self.inbound.run_directly(request.get_ref()).await.map(tonic::Response::new)
+    }
+
+    async fn recent_usage(
+        &self,
+        request: tonic::Request<UsageRequest>,
+    ) -> Result<tonic::Response<UsageResponse>, Status> {
+        Ok(tonic::Response::new(self.meters.accounts.recent(&request.get_ref().function)))
     }
 
     async fn samples(

@@ -38,6 +38,8 @@ pub(super) enum Event {
     Outcomes { worker: WorkerId, outcomes: Vec<proto::Outcome> },
     /// A set's function has written to its log when an alarm called it.
     AlarmLog { set: Arc<str>, log: proto::AlarmLog },
+    /// Alarms, messages or replies have called a set's function.
+    Usage { set: Arc<str>, usage: proto::Usage },
     /// The complete list of sets.
     Sets(Vec<SetRecord>),
     /// A set is new or has changed.

@@ -2,6 +2,7 @@
 //! batches, and lets other tasks execute the effects. It only ever waits for the next event and needs no
 //! locks.
 
+mod calls;
 mod functions;
 mod workers;
 
@@ -20,11 +21,11 @@ use super::{
     progress,
 };
 use bytes::Bytes;
+use calls::Ended;
 use functions::{ASK_AGAIN, FunctionState};
 use quorate_config::Config;
 use quorate_dag::{Costs, NodeId};
 use quorate_formats::{function::Function, state::Attempt};
-use quorate_records::deployed::module_of;
 use quorate_request::{Failure, NodeRun, ProblemKind, milliseconds};
 use quorate_transport::{
     network::Network,
@@ -200,6 +201,7 @@ impl EventLoop {
                 }
             }
             Event::AlarmLog { set, log } => self.on_alarm_log(&set, &log),
+            Event::Usage { set, usage } => self.on_usage(&set, usage),
             Event::Sets(records) => self.on_sets(records),
             Event::Set(record) => self.on_set(*record),
             Event::NoSet(name) => self.on_no_set(&name),
@@ -393,6 +395,7 @@ impl EventLoop {
                     node: taken.message.node,
                     outcome: Some(outcome),
                     set: set.to_string(),
+                    service_us: u64::try_from(service.as_micros()).unwrap_or(u64::MAX),
                 };
                 let owner = taken.message.owner;
                 self.reports.entry((function, owner)).or_default().push((report, taken.handle));
@@ -430,17 +433,13 @@ impl EventLoop {
         let since = |at: Instant| milliseconds(at.saturating_duration_since(running.accepted));
         let ran =
             NodeRun { node: node.get(), set: set.to_string(), start_ms: since(sent), end_ms: since(now) };
-        if let Some((name, callee)) = running.work.callee(node).filter(|_| !running.work.is_done(node)) {
-            self.context.logs.add(
-                (module_of(name), callee.version),
-                (id, &running.work.request().caller),
-                &outcome.log,
-            );
-        }
         if running.work.is_done(node) || outcome.result.is_none() {
             return; // the first answer counts
         }
-        if let Err(failure) = running.work.take(node, set, outcome) {
+        let ended = Ended::with(&outcome);
+        let taken = running.work.take(node, set, outcome);
+        self.context.record(&running.work, node, ended, now.saturating_duration_since(sent));
+        if let Err(failure) = taken {
             return self.abort(id, failure);
         }
         running.memory.set(running.work.held());
@@ -462,7 +461,8 @@ impl EventLoop {
             return;
         };
         let set: Arc<str> = reported.set.into();
-        self.on_node(now, id, NodeId::new(reported.node), now, &set, outcome);
+        let sent = now.checked_sub(Duration::from_micros(reported.service_us)).unwrap_or(now);
+        self.on_node(now, id, NodeId::new(reported.node), sent, &set, outcome);
     }
 
     fn on_taken(&mut self, now: Instant, function: Function, taken: Vec<TakenOperation>) {
@@ -510,7 +510,7 @@ impl EventLoop {
         while let Some(&(at, id)) = self.deadlines.first()
             && at <= now
         {
-            self.abort(id, deadline_failure());
+            self.abandon(now, id, deadline_failure());
             self.deadlines.remove(&(at, id));
         }
         if now.saturating_duration_since(self.costs_told) >= COSTS_EVERY {
@@ -569,7 +569,7 @@ impl EventLoop {
             match action {
                 Action::Send { worker, tags } => self.send(now, worker, &tags),
                 Action::Spill { function, items } => self.spill(function, items),
-                Action::GiveUp(item) => self.give_up(item),
+                Action::GiveUp(item) => self.give_up(now, item),
             }
         }
         for ((function, owner), done) in self.reports.drain() {
@@ -684,14 +684,14 @@ impl EventLoop {
         self.tasks.spawn(async move { layers.spill(function, messages).await });
     }
 
-    fn give_up(&mut self, item: Item<Job>) {
+    fn give_up(&mut self, now: Instant, item: Item<Job>) {
         match item.payload {
             Job::Own { run, node } => {
                 let detail = format!(
                     "no worker answered node {node} in {} attempts; its function is `{}`",
                     item.failures, item.function
                 );
-                self.abort(run, failure(ProblemKind::FunctionUnavailable, detail));
+                self.abandon(now, run, failure(ProblemKind::FunctionUnavailable, detail));
             }
             // The message is redelivered when its lease expires, possibly to another scheduler.
             Job::Other(taken) => self.context.layers.release(item.function, &taken.handle),

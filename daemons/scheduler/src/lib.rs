@@ -38,6 +38,7 @@ mod room;
 mod scale;
 mod sets;
 mod sweep;
+mod usage;
 mod work;
 
 use self::{

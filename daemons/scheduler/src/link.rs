@@ -129,9 +129,10 @@ async fn live(
                     });
                 }
                 Ok(Some(response)) => {
-                    let event = match response.alarm_log {
-                        Some(log) => Event::AlarmLog { set: Arc::clone(set), log },
-                        None => Event::Outcomes { worker, outcomes: response.outcomes },
+                    let event = match (response.alarm_log, response.usage) {
+                        (Some(log), _) => Event::AlarmLog { set: Arc::clone(set), log },
+                        (_, Some(usage)) => Event::Usage { set: Arc::clone(set), usage },
+                        _ => Event::Outcomes { worker, outcomes: response.outcomes },
                     };
                     if events.send(event).await.is_err() {
                         return tonic::Status::cancelled("the scheduler is shutting down");

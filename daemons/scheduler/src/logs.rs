@@ -35,9 +35,9 @@ pub(super) struct Logs {
 struct Waiting {
     /// By function.
     entries: BTreeMap<String, Vec<LogEntry>>,
-    /// What each function has written lately for each caller. It only drains while the store keeps up, so it bounds the
-    /// entries, too.
-    written: Shares<(String, String)>,
+    /// What each function has written lately for each caller, and its failures as `None`. It only drains while the store
+    /// keeps up, so it bounds the entries, too.
+    written: Shares<(String, Option<String>)>,
 }
 
 fn locked(waiting: &Mutex<Waiting>) -> MutexGuard<'_, Waiting> {
@@ -54,7 +54,16 @@ impl Logs {
     }
 
     /// Adds what a version of a function wrote in a call for a request.
-    pub(super) fn add(&self, (function, version): (&str, u32), (request, caller): (Uuid, &str), text: &[u8]) {
+    pub(super) fn add(&self, function: (&str, u32), (request, caller): (Uuid, &str), text: &[u8]) {
+        self.add_within(Some(caller), function, request, text);
+    }
+
+    /// Adds why a call has failed. Failures have a share of their own, so that the function's output does not displace them.
+    pub(super) fn add_failure(&self, function: (&str, u32), request: Uuid, line: &str) {
+        self.add_within(None, function, request, line.as_bytes());
+    }
+
+    fn add_within(&self, share: Option<&str>, (function, version): (&str, u32), request: Uuid, text: &[u8]) {
         if text.is_empty() {
             return;
         }
@@ -62,7 +71,7 @@ impl Logs {
         let bytes = ENTRY_BYTES + serde_json::to_string(&text).expect("it is a text").len() as u64;
         let mut entry = LogEntry { at_ms: clock::epoch_ms(), request, version, text, left_out: 0 };
         let Waiting { entries, written } = &mut *locked(&self.waiting);
-        let party = (function.to_owned(), caller.to_owned());
+        let party = (function.to_owned(), share.map(str::to_owned));
         let entries = entries.entry(function.to_owned()).or_default();
         if written.allows(&party, bytes, BURST_BYTES.saturating_sub(written.used())) {
             tracing::info!(%function, version, %request, text = entry.text, "a function has written to its log");
@@ -129,11 +138,12 @@ mod tests {
         }
         logs.add(("quiet", 1), (Uuid::nil(), ""), &text);
         logs.add(("chatty", 1), (Uuid::nil(), "ada"), &text);
+        logs.add_failure(("chatty", 1), Uuid::nil(), "it has trapped");
         let waiting = Arc::clone(&logs.waiting);
         let left_out = |name: &str| -> Vec<_> {
             locked(&waiting).entries[name].iter().map(|entry| entry.left_out).collect()
         };
-        assert_eq!(left_out("chatty"), [vec![0; 64], vec![36, 0]].concat());
+        assert_eq!(left_out("chatty"), [vec![0; 64], vec![36, 0, 0]].concat());
         assert_eq!(left_out("quiet"), [0]);
         drop(logs);
         stored.await;

@@ -1,6 +1,6 @@
 //! The scheduler's counters for the autoscaler, and its metrics.
 
-use super::expected_work::DueNodes;
+use super::{expected_work::DueNodes, usage::Accounts};
 use metrics::{Counter, Histogram, Unit, counter, describe_counter, describe_histogram, histogram};
 use quorate_formats::function::Function;
 use quorate_process::telemetry;
@@ -44,6 +44,7 @@ impl FunctionMeters {
 
 /// The scheduler's counters and metrics.
 pub(super) struct Meters {
+    pub(super) accounts: Accounts,
     functions: Mutex<BTreeMap<Function, FunctionMeters>>,
     /// The expected work of all runs.
     expected_work: Mutex<DueNodes>,
@@ -59,6 +60,7 @@ impl Meters {
         describe();
         let built_in = Function::built_in().map(|function| (function, FunctionMeters::new(function)));
         Self {
+            accounts: Accounts::new(),
             functions: Mutex::new(built_in.collect()),
             expected_work: Mutex::default(),
             expression: histogram!("quorate_expression_run_seconds"),

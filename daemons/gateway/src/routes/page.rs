@@ -40,6 +40,7 @@ const FILES: &[(&str, &str, &str)] = &[
     script("requests.js", include_str!("../../page/requests.js")),
     script("scopes.js", include_str!("../../page/scopes.js")),
     script("state.js", include_str!("../../page/state.js")),
+    script("usage.js", include_str!("../../page/usage.js")),
     script("versions.js", include_str!("../../page/versions.js")),
 ];
 

@@ -12,6 +12,7 @@ use super::{
     sending::commit,
 };
 use crate::call::{Effects, limits_of};
+use crate::remark::Spent;
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
@@ -79,7 +80,8 @@ impl StateModule {
         if rung.error.is_some() {
             keep_failure(&rung, state);
         }
-        (Reply::Rung(Some(rung)), called.log.into())
+        let spent = Spent::by(release.version).and(called.fuel).failed_if(rung.error.is_some());
+        (Reply::Rung(Some(rung)), spent.remark_in(context, called.log.into()))
     }
 
     /// The world and the id of a call that no request has made, and that has the books' position.

@@ -21,6 +21,7 @@ use super::{
     sending::commit,
 };
 use crate::call::{Effects, Executed, execute_as};
+use crate::remark::Spent;
 use bytes::Bytes;
 use quorate_dag::{Limits, Value};
 use quorate_formats::{
@@ -69,7 +70,7 @@ impl StateModule {
             if let Some(reply) = holds_writes(state).filter(|_| !executed.changes.is_empty()) {
                 return (reply, Bytes::new());
             }
-            log = executed.log.clone();
+            log = Spent::by(release.version).and(executed.fuel).remark_in(context, executed.log.clone());
             if closes_reads(&executed, context.version) {
                 note_writer(&kind_of(content, context.version), state);
             }
@@ -110,7 +111,8 @@ impl StateModule {
         let executed = self.run(context, call, content, books, state);
         // The agreed time is old if nothing was ordered for a while.
         if executed.changes.is_empty() && !executed.saw_time {
-            return (Reply::Read(executed.answer.to_bytes()), executed.log);
+            let remark = Spent::by(release.version).and(executed.fuel).remark_in(context, executed.log);
+            return (Reply::Read(executed.answer.to_bytes()), remark);
         }
         (Reply::NeedsOrder(closes_reads(&executed, context.version)), Bytes::new())
     }

@@ -132,7 +132,7 @@ impl First<'_> {
             return (answer.into_owned().into(), Bytes::new());
         }
         let _place = self.0.room.enter(&asked.call.limits);
-        let Executed { answer, log, changes, saw_time } = self.run(context, &asked, state);
+        let Executed { answer, log, changes, saw_time, .. } = self.run(context, &asked, state);
         // The agreed time is old if nothing was ordered for a while.
         if changes.is_empty() && !saw_time { (answer.to_bytes(), log) } else { needs_order }
     }

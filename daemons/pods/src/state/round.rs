@@ -4,6 +4,7 @@ use super::{
     StateModule, alarms::ROUND_FUEL, books::Books, events::correspondence, mail::Mail, sending::commit,
 };
 use crate::call::{Effects, limits_of};
+use crate::remark::Spent;
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
@@ -35,6 +36,7 @@ pub(super) struct Round<'a> {
     pub(super) books: &'a mut Books,
     pub(super) state: &'a mut State,
     fuel: u64,
+    spent: Spent,
     log: Vec<Logged>,
 }
 
@@ -67,6 +69,7 @@ impl<'a> Round<'a> {
             books,
             state,
             fuel: 0,
+            spent: Spent::by(release.version),
             log: Vec::new(),
         })
     }
@@ -106,8 +109,11 @@ impl<'a> Round<'a> {
         self.fuel += called.fuel;
         self.write(envelope.cause, &called.log);
         let effects = Effects::of(&mut called, outgoing);
-        let output = called.outcome.map_err(|error| error.to_bytes())?;
-        commit(effects, envelope.cause, self.books, self.state).map(|()| output)
+        let output = called.outcome.map_err(|error| Bytes::from(error.to_bytes()));
+        let output = output
+            .and_then(|output| commit(effects, envelope.cause, self.books, self.state).map(|()| output));
+        self.spent = self.spent.and(called.fuel).failed_if(output.is_err());
+        output
     }
 
     /// Adds to the log. If the remark has too little room, the end of the text stays.
@@ -123,6 +129,7 @@ impl<'a> Round<'a> {
 
     /// The remark of the order.
     pub(super) fn end(self) -> Bytes {
-        if self.log.is_empty() { Bytes::new() } else { self.log.to_bytes() }
+        self.spent
+            .remark_in(self.context, if self.log.is_empty() { Bytes::new() } else { self.log.to_bytes() })
     }
 }

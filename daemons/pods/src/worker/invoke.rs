@@ -204,12 +204,13 @@ impl Stream {
         }
     }
 
-    /// Sends the logs and the errands of a state.
+    /// Sends the logs, the usage and the errands of a state.
     async fn send_unasked(&self) -> Gone {
         let Some(keepers) = self.executor.keepers() else { return std::future::pending().await };
         while let Ok(place) = self.to.reserve().await {
             place.send(Ok(tokio::select! {
                 log = keepers.alarm_log() => InvokeResponse { alarm_log: Some(log), ..InvokeResponse::default() },
+                usage = keepers.usage() => InvokeResponse { usage: Some(usage), ..InvokeResponse::default() },
                 errand = self.taken.next(&keepers.errands) => InvokeResponse { errand: Some(errand), ..InvokeResponse::default() },
             }));
         }

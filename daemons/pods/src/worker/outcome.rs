@@ -1,13 +1,13 @@
 //! The outcomes that a worker sends to schedulers.
 
 use super::replicated::Proof;
-use crate::call::reason;
+use crate::{call::reason, remark::Spent};
 use bytes::Bytes;
 use quorate_dag::NodeError;
 use quorate_formats::function::Answer;
 use quorate_transport::proto::{self, failure::Kind};
 
-pub(super) fn outcome_of(tag: u64, answer: Answer, proof: Option<Proof>, log: Bytes) -> proto::Outcome {
+pub(super) fn outcome_of(tag: u64, answer: Answer, proof: Option<Proof>, remark: Bytes) -> proto::Outcome {
     use proto::outcome::Result;
     let failure =
         |kind: Kind| Result::Failure(proto::Failure { kind: kind.into(), ..proto::Failure::default() });
@@ -26,7 +26,17 @@ pub(super) fn outcome_of(tag: u64, answer: Answer, proof: Option<Proof>, log: By
         Answer::NeedsOrder => failure(Kind::Unavailable),
     };
     let (receipt, chain) = proof.map(|proof| (proof.receipt, proof.chain)).unwrap_or_default();
-    proto::Outcome { tag, result: Some(result), receipt, chain, log, ..proto::Outcome::default() }
+    let (Spent { fuel, version, .. }, log) = Spent::split(remark);
+    proto::Outcome {
+        tag,
+        result: Some(result),
+        receipt,
+        chain,
+        log,
+        fuel,
+        version,
+        ..proto::Outcome::default()
+    }
 }
 
 pub(super) fn failure(tag: u64, kind: Kind, detail: String) -> proto::Outcome {

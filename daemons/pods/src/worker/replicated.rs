@@ -96,7 +96,7 @@ pub(super) struct Agreed {
     pub(super) answer: Bytes,
     /// It is there if a receipt was requested.
     pub(super) proof: Option<Proof>,
-    /// The function's log, of which f+1 of them have the same text.
+    /// The remark with the function's log, which f+1 of them have sent.
     pub(super) log: Bytes,
     /// The client orders a read, too, if the replicas refuse it or are late.
     pub(super) is_ordered: bool,

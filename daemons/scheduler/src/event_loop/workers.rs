@@ -8,7 +8,10 @@ use crate::{
 };
 use quorate_formats::function::Function;
 use quorate_records::set::{MemberState, SetRecord, SetState};
-use quorate_transport::{proto::AlarmLog, tls::Name};
+use quorate_transport::{
+    proto::{AlarmLog, Usage},
+    tls::Name,
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// A worker set and the connection to its worker.
@@ -70,6 +73,12 @@ impl EventLoop {
                 (log.request.parse().unwrap_or_default(), ""),
                 &log.text,
             );
+        }
+    }
+
+    pub(super) fn on_usage(&self, set: &str, usage: Usage) {
+        if let Some((name, _)) = self.sets.get(set).and_then(|set| set.function.version()) {
+            self.context.meters.accounts.add(&name, usage);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::Work;
 use crate::progress::StoredPoint;
-use quorate_dag::{NodeError, NodeId};
+use quorate_dag::{NodeError, NodeId, NodeState};
 use quorate_formats::{
     encoding::Encoded,
     state::{Attempt, Call, CallId, Content, Order},
@@ -62,6 +62,14 @@ impl Work {
     /// Its calls on state in their order, each with what is known of it.
     pub(crate) fn calls(&self) -> impl Iterator<Item = (NodeId, Fate)> {
         self.calls.fates.iter().map(|(node, fate)| (*node, *fate))
+    }
+
+    /// The calls of deployed functions, with or without state, that were started and have no outcome.
+    pub(crate) fn open_calls(&self) -> impl Iterator<Item = NodeId> {
+        let is_started = |node| {
+            self.evaluation.run().state(node) == Some(NodeState::InFlight) && self.calls.held != Some(node)
+        };
+        self.graph().nodes().filter(move |node| is_started(*node) && self.callee(*node).is_some())
     }
 
     /// Remembers when a call has changed its state, if it has.

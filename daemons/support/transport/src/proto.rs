@@ -59,6 +59,30 @@ impl Outcome {
     }
 }
 
+impl Usage {
+    /// The length of the steps in a [`UsageResponse`].
+    pub const STEP_MS: u64 = 10_000;
+
+    /// The same calls, each of which took this time.
+    #[must_use]
+    pub fn after(self, latency: Duration) -> Self {
+        let latency_max_us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+        Self { latency_us: latency_max_us.saturating_mul(self.calls), latency_max_us, ..self }
+    }
+
+    /// Adds other calls.
+    pub fn include(&mut self, other: Self) {
+        *self = Self {
+            calls: self.calls.saturating_add(other.calls),
+            errors: self.errors.saturating_add(other.errors),
+            fuel: self.fuel.saturating_add(other.fuel),
+            fuel_max: self.fuel_max.max(other.fuel_max),
+            latency_us: self.latency_us.saturating_add(other.latency_us),
+            latency_max_us: self.latency_max_us.max(other.latency_max_us),
+        };
+    }
+}
+
 /// The length of the intervals for which a [`FunctionSample`] reports expected operations.
 pub const AHEAD_WIDTH: Duration = Duration::from_millis(250);
 

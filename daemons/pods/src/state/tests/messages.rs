@@ -234,8 +234,10 @@ fn a_loop_ends_and_its_log_has_the_id_of_its_request() {
         let order = Order::Post(Post::Deliver(batch.clone())).to_bytes();
         shop.context.time += 1;
         logs.extend(
-            Vec::from_bytes(shop.module.execute(&shop.context, &order, &mut shop.state).1)
-                .unwrap_or_default(),
+            Vec::from_bytes(
+                crate::remark::Spent::split(shop.module.execute(&shop.context, &order, &mut shop.state).1).1,
+            )
+            .unwrap_or_default(),
         );
         let settlement = shop.deliver("shop", batch);
         shop.post(Post::Settle(settlement));

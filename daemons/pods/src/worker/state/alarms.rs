@@ -1,7 +1,7 @@
 //! Tells the replicas when to look for an alarm that is due. They decide by the agreed time, and ring each one once.
 
 use super::{Keepers, PATIENCE, UPKEEP};
-use crate::call::reason;
+use crate::{call::reason, remark::Spent};
 use bytes::Bytes;
 use futures::future::join_all;
 use quorate_formats::{
@@ -9,8 +9,8 @@ use quorate_formats::{
     state::{Alarm, Alarms, Order, Reply, Rung},
 };
 use quorate_pbft::Options;
-use quorate_transport::proto::AlarmLog;
-use std::time::{Duration, SystemTime};
+use quorate_transport::proto::{AlarmLog, Usage};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::{
     sync::{Mutex, mpsc, watch},
     time::{sleep, timeout},
@@ -23,6 +23,8 @@ const AT_ONCE: u32 = 16;
 const PAUSE: Duration = Duration::from_millis(100);
 /// How many logs wait for a scheduler. Further alarms and messages wait, too.
 const LOGS_MAX: usize = 256;
+/// The usage of so many operations waits for a scheduler. That of further ones is lost.
+const USAGE_MAX: usize = 4096;
 
 /// The time by this machine's clock, in milliseconds since 1970.
 pub(super) fn now_ms() -> u64 {
@@ -34,6 +36,8 @@ pub(super) fn now_ms() -> u64 {
 pub(super) struct Bell {
     logs: mpsc::Sender<AlarmLog>,
     unsent: Mutex<mpsc::Receiver<AlarmLog>>,
+    usage: mpsc::Sender<Usage>,
+    uncounted: Mutex<mpsc::Receiver<Usage>>,
     /// When this worker has last seen an alarm fail; 0 if it has not.
     pub(super) failed_ms: watch::Sender<u64>,
 }
@@ -41,11 +45,27 @@ pub(super) struct Bell {
 impl Default for Bell {
     fn default() -> Self {
         let (logs, unsent) = mpsc::channel(LOGS_MAX);
-        Self { logs, unsent: Mutex::new(unsent), failed_ms: watch::Sender::new(0) }
+        let (usage, uncounted) = mpsc::channel(USAGE_MAX);
+        Self {
+            logs,
+            unsent: Mutex::new(unsent),
+            usage,
+            uncounted: Mutex::new(uncounted),
+            failed_ms: watch::Sender::new(0),
+        }
     }
 }
 
 impl Bell {
+    /// Passes on what the calls of an operation have spent, and returns their log.
+    pub(super) fn count(&self, remark: Bytes, submitted: Instant) -> Bytes {
+        let (spent, log) = Spent::split(remark);
+        if spent != Spent::default() {
+            let _ = self.usage.try_send(Usage::from(spent).after(submitted.elapsed()));
+        }
+        log
+    }
+
     pub(super) async fn write(&self, log: AlarmLog) {
         self.logs.send(log).await.expect("the bell has the receiver");
     }
@@ -100,17 +120,23 @@ impl Keepers {
     /// Whether an alarm has rung.
     async fn ring(&self, round: u64) -> bool {
         let in_flight = (self.activity.enter_to_call().await, self.calls.read().await);
+        let submitted = Instant::now();
         let replied = self.submit(Order::Ring(round).to_bytes(), Options::default(), PATIENCE).await;
         drop(in_flight);
-        let Ok((Reply::Rung(Some(rung)), _, log)) = replied else { return false };
+        let Ok((Reply::Rung(Some(rung)), _, remark)) = replied else { return false };
         self.note_change();
         if rung.error.is_some() {
             self.bell.failed_ms.send_replace(now_ms());
         }
-        if let Some(log) = logged(rung, &log) {
+        if let Some(log) = logged(rung, &self.bell.count(remark, submitted)) {
             self.bell.write(log).await;
         }
         true
+    }
+
+    /// The usage of the next alarm, or batch of messages or replies, which only one scheduler receives.
+    pub(in crate::worker) async fn usage(&self) -> Usage {
+        self.bell.uncounted.lock().await.recv().await.expect("the bell has the sender")
     }
 
     /// The next log of an alarm, a message or a reply, which only one scheduler receives.

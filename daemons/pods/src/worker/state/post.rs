@@ -116,10 +116,12 @@ impl Keepers {
     /// Submits an order about messages, and passes its log on. A backup holds it back like a call.
     pub(super) async fn post(&self, post: Post) -> Result<Reply, Failed> {
         let in_flight = self.calls.read().await;
+        let submitted = Instant::now();
         let replied = self.submit(Order::Post(post).to_bytes(), Options::default(), PATIENCE).await;
         drop(in_flight);
         self.note_change();
-        let (reply, _, log) = replied?;
+        let (reply, _, remark) = replied?;
+        let log = self.bell.count(remark, submitted);
         for Logged { request, version, text } in Vec::from_bytes(log).unwrap_or_default() {
             self.log(request, version, text).await;
         }

@@ -54,7 +54,7 @@ pub struct Operation {
     #[prost(uint64, tag = "17")]
     pub epoch_max: u64,
 }
-/// It has outcomes, a log or an errand.
+/// It has outcomes, a log, an errand or usage.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InvokeResponse {
     #[prost(message, repeated, tag = "1")]
@@ -63,6 +63,25 @@ pub struct InvokeResponse {
     pub alarm_log: ::core::option::Option<AlarmLog>,
     #[prost(message, optional, tag = "3")]
     pub errand: ::core::option::Option<Errand>,
+    /// The calls that alarms, messages or replies have made in one operation.
+    #[prost(message, optional, tag = "4")]
+    pub usage: ::core::option::Option<Usage>,
+}
+/// The sums and the maxima of some calls of a deployed function.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Usage {
+    #[prost(uint64, tag = "1")]
+    pub calls: u64,
+    #[prost(uint64, tag = "2")]
+    pub errors: u64,
+    #[prost(uint64, tag = "3")]
+    pub fuel: u64,
+    #[prost(uint64, tag = "4")]
+    pub fuel_max: u64,
+    #[prost(uint64, tag = "5")]
+    pub latency_us: u64,
+    #[prost(uint64, tag = "6")]
+    pub latency_max_us: u64,
 }
 /// One attempt at sending something for a function with state. Workers can't reach anybody but their replicas.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -149,6 +168,12 @@ pub struct Outcome {
     pub epoch: u64,
     #[prost(uint64, tag = "11")]
     pub position: u64,
+    /// The fuel that a deployed function has used, and the version of one with state that ran; 0 if they are unknown. Like the
+    /// log, they are no part of the result.
+    #[prost(uint64, tag = "12")]
+    pub fuel: u64,
+    #[prost(uint32, tag = "13")]
+    pub version: u32,
     #[prost(oneof = "outcome::Result", tags = "2, 3")]
     pub result: ::core::option::Option<outcome::Result>,
 }
@@ -412,6 +437,21 @@ pub struct Accusation {
     #[prost(uint64, tag = "5")]
     pub configuration: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageRequest {
+    /// The function, as it was deployed.
+    #[prost(string, tag = "1")]
+    pub function: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageResponse {
+    /// The steps that had calls, by their beginning in milliseconds since 1970.
+    #[prost(map = "uint64, message", tag = "1")]
+    pub steps: ::std::collections::HashMap<u64, Usage>,
+    /// The time of the scheduler's clock.
+    #[prost(uint64, tag = "2")]
+    pub now_ms: u64,
+}
 /// The record of a new request. One without an id only asks whether the scheduler responds.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunRequest {
@@ -453,6 +493,9 @@ pub struct NodeOutcome {
     /// The worker set that executed the node.
     #[prost(string, tag = "4")]
     pub set: ::prost::alloc::string::String,
+    /// Its time at the worker in µs.
+    #[prost(uint64, tag = "5")]
+    pub service_us: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportResponse {}
@@ -3295,6 +3338,28 @@ pub mod scheduler_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Scheduler", "Run"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the calls of a deployed function that this scheduler has seen in the last hour.
+        pub async fn recent_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UsageRequest>,
+        ) -> std::result::Result<tonic::Response<super::UsageResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.v1.Scheduler/RecentUsage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.v1.Scheduler", "RecentUsage"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3326,6 +3391,11 @@ pub mod scheduler_server {
             &self,
             request: tonic::Request<super::RunRequest>,
         ) -> std::result::Result<tonic::Response<super::RunResponse>, tonic::Status>;
+        /// Returns the calls of a deployed function that this scheduler has seen in the last hour.
+        async fn recent_usage(
+            &self,
+            request: tonic::Request<super::UsageRequest>,
+        ) -> std::result::Result<tonic::Response<super::UsageResponse>, tonic::Status>;
     }
     /// A scheduler, which runs expressions.
     #[derive(Debug)]
@@ -3518,6 +3588,49 @@ pub mod scheduler_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RunSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.Scheduler/RecentUsage" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecentUsageSvc<T: Scheduler>(pub Arc<T>);
+                    impl<T: Scheduler> tonic::server::UnaryService<super::UsageRequest>
+                    for RecentUsageSvc<T> {
+                        type Response = super::UsageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Scheduler>::recent_usage(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecentUsageSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
