@@ -101,6 +101,7 @@ def call_all(client):
     assert call("choose", "hello", body=("Chosen", {"version": first}))["current"] == first
     assert json.loads(call("call", "hello", body=b'{"name": "Ada"}', wait=40)) == {"hello": "Ada"}
     assert call("logs", "hello")["entries"] == []
+    assert [step["calls"] for step in call("usage", "hello")["steps"]] == [1]
     call("remove_version", "hello", second, status=204)
     assert [version["version"] for version in call("function", "hello")["versions"]] == [first]
     assert [function["name"] for function in call("functions")] == ["hello"]
