@@ -7,7 +7,7 @@ import { caller } from "../quorate/state.js";
 /** @param {string} word */
 export function start(word) {
   send("relay.shout", word, { tag: "shout" });
-  send(variable("HOOK_URL"), word, {
+  send(variable("HOOK_URL") ?? "", word, {
     tag: "hook",
     at: now() + 50,
     method: "PUT",

@@ -1,0 +1,230 @@
+// The stand-in for the platform in tests.
+
+import { bytes, text } from "../call.js";
+import { joined } from "./bytes.js";
+import { type Data, engine, type Host, type Pair, type Variables } from "./engine.js";
+
+export const BODY_BYTES_MAX = 65_536;
+const WRITTEN_BYTES_MAX = 4 << 20;
+
+/** A message with the options of `send`. */
+export interface Sent {
+  id: string;
+  target: string;
+  tag: string;
+  at: number | undefined;
+  method: string | undefined;
+  headers: Record<string, string>;
+  secretHeaders: Record<string, string>;
+  sign: string | undefined;
+  group: string | undefined;
+  body: Uint8Array;
+  text(): string;
+  json(): unknown;
+}
+
+export interface Emitted {
+  topic: string;
+  data: string;
+  cursor: string;
+}
+
+/** What one call sees, unlike the others. */
+export interface Seen {
+  input: Data;
+  caller?: string;
+  variables?: Variables;
+  reply?: Variables;
+  isMigration?: boolean;
+}
+
+/** `test.js` defines this. */
+declare const QUORATE_PROJECT: { variables: Variables; undoes5xx: boolean; time: number };
+export const project = QUORATE_PROJECT;
+
+const fresh = () => ({
+  /** The keys are in hexadecimal digits, which sort like their bytes. */
+  entries: new Map<string, Uint8Array>(),
+  alarms: new Map<string, number>(),
+  sent: [] as Sent[],
+  events: [] as Emitted[],
+  variables: { ...project.variables },
+  caller: "",
+  calls: 0,
+});
+
+export const world = fresh();
+let current: (Seen & { output: Uint8Array[]; effects: number; written: number; violation?: Error }) | undefined;
+/** The keys of the entries in order, unless these have changed. */
+let sorted: string[] | undefined;
+let hasBegun = false;
+
+export function reset(): void {
+  Object.assign(world, fresh());
+  [sorted, hasBegun] = [undefined, true];
+  engine.host = host;
+  engine.platform.setClock(project.time);
+}
+
+/** Until this is called, scripts see what they see during a build. */
+export function begin(): typeof world {
+  if (!hasBegun) reset();
+  return world;
+}
+
+/** Runs a task when no job is pending, so that `settle` sees only the task's own jobs. */
+export function apart<T>(task: () => T): Promise<T> {
+  return new Promise((resolve, reject) => {
+    setTimeout(() => {
+      try {
+        resolve(task());
+      } catch (error) {
+        reject(error);
+      }
+    });
+  });
+}
+
+/** Runs a task, and undoes its changes if it throws or if its result is not one to keep. */
+export function atomically<T>(task: () => T, keeps: (result: T) => boolean = () => true): T {
+  const { entries, alarms, sent, events } = begin();
+  Object.assign(world, { entries: new Map(entries), alarms: new Map(alarms), sent: [...sent], events: [...events] });
+  let isKept = false;
+  try {
+    const result = task();
+    isKept = keeps(result);
+    return result;
+  } finally {
+    if (!isKept) Object.assign(world, { entries, alarms, sent, events });
+    sorted = undefined;
+  }
+}
+
+/** Runs one call to its end, and returns its output. */
+export function perform(act: () => Promise<void>, seen: Seen): Uint8Array<ArrayBuffer> {
+  world.calls++;
+  current = { ...seen, output: [], effects: 0, written: 0 };
+  try {
+    engine.settle(act);
+    if (current.violation) throw current.violation;
+    return joined(current.output);
+  } finally {
+    current = undefined;
+  }
+}
+
+/** On the platform, a script can't catch this. */
+function violate(message: string): never {
+  const error = new RangeError(message);
+  if (current) current.violation ??= error;
+  throw error;
+}
+
+function limit<T extends Data>(what: string, value: T, least: number, most: number): T {
+  const { length } = bytes(value);
+  if (length < least || length > most) violate(`${what} has ${least} to ${most} bytes, not ${length}`);
+  return value;
+}
+
+const keyOf = (key: Data, least = 1) => bytes(limit("a key of the state", key, least, 1024)).toHex();
+const nameOf = (name: string) => limit("the name of an alarm", name, 1, 1000).toWellFormed();
+
+/** Returns the first key that is not before a bound, or with an offset of -1 the last one that is. */
+function neighbour(isBefore: (key: string) => boolean, offset: 0 | -1) {
+  sorted ??= [...world.entries.keys()].sort();
+  let [low, high] = [0, sorted.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (isBefore(sorted[middle] ?? "")) low = middle + 1;
+    else high = middle;
+  }
+  const found = sorted[low + offset];
+  return found === undefined ? undefined : Uint8Array.fromHex(found);
+}
+
+/** Counts a message or an event whose other parts have `rest` bytes. */
+function countEffect({ length }: Uint8Array, rest: number) {
+  if (length > BODY_BYTES_MAX) violate(`a message or an event has at most ${BODY_BYTES_MAX} bytes, not ${length}`);
+  if (!current) return;
+  if (current.isMigration) violate("a migration can neither send nor emit");
+  if (++current.effects > 256) violate("a call sends and emits at most 256 times");
+  current.written += length + rest;
+  if (current.written > WRITTEN_BYTES_MAX) violate(`the call writes over ${WRITTEN_BYTES_MAX} bytes to the state`);
+}
+
+function send(target: string, data: Data, options: Pair[]): string {
+  const named: Variables = Object.fromEntries(options);
+  const [tag, at, body] = [named[":tag"] ?? "", named[":at"], bytes(data).slice()];
+  if (!target) violate("a message needs a target");
+  if (bytes(tag).length > 1024) violate(`the tag of a message has at most 1024 bytes, not ${bytes(tag).length}`);
+  // The platform gets four bytes of length before each name and each value.
+  const size = options.flat().reduce((sum, part) => sum + 4 + bytes(part).length, 0);
+  if (bytes(target).length > 2048 || size > 8192) {
+    violate("the target of a message has at most 2048 bytes, and its options at most 8192");
+  }
+  countEffect(body, bytes(target).length + size);
+  const id = `00000000-0000-8000-8000-${(world.sent.length + 1).toString(16).padStart(12, "0")}`;
+  const after = (prefix: RegExp) =>
+    Object.fromEntries(
+      options.filter(([name]) => prefix.test(name)).map(([name, value]) => [name.replace(prefix, ""), value]),
+    );
+  world.sent.push({
+    id,
+    target,
+    tag,
+    at: at === undefined ? undefined : Number(at),
+    method: named[":method"],
+    headers: after(/^(?!:)/),
+    secretHeaders: after(/^:secret:/),
+    sign: named[":sign"],
+    group: named[":group"],
+    body,
+    text: () => text(body),
+    json: () => JSON.parse(text(body)),
+  });
+  return id;
+}
+
+function emit(topic: string, data: string) {
+  const { length } = bytes(topic);
+  if (length < 1 || length > 200 || /[\p{White_Space}\p{Cc},]|^(\*|error|open|reset)$/u.test(topic)) {
+    violate("a topic has 1 to 200 bytes without spaces and commas, and is not `*`, `error`, `open` or `reset`");
+  }
+  if (data.includes("\r")) violate("the data of an event is UTF-8 without carriage returns");
+  countEffect(bytes(data), length);
+  world.events.push({ topic, data, cursor: `0-${world.events.length + 1}` });
+}
+
+const host: Host = {
+  input: () => bytes(current?.input ?? "").slice(),
+  output: (data) => void current?.output.push(bytes(data).slice()),
+  variables: () => ({ ...world.variables, ...current?.variables }),
+  randomBytes: engine.platform.randomBytes,
+  get: (key) => world.entries.get(keyOf(key))?.slice(),
+  set(key, value) {
+    if (!world.entries.has(keyOf(key))) sorted = undefined;
+    world.entries.set(keyOf(key), bytes(limit("a value of the state", value, 0, 1 << 20)).slice());
+  },
+  delete(key) {
+    sorted = undefined;
+    return world.entries.delete(keyOf(key));
+  },
+  next(key) {
+    const bound = keyOf(key, 0);
+    return neighbour((other) => other <= bound, 0);
+  },
+  previous(key) {
+    const bound = keyOf(key, 0);
+    return neighbour((other) => !bound || other < bound, -1);
+  },
+  caller: () => current?.caller ?? world.caller,
+  request: () => `00000000-0000-7000-8000-${world.calls.toString(16).padStart(12, "0")}`,
+  setAlarm: (name, at) => void world.alarms.set(nameOf(name), Math.max(at, Date.now())),
+  getAlarm: (name) => world.alarms.get(nameOf(name)),
+  deleteAlarm: (name) => world.alarms.delete(nameOf(name)),
+  send,
+  reply: (field) =>
+    Object.entries(current?.reply ?? {}).find(([name]) => name.toLowerCase() === field.toLowerCase())?.[1],
+  emit,
+  cursor: () => `0-${world.events.length}`,
+};
