@@ -28,6 +28,7 @@ mod help;
 mod inject;
 mod input;
 mod keys;
+mod link;
 mod logs;
 mod member;
 mod new;
@@ -118,6 +119,8 @@ enum Command {
     Plan(plan::Plan),
     /// Runs a function of a WebAssembly module on this machine, without a platform.
     Run(run::Run),
+    /// Turns a component into a module, as a step in the build of a Python project.
+    Link(link::Link),
     /// Shows a platform's processes and queues.
     Status(status::Status),
     /// Shows a platform live: scaling of each function, worker sets, queues and faults.
@@ -252,6 +255,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
     log::log(global.log.as_deref().map_or(usual, bare), global.log_format)?;
     match command {
         Command::New(new) => new.run(&global),
+        Command::Link(link) => link.run(),
         Command::Dev(dev) => wait_for(dev.run(global)),
         Command::Test { arguments } => {
             wait_for(async { application::Application::find()?.test(&arguments).await })

@@ -147,6 +147,8 @@ pub(crate) enum Failure {
     Project(#[from] ProjectError),
     #[error(transparent)]
     New(#[from] NewError),
+    #[error(transparent)]
+    Link(#[from] quorate_link::LinkError),
     #[error("{} is {found}, not a WebAssembly module; {advice}", path.display())]
     NotBuilt { path: PathBuf, found: &'static str, advice: String },
     #[error("nothing is to be changed; name a setting, such as --public, --fuel UNITS or --secret NAME")]
@@ -250,6 +252,7 @@ impl Failure {
             Self::Backup(quorate_cluster::backup::BackupError::Vault { .. }) => Exit::Unavailable,
             Self::Project(_)
             | Self::New(_)
+            | Self::Link(_)
             | Self::NotBuilt { .. }
             | Self::NothingToSet
             | Self::Request(_) => Exit::Usage,
