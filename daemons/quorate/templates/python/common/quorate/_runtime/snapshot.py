@@ -1,0 +1,88 @@
+"""Imports the application during the build, and does in advance what each call would otherwise do again."""
+
+import ast
+import gc
+import inspect
+import io
+import sys
+import traceback
+from contextlib import suppress
+from functools import partial
+from importlib import import_module
+
+from . import absent, errors, exports, files, logs, randomness, wsgi
+
+STATEFUL = {f"quorate.{name}" for name in ("alarm", "context", "event", "message", "state")}
+# The modules that these others import only when they are used.
+LAZY = {"datetime": ["_strptime"], "werkzeug": ["encodings.idna", "encodings.unicode_escape"]}
+
+
+def prepare(sources: list[str], declared: list[str]) -> None:
+    try:
+        sys.argv[:], sys.stdin = ["function"], io.StringIO()
+        import_module("quorate._runtime.call")
+        randomness.install()
+        absent.refuse_network()
+        with absent.outside_calls(declared):
+            main = import_module("main")
+            add_application(getattr(main, "application", None) or getattr(main, "app", None))
+        # An import within a function also decides which imports the module has.
+        for name in STATEFUL & {name for path in sources for name in imported_by(path)}:
+            import_module(name)
+        with absent.outside_calls(declared):
+            warm_up()
+        logs.install()
+        signatures = [(export.name, export.operands, export.result) for export in exports.table]
+        files.ask("describe", signatures, sorted(STATEFUL & sys.modules.keys()))
+        randomness.is_building = False
+        gc.collect()
+        files.seal(dict.fromkeys(STATEFUL - sys.modules.keys(), "needs an import statement in the project's sources"))
+        gc.freeze()
+    except BaseException as error:
+        errors.fail(error)
+
+
+def add_application(application: object) -> None:
+    if not callable(application) or any(export.function is application for export in exports.table):
+        return
+    if inspect.iscoroutinefunction(application) or inspect.iscoroutinefunction(type(application).__call__):
+        raise TypeError("the application uses ASGI, and a function can only serve WSGI")
+    otherwise = next((export for export in exports.table if export.name == "_start"), None)
+    start = exports.Export("_start", partial(wsgi.serve, application, otherwise))
+    exports.table[:] = [start, *(export for export in exports.table if export is not otherwise)]
+
+
+def imported_by(path: str) -> set[str]:
+    names = set()
+    for node in ast.walk(ast.parse(files.read(path), path.lstrip("/"))):
+        if isinstance(node, ast.Import):
+            names |= {alias.name for alias in node.names}
+        elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
+            names |= {node.module, *(f"{node.module}.{alias.name}" for alias in node.names)}
+    return names
+
+
+def warm_up() -> None:
+    for user in LAZY.keys() & sys.modules.keys():
+        for name in LAZY[user]:
+            import_module(name)
+    try:
+        files.read("/nothing")
+    except OSError:
+        traceback.format_exc()
+    if (mimetypes := sys.modules.get("mimetypes")) and not mimetypes.inited:
+        mimetypes.init()
+    if tempfile := sys.modules.get("tempfile"):
+        # Frameworks spool large uploads, and there is no disk to move them to.
+        tempfile.SpooledTemporaryFile._check = lambda _self, _file: None
+    if flask := sys.modules.get("flask"):
+        for app in [found for found in gc.get_objects() if issubclass(type(found), flask.Flask)]:
+            app.url_map.update()
+            _ = app.jinja_env
+    if jinja := sys.modules.get("jinja2"):
+        for environment in [found for found in gc.get_objects() if issubclass(type(found), jinja.Environment)]:
+            # Not every loader can list, and not every file is a template. A call that needs one gets its error.
+            with suppress(Exception, absent.TooEarly):
+                for name in environment.list_templates():
+                    with suppress(Exception, absent.TooEarly):
+                        environment.get_template(name)

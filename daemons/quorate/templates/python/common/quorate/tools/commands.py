@@ -1,0 +1,192 @@
+"""Imports the application in the engine, and then writes its memory into a module or runs the tests on it."""
+
+import io
+import os
+import time
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+import glue
+import requirements
+from cpython import Engine
+from installer import BuildError
+from instance import Instance
+from project import PACKAGE, Project
+from standin import Call, Failed, World
+from tree import Tree, read_folder
+
+MODULE_BYTES_MAX = 32 << 20
+LIBRARIES = ("/python/", "/packages/")
+PREPARE = """
+import marshal, sys, zlib
+files = sys.modules["quorate._runtime.files"] = type(sys)("quorate._runtime.files")
+exec(marshal.loads(zlib.decompress({!r})), vars(files))
+files.install()
+files.mount()
+from quorate._runtime import snapshot
+snapshot.prepare({!r}, {!r})
+"""
+TEST = """
+from quorate._runtime import files
+files.mount()
+from quorate._runtime import runner
+runner.run({!r}, {!r})
+"""
+
+
+class Files:
+    """Answers `_runtime/files.py`."""
+
+    def __init__(self, project: Project, tree: Tree) -> None:
+        self.project, self.tree = project, tree
+
+    def listing(self) -> object:
+        # The runtime imports from the standard library, so the project's files can't take the place of its modules.
+        path = ["/python", *(f"/{folder.name}" for folder in self.project.sources), "/packages"]
+        return self.tree.sizes, self.tree.folders(), int(time.time()), path
+
+    def read(self, path: str) -> bytes | None:
+        return self.tree.contents.get(path)
+
+
+class Snapshot(Files):
+    """The engine's memory after it has imported the application."""
+
+    def __init__(self) -> None:
+        project, engine = Project(), Engine()
+        sources: dict[str, bytes] = {}
+        for folder in project.sources:
+            sources |= read_folder(folder, f"/{folder.name}")
+        for path in sources:
+            if requirements.NATIVE.search(path):
+                raise BuildError(f"{path[1:]} is a native extension, but a function can only run pure Python")
+            name = path.split("/", 2)[2].removesuffix("/__init__.py").removesuffix(".py")
+            if (
+                path.endswith(".py")
+                and {f"/python/{name}.py", f"/python/{name}/__init__.py"} & engine.library.sizes.keys()
+            ):
+                raise BuildError(f"{path[1:]} has the name of a module of the standard library; rename it")
+        own = {path: text for path, text in read_folder(PACKAGE, "/packages/quorate").items() if "/tools/" not in path}
+        libraries = engine.library | requirements.packages(engine, project) | engine.compile(own)
+        super().__init__(project, libraries | engine.compile(sources, are_authors=True))
+        self.engine = engine
+
+        code = [path for path in sources if path.endswith(".py")]
+        with Instance(engine.compiler, engine.module, self) as instance:
+            try:
+                instance.execute(
+                    PREPARE.format(self.read("/packages/quorate/_runtime/files.pyc"), code, project.declared)
+                )
+            except Failed as failure:
+                raise BuildError(f"can't import src/main.py: {failure}") from None
+            self.image = instance.image()
+
+    def describe(self, exports: list[glue.Signature], stateful: list[str]) -> None:
+        self.exports, self.stateful = exports, stateful
+        names = {name for name, _, _ in exports}
+        if not names:
+            raise BuildError("src/main.py has no function with @export, and no WSGI application named `app`")
+        if "quorate.alarm" in stateful and "_alarm" not in names:
+            raise BuildError('the project imports quorate.alarm, so it needs a function with @export("_alarm")')
+        if "_start" in names and len(names) > 1 and not stateful:
+            others = ", ".join(sorted(names - {"_start"}))
+            raise BuildError(f"only a program that imports quorate.state can have further exports, such as {others}")
+
+    def needed(self, loaded: list[str | None]) -> list[str]:
+        """Calls need neither the bytecode of loaded modules nor the sources of libraries."""
+        spare = {f"{path}c" for path in loaded}
+        spare |= {path[:-1] for path in self.tree.contents if path.startswith(LIBRARIES) and path.endswith(".pyc")}
+        self.sealed = [path for path in self.tree.contents if path not in spare]
+        return self.sealed
+
+
+class Tests(Files):
+    """Answers `testing.py`."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        tests = snapshot.engine.compile(read_folder(Path("tests"), "/tests"), are_authors=True)
+        if not tests.sizes:
+            raise BuildError("the folder tests is empty")
+        super().__init__(snapshot.project, snapshot.tree | tests)
+        self.snapshot, self.world, self.status = snapshot, World(), 1
+        self.save, self.restore = self.world.save, self.world.restore
+        self.reset()
+
+    def instance(self, call: Call) -> Instance:
+        instance = Instance(self.snapshot.engine.compiler, self.snapshot.engine.module, self, call)
+        instance.load(self.snapshot.image)
+        return instance
+
+    def reset(self) -> None:
+        self.restore(World().save())
+        self.last, self.log = Call(self.world), io.BytesIO()
+
+    def call(self, index: int, fields: dict[str, Any]) -> tuple[bytes, int, str | None]:
+        before, self.log = self.save(), io.BytesIO()
+        self.last = Call(self.world, self.snapshot.exports[index][0], self.last.number + 1, log=self.log, **fields)
+        with self.instance(self.last) as instance:
+            try:
+                number = instance.run(index, self.last.operands)
+            except Failed as failure:
+                self.restore(before)
+                return b"", 0, str(failure)
+        return bytes(self.last.output), number, None
+
+    def last_call(self) -> object:
+        return self.log.getvalue().decode(errors="replace"), self.last.has_read_clock, self.last.has_drawn_random
+
+    def take_alarm(self, until_ms: int) -> bytes | None:
+        due = [(at_ms, name) for name, at_ms in self.world.alarms.items() if at_ms <= until_ms]
+        if not due:
+            return None
+        _, name = min(due)
+        self.set_time(max(self.world.time_ms, self.world.alarms.pop(name)))
+        return name
+
+    def set_time(self, time_ms: int) -> None:
+        self.world.time_ms = time_ms
+
+    def set_caller(self, name: str) -> None:
+        self.world.caller = name
+
+    def sent(self) -> object:
+        return self.world.sent
+
+    def events(self) -> object:
+        return self.world.events
+
+    def undoes_5xx(self) -> bool:
+        return self.project.undoes_5xx
+
+    def finish(self, status: int) -> None:
+        self.status = status
+
+
+def build() -> int:
+    snapshot = Snapshot()
+    module = glue.link(snapshot.engine.component, glue.text(snapshot.stateful, snapshot.exports), snapshot.image)
+    if len(module) > MODULE_BYTES_MAX:
+        sizes = Counter[str]()
+        for path in snapshot.sealed:
+            if not path.startswith(("/python/", "/usr/", "/packages/quorate/")):
+                sizes["/".join(path.removeprefix("/packages").split("/")[1:3])] += len(snapshot.tree.contents[path])
+        largest = ", ".join(f"{name} ({size / 2**20:.1f} MiB)" for name, size in sizes.most_common(3))
+        raise BuildError(
+            f"the module has {len(module) / 2**20:.1f} MiB, and may have {MODULE_BYTES_MAX >> 20}. Import less at the "
+            f"top level, or leave out files of packages with `exclude` in pyproject.toml. The largest are {largest}"
+        )
+    snapshot.project.module.parent.mkdir(parents=True, exist_ok=True)
+    snapshot.project.module.write_bytes(module)
+    return 0
+
+
+def test(arguments: list[str]) -> int:
+    names = os.environ.get("QUORATE_VARIABLES", "").split(",")
+    tests = Tests(Snapshot())
+    with tests.instance(Call(tests.world)) as instance:
+        try:
+            instance.execute(TEST.format({name: os.environ[name] for name in names if name in os.environ}, arguments))
+        except Failed as failure:
+            raise BuildError(f"the tests have ended early: {failure}") from None
+    return tests.status
