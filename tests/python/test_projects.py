@@ -206,6 +206,20 @@ class Builds(Project):
                 self.write("src/main.py", source)
                 self.assertRegex(self.build(fails=True), expected)
 
+    def test_only_a_change_makes_another_module(self) -> None:
+        modules = []
+        for text in "a", "a", "b":
+            self.write("src/data.txt", text)
+            self.build()
+            modules.append((self.folder / "build/shop.wasm").read_bytes())
+        self.assertEqual([module == modules[0] for module in modules], [True, True, False])
+
+    def test_a_source_that_could_not_be_imported_is_refused(self) -> None:
+        self.write("src/email.py", "")
+        self.assertIn("src/email.py has the name of a module of the standard library", self.build(fails=True))
+        self.write("src/_fast.so", "")
+        self.assertIn("src/_fast.so is a native extension", self.build(fails=True))
+
     def test_a_native_extension_is_refused_by_its_name(self) -> None:
         self.write("requirements.txt", "markupsafe==3.0.4\n")
         self.write("pyproject.toml", "")

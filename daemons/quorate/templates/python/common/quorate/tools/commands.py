@@ -2,6 +2,7 @@
 
 import io
 import os
+import shutil
 import time
 from collections import Counter
 from pathlib import Path
@@ -10,7 +11,7 @@ from typing import Any
 import glue
 import requirements
 from cpython import Engine
-from installer import BuildError
+from installer import BuildError, cached, digest
 from instance import Instance
 from project import PACKAGE, Project
 from standin import Call, Failed, World
@@ -54,30 +55,20 @@ class Snapshot(Files):
     """The engine's memory after it has imported the application."""
 
     def __init__(self) -> None:
-        project, engine = Project(), Engine()
-        sources: dict[str, bytes] = {}
-        for folder in project.sources:
-            sources |= read_folder(folder, f"/{folder.name}")
-        for path in sources:
-            if requirements.NATIVE.search(path):
-                raise BuildError(f"{path[1:]} is a native extension, but a function can only run pure Python")
-            name = path.split("/", 2)[2].removesuffix("/__init__.py").removesuffix(".py")
-            if (
-                path.endswith(".py")
-                and {f"/python/{name}.py", f"/python/{name}/__init__.py"} & engine.library.sizes.keys()
-            ):
-                raise BuildError(f"{path[1:]} has the name of a module of the standard library; rename it")
-        own = {path: text for path, text in read_folder(PACKAGE, "/packages/quorate").items() if "/tools/" not in path}
-        libraries = engine.library | requirements.packages(engine, project) | engine.compile(own)
-        super().__init__(project, libraries | engine.compile(sources, are_authors=True))
-        self.engine = engine
+        project, self.engine = Project(), Engine()
+        self.sources, self.own = read_sources(project, self.engine.library), read_folder(PACKAGE, "/packages/quorate")
+        version, packages = requirements.packages(self.engine, project)
+        self.version = digest(version, self.sources, self.own, project.declared)
+        super().__init__(project, self.engine.library | packages)
 
-        code = [path for path in sources if path.endswith(".py")]
-        with Instance(engine.compiler, engine.module, self) as instance:
+    def take(self) -> None:
+        self.tree |= self.engine.compile({path: text for path, text in self.own.items() if "/tools/" not in path})
+        self.tree |= self.engine.compile(self.sources, are_authors=True)
+        code = [path for path in self.sources if path.endswith(".py")]
+        script = PREPARE.format(self.read("/packages/quorate/_runtime/files.pyc"), code, self.project.declared)
+        with Instance(self.engine.compiler, self.engine.module, self) as instance:
             try:
-                instance.execute(
-                    PREPARE.format(self.read("/packages/quorate/_runtime/files.pyc"), code, project.declared)
-                )
+                instance.execute(script)
             except Failed as failure:
                 raise BuildError(f"can't import src/main.py: {failure}") from None
             self.image = instance.image()
@@ -105,6 +96,7 @@ class Tests(Files):
     """Answers `testing.py`."""
 
     def __init__(self, snapshot: Snapshot) -> None:
+        snapshot.take()
         tests = snapshot.engine.compile(read_folder(Path("tests"), "/tests"), are_authors=True)
         if not tests.sizes:
             raise BuildError("the folder tests is empty")
@@ -163,8 +155,21 @@ class Tests(Files):
         self.status = status
 
 
-def build() -> int:
-    snapshot = Snapshot()
+def read_sources(project: Project, library: Tree) -> dict[str, bytes]:
+    sources = {
+        path: text for folder in project.sources for path, text in read_folder(folder, f"/{folder.name}").items()
+    }
+    for path in sources:
+        if requirements.NATIVE.search(path):
+            raise BuildError(f"{path[1:]} is a native extension, but a function can only run pure Python")
+        name = path.split("/", 2)[2].removesuffix("/__init__.py").removesuffix(".py")
+        if path.endswith(".py") and {f"/python/{name}.py", f"/python/{name}/__init__.py"} & library.sizes.keys():
+            raise BuildError(f"{path[1:]} has the name of a module of the standard library; rename it")
+    return sources
+
+
+def write_module(snapshot: Snapshot, folder: Path) -> None:
+    snapshot.take()
     module = glue.link(snapshot.engine.component, glue.text(snapshot.stateful, snapshot.exports), snapshot.image)
     if len(module) > MODULE_BYTES_MAX:
         sizes = Counter[str]()
@@ -176,8 +181,15 @@ def build() -> int:
             f"the module has {len(module) / 2**20:.1f} MiB, and may have {MODULE_BYTES_MAX >> 20}. Import less at the "
             f"top level, or leave out files of packages with `exclude` in pyproject.toml. The largest are {largest}"
         )
+    (folder / "module.wasm").write_bytes(module)
+
+
+def build() -> int:
+    snapshot = Snapshot()
+    # No two snapshots are equal, so another one of the same sources would be deployed as a new version.
+    folder = cached(Path("build/snapshot"), snapshot.version, lambda folder: write_module(snapshot, folder))
     snapshot.project.module.parent.mkdir(parents=True, exist_ok=True)
-    snapshot.project.module.write_bytes(module)
+    shutil.copyfile(folder / "module.wasm", snapshot.project.module)
     return 0
 
 

@@ -17,9 +17,10 @@ NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dylib)$")
 UNUSED = re.compile(r"^bin/|^__editable__|\.(pth|c|h|pyx|pxd)$|\.dist-info/(RECORD|direct_url\.json)$")
 
 
-def packages(engine: Engine, project: Project) -> Tree:
+def packages(engine: Engine, project: Project) -> tuple[str, Tree]:
+    """Returns the files of the packages, after a version that changes with them."""
     if not FILE.exists():
-        return Tree.of({})
+        return "", Tree.of({})
 
     def install(folder: Path) -> None:
         installer.install(str(FILE), folder, "--no-compile", "--requirement", str(FILE))
@@ -36,8 +37,7 @@ def packages(engine: Engine, project: Project) -> Tree:
     installed = installer.cached(Path("build/packages"), installer.digest(texts(FILE, {})), install)
     installed_at = (installed / ".version").stat().st_mtime_ns
     version = installer.digest(installed_at, engine.version, project.optional_extensions, project.exclude)
-    tree: Tree = pickle.loads((installer.cached(Path("build/bytecode"), version, compile) / "tree").read_bytes())
-    return tree
+    return version, pickle.loads((installer.cached(Path("build/bytecode"), version, compile) / "tree").read_bytes())
 
 
 def texts(file: Path, found: dict[Path, bytes]) -> list[bytes]:
