@@ -167,15 +167,12 @@ mod tests {
         for &language in Language::value_variants() {
             for &template in Template::value_variants() {
                 let Some(files) = files(language, template, "shop") else {
-                    assert!(matches!(template, Template::Checkout | Template::Webhook), "{language:?}");
+                    assert!(matches!(template, Template::Checkout), "{language:?}");
                     continue;
                 };
                 let projects = files.iter().filter(|(path, _)| path.ends_with(FILE));
                 for (path, text) in projects.clone() {
-                    assert!(
-                        !text.contains("public = true") || text.contains("undo_5xx = true"),
-                        "{language:?}: {path:?}"
-                    );
+                    assert!(text.contains("undo_5xx = true"), "{language:?}: {path:?}");
                 }
                 let names: Result<Vec<_>, _> = projects
                     .map(|(_, text)| Project::parse(text.as_bytes()).map(|project| project.name))
