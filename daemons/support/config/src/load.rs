@@ -33,8 +33,16 @@ use toml::de::{DeTable, DeValue};
 pub const FILE: &str = "quorate.toml";
 
 /// Variables that begin with `QUORATE_` and are not configuration keys.
-const OTHER_VARIABLES: [&str; 6] =
-    ["QUORATE_CA", "QUORATE_CONFIG", "QUORATE_LOG", "QUORATE_TOKEN", "QUORATE_TOKEN_FILE", "QUORATE_URL"];
+const OTHER_VARIABLES: [&str; 8] = [
+    "QUORATE_CA",
+    "QUORATE_CONFIG",
+    "QUORATE_LOG",
+    "QUORATE_TOKEN",
+    "QUORATE_TOKEN_FILE",
+    "QUORATE_UNDO_5XX",
+    "QUORATE_URL",
+    "QUORATE_VARIABLES",
+];
 
 /// Names that are at least this similar, from 0 to 1, differ by a slip of the finger.
 const ALIKE: f64 = 0.75;
