@@ -125,6 +125,8 @@ def call_all(client):
     assert call("state", "account")["count"] == 0 and call("alarms", "account")["count"] == 0
     assert call("restore", "account", body=b'{"key": "ada", "value": "7"}')["size"]["count"] == 1
     assert call("restore", "account", body=bytes(call("save", "account")))["size"]["count"] == 1
+    change = {"key": "ada", "old": "7", "value": "8"}
+    assert call("change_entry", "account", body=("EntryChange", change), wait=40)["result"] == "replaced"
     assert call("undone", "account")["calls"] == []
     (copy,) = call("states")[0]["copies"]
     call("discard", "account", copy["name"], status=204)
