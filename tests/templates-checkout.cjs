@@ -267,39 +267,43 @@ test("the tutorial's code is in the project", { skip: !fs.existsSync("Cargo.toml
   assert.deepEqual(excerpts.filter((excerpt) => !sources.some((source) => source.includes(flat(excerpt)))), []);
 });
 
-test("each order takes the course that its card and its seat call for", async () => {
+/** Places the order that a text describes, and returns its course. */
+async function asWritten(/** @type {string} */ text, /** @type {string} */ id) {
   const { cursor } = await seats(dev);
-  /** @type {(text: string, id: string) => Promise<string>} */
-  const asWritten = async (text, id) => {
-    const [placing, asking] = commands(text, "curl ").map((command) => command.replace(DOCUMENTED_URL, dev.url));
-    await shell(placing);
-    const taken = await course(dev, cursor, id);
-    assert.ok(taken.includes(`${JSON.parse(await shell(asking)).status}:`));
-    return taken;
-  };
+  const [placing, asking] = commands(text, "curl ").map((command) => command.replace(DOCUMENTED_URL, dev.url));
+  await shell(placing);
+  const taken = await course(dev, cursor, id);
+  assert.ok(taken.includes(`${JSON.parse(await shell(asking)).status}:`));
+  return taken;
+}
+
+test("a payment that outlasts its hold is refunded", async () => {
+  const expected = "holding charging pending refunding refunded: The hold expired during the payment.";
+  assert.equal(await asWritten(TUTORIAL, "late"), expected);
+});
+
+// The following tests rely on this, because a busy machine, a browser or a restart may take longer than a short hold.
+test("a saved .env deploys the stock again, with longer holds", async () => {
+  fs.writeFileSync("stock/.env", "HOLD_SECONDS=600\n");
+  await becomes(async () => (await (await fetch(`${dev.url}/v1/functions/shop_stock`)).json()).current, 2);
+});
+
+test("each order takes the course that its card and its seat call for", async () => {
   assert.equal(await asWritten(README, "first"), "holding charging selling confirmed: sold");
   const others = await Promise.all([
     order(dev, "second", "A1", "good"),
     order(dev, "declined", "A2", "declined"),
     order(dev, "slow", "A3", "slow-1"),
-    asWritten(TUTORIAL, "late"),
   ]);
   assert.deepEqual(others, [
     "holding failed: The seat is not available.",
     "holding charging failed: The card was declined.",
     "holding charging pending selling confirmed: sold",
-    "holding charging pending refunding refunded: The hold expired during the payment.",
   ]);
   assert.equal((await place(dev, "first", "A1", "good")).status, "confirmed");
   await settled(dev);
   const taken = Object.entries((await seats(dev)).seats).filter(([, status]) => status !== "free");
   assert.deepEqual(Object.fromEntries(taken), { A1: "sold", A3: "sold" });
-});
-
-// The following tests rely on this, because a browser or a restart may take longer than a short hold.
-test("a saved .env deploys the stock again, with longer holds", async () => {
-  fs.writeFileSync("stock/.env", "HOLD_SECONDS=600\n");
-  await becomes(async () => (await (await fetch(`${dev.url}/v1/functions/shop_stock`)).json()).current, 2);
 });
 
 test("the page updates by itself, on the shop's hostname and below /f/", async (t) => {
