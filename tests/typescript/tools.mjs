@@ -116,7 +116,7 @@ test("each way to fail a test fails the run", async () => {
     test("mock", (t) => t.mock.fn());
     describe("hook", () => { before(() => assert.fail()); it("never", () => {}); });
     test.todo("later", () => assert.fail());
-    test("good", () => {});`);
+    test("good", () => assert.notDeepStrictEqual(new URL("http://a"), new URL("http://b")));`);
   const said = await failure(command);
   assert.deepEqual(said.match(/(?<=FAILED {2}).*/g), [
     "unequal",

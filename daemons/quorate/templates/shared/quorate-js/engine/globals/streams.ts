@@ -1,7 +1,7 @@
 // The streams of the web.
 
 import * as streams from "web-streams-polyfill";
-import { defineClasses } from "./define.js";
+import { defineClasses, INSPECT } from "./define.js";
 
 class TextEncoderStream extends streams.TransformStream<string, Uint8Array> {
   readonly encoding = "utf-8";
@@ -31,6 +31,13 @@ class TextDecoderStream extends streams.TransformStream<BufferSource, string> {
     });
     Object.assign(this, decoder);
   }
+}
+
+// The console would print all internal fields of a stream.
+for (const { prototype } of [streams.ReadableStream, streams.WritableStream]) {
+  Reflect.set(prototype, INSPECT, function (this: typeof prototype) {
+    return `${this.constructor.name} { locked: ${this.locked} }`;
+  });
 }
 
 defineClasses({ ...streams, TextEncoderStream, TextDecoderStream });

@@ -17,6 +17,8 @@ const PARTS = [
   "hash",
   "origin",
 ];
+/** `assert.deepStrictEqual` would not see a private field, and take all URLs for equal. */
+const CONTENT = Symbol("content");
 
 const parseQuery = (query: string) => web.parseQuery(query.startsWith("?") ? query.slice(1) : query);
 const parseUrl = (url: unknown, base: unknown) => web.parseUrl(`${url}`, base === undefined ? undefined : `${base}`);
@@ -29,22 +31,22 @@ function invalid(input: unknown): never {
 let attach: (parameters: URLSearchParams, query: string, onChange: () => void) => void;
 
 class URLSearchParams {
-  #pairs: Pair[];
+  [CONTENT]: Pair[];
   #onChange?: () => void;
 
   static {
     attach = (parameters, query, onChange) => {
-      parameters.#pairs = parseQuery(query);
+      parameters[CONTENT] = parseQuery(query);
       parameters.#onChange = onChange;
     };
   }
 
   constructor(given: string | Iterable<Iterable<unknown>> | Record<string, unknown> = "") {
     if (typeof given !== "object" || given === null) {
-      this.#pairs = parseQuery(`${given ?? ""}`);
+      this[CONTENT] = parseQuery(`${given ?? ""}`);
       return;
     }
-    this.#pairs = Array.from(Symbol.iterator in given ? given : Object.entries(given), (pair) => {
+    this[CONTENT] = Array.from(Symbol.iterator in given ? given : Object.entries(given), (pair) => {
       const parts = typeof pair === "object" ? [...pair] : [];
       if (parts.length !== 2) throw new TypeError("Each query pair must be an iterable [name, value] tuple");
       return parts.map(wellFormed) as Pair;
@@ -57,48 +59,48 @@ class URLSearchParams {
   }
 
   get size() {
-    return this.#pairs.length;
+    return this[CONTENT].length;
   }
 
   get(name: unknown) {
-    return this.#pairs.find(URLSearchParams.#matcher(name))?.[1] ?? null;
+    return this[CONTENT].find(URLSearchParams.#matcher(name))?.[1] ?? null;
   }
 
   getAll(name: unknown) {
-    return this.#pairs.filter(URLSearchParams.#matcher(name)).map((pair) => pair[1]);
+    return this[CONTENT].filter(URLSearchParams.#matcher(name)).map((pair) => pair[1]);
   }
 
   has(name: unknown, value?: unknown) {
-    return this.#pairs.some(URLSearchParams.#matcher(name, value));
+    return this[CONTENT].some(URLSearchParams.#matcher(name, value));
   }
 
   append(name: unknown, value: unknown) {
-    this.#pairs.push([wellFormed(name), wellFormed(value)]);
+    this[CONTENT].push([wellFormed(name), wellFormed(value)]);
     this.#onChange?.();
   }
 
   delete(name: unknown, value?: unknown) {
     const matches = URLSearchParams.#matcher(name, value);
-    this.#pairs = this.#pairs.filter((pair) => !matches(pair));
+    this[CONTENT] = this[CONTENT].filter((pair) => !matches(pair));
     this.#onChange?.();
   }
 
   set(name: unknown, value: unknown) {
     const matches = URLSearchParams.#matcher(name);
-    const first = this.#pairs.find(matches);
+    const first = this[CONTENT].find(matches);
     if (!first) return this.append(name, value);
     first[1] = wellFormed(value);
-    this.#pairs = this.#pairs.filter((pair) => pair === first || !matches(pair));
+    this[CONTENT] = this[CONTENT].filter((pair) => pair === first || !matches(pair));
     this.#onChange?.();
   }
 
   sort() {
-    this.#pairs.sort(([a], [b]) => Number(a > b) - Number(a < b));
+    this[CONTENT].sort(([a], [b]) => Number(a > b) - Number(a < b));
     this.#onChange?.();
   }
 
   *entries(): Generator<Pair> {
-    for (let at = 0; at < this.#pairs.length; at++) yield [...this.#pairs[at]];
+    for (let at = 0; at < this[CONTENT].length; at++) yield [...this[CONTENT][at]];
   }
 
   keys() {
@@ -118,24 +120,24 @@ class URLSearchParams {
   }
 
   toString() {
-    return this.#pairs.map(([name, value]) => `${web.encodeQuery(name)}=${web.encodeQuery(value)}`).join("&");
+    return this[CONTENT].map(([name, value]) => `${web.encodeQuery(name)}=${web.encodeQuery(value)}`).join("&");
   }
 
   [INSPECT]() {
-    return `URLSearchParams { ${this.#pairs.map((pair) => pair.map((part) => engine.inspect(part)).join(" => ")).join(", ")} }`;
+    return `URLSearchParams { ${this[CONTENT].map((pair) => pair.map((part) => engine.inspect(part)).join(" => ")).join(", ")} }`;
   }
 }
 
 class URL {
   declare href: string;
   declare search: string;
-  #parts: string[];
+  [CONTENT]: string[];
   #parameters?: URLSearchParams;
 
   static {
     for (const [at, name] of PARTS.entries()) {
       function get(this: URL) {
-        return this.#parts[at];
+        return this[CONTENT][at];
       }
       function set(this: URL, value: unknown) {
         this.#change(name, value);
@@ -151,7 +153,7 @@ class URL {
   }
 
   constructor(url: unknown, base?: unknown) {
-    this.#parts = parseUrl(url, base) ?? invalid(url);
+    this[CONTENT] = parseUrl(url, base) ?? invalid(url);
   }
 
   static canParse(url: unknown, base?: unknown) {
@@ -163,7 +165,7 @@ class URL {
   }
 
   #change(part: string, value: unknown) {
-    this.#parts = web.changeUrl(this.href, part, `${value}`) ?? invalid(value);
+    this[CONTENT] = web.changeUrl(this.href, part, `${value}`) ?? invalid(value);
   }
 
   #attach(parameters: URLSearchParams) {
