@@ -17,7 +17,7 @@ const outcomes = (...acts: (() => unknown)[]) =>
 const streamOf = <T>(...chunks: T[]) =>
   new ReadableStream<T>({ pull: (output) => (chunks.length ? output.enqueue(chunks.shift() as T) : output.close()) });
 
-const HMAC = { name: "HMAC", hash: "SHA-384" } as const;
+const HMAC = { name: "HMAC", hash: "SHA-384" };
 
 export const APIS: Record<string, () => unknown> = {
   urls() {
@@ -153,7 +153,8 @@ export const APIS: Record<string, () => unknown> = {
       () => subtle.verify("HMAC", key, utf8(""), utf8("a")),
       () => subtle.importKey("jwk", jwk, HMAC, false, ["verify"]),
       () => subtle.importKey("raw", utf8(""), HMAC, false, ["sign"]),
-      async () => (await subtle.exportKey("raw", await subtle.generateKey(HMAC, true, ["sign"]))).byteLength,
+      async () =>
+        (await subtle.exportKey("raw", (await subtle.generateKey(HMAC, true, ["sign"])) as CryptoKey)).byteLength,
       () => /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/.test(crypto.randomUUID()),
       () => crypto.getRandomValues(new Uint8Array(65_537)),
     );
