@@ -46,6 +46,7 @@ async fn each_entry_is_migrated_once_although_the_worker_and_the_primary_are_kil
     tokio::join!(async { data.answer(&["deploy", &module, "--fuel", FUEL]).await }, kill);
     assert_digits(data, 1, r#"{"key":"late","value":"1"}"#).await;
     data.answer(&["functions", "restore", "shelf", "before"]).await;
+    shows(&platform, "logs shelf", "the migration of a restore has ended").await;
     assert_digits(data, 1, "").await;
     platform.stop().await;
 }
@@ -60,7 +61,11 @@ async fn reads_go_on_and_writes_wait_until_a_migration_is_rolled_back_or_has_fai
         assert_eq!(write.status, 202);
         assert_eq!(data.answer(&["call", "shelf.digit", "0007"]).await, "0");
         assert_digits(data, 0, "").await;
-        data.answer(&["functions", "roll-back", "shelf"]).await;
+        let back = data.run(&["functions", "roll-back", "shelf"]).await;
+        assert!(
+            back.code == Some(0) && back.stderr.contains("cancelling the switch to version 2"),
+            "{back:?}"
+        );
         assert_eq!(
             platform.get(&format!("{}?wait=60", write.header("location"))).await.json()["result"],
             "1"

@@ -19,7 +19,7 @@ async fn migrations_can_be_tried_and_are_not_undone_by_accident() {
     assert_eq!((platform.result("counter.value(0)").await, current().await), ("1".into(), 1.into()));
 
     for refused in [refused, deploy(&platform, "counter", FAILS, &[]).await] {
-        assert_fails(&refused, 2, "the log of `migrate` ends with:\nsold\n");
+        assert_fails(&refused, 2, "the log of the migration ends with:\nsold\n");
     }
     assert_eq!(deploy(&platform, "counter", COUNTS, &[]).await.code, Some(0));
     // Another limit is a version, but no other module.

@@ -6,6 +6,7 @@ mod failed_alarms;
 mod idle;
 mod lanes;
 mod post;
+mod progress;
 mod requests;
 mod restore;
 mod running;
@@ -196,7 +197,7 @@ impl Keepers {
         let Reply::Refused((status, refusal)) = &reply else { return Ok((reply, String::new())) };
         let reason = match String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_BYTES)..]).trim() {
             "" => described(refusal, status),
-            log => format!("{}; the log of `migrate` ends with:\n{log}", described(refusal, status)),
+            log => format!("{}; the log of the migration ends with:\n{log}", described(refusal, status)),
         };
         Ok((reply, reason))
     }

@@ -160,6 +160,10 @@ fn earlier(function: &DeployedFunction, global: &GlobalOptions) -> Result<u32, F
             eprintln!("note: rolling back to version {earlier}, the next lower number{hint}");
             Ok(earlier)
         }
+        (Some(earlier), _) if from > *current && !global.json => {
+            eprintln!("note: cancelling the switch to version {from}, with any migration that is under way");
+            Ok(earlier)
+        }
         (Some(earlier), _) => Ok(earlier),
     }
 }

@@ -1,6 +1,6 @@
 //! Reads a saved state or lines of entries, and stages them at the replicas.
 
-use super::{Keepers, UPGRADING};
+use super::{Keepers, UPGRADING, progress::Progress};
 use crate::state::snapshot;
 use bytes::Buf;
 use quorate_formats::{
@@ -23,8 +23,12 @@ impl Keepers {
         let order = async |order| {
             self.explained(&order, false).await.map_err(|(_, detail)| Status::unavailable(detail))
         };
+        let StateStatus { release: runs, is_waiting, .. } = match order(Order::Status).await?.0 {
+            Reply::Done(status) => status,
+            _ => StateStatus::default(),
+        };
         // Another recovery may have ended meanwhile, and calls have followed it.
-        if first.first && !matches!(order(Order::Status).await?.0, Reply::Done(status) if status.is_waiting) {
+        if first.first && !is_waiting {
             return Err(Status::invalid_argument(
                 "another recovery has come first, or the function has not stopped; this state would undo its latest calls",
             ));
@@ -56,15 +60,21 @@ impl Keepers {
         }
         let changed_ms = heritage.as_ref().map_or(0, |heritage| heritage.origin.changed_ms);
         let adopt = Order::Adopt(Box::new(Adoption { upload, heritage, is_forced, known, keeps_time }));
+        let mut progress =
+            Progress::new(&self.bell, "the migration of a restore", runs.map_or(0, |runs| runs.version));
         let reply = loop {
             // Calls that are in flight belong to the former state.
             let _calls = self.calls.write().await;
             let reply = order(adopt.clone()).await;
-            if !matches!(reply, Ok((Reply::Migrating(_), _))) {
+            let Ok((Reply::Migrating(migrating), _)) = reply else {
                 let _ = order(Order::Lineage).await;
                 break reply;
-            }
+            };
+            progress.note(migrating.steps);
         };
+        if let Ok((_, refusal)) = &reply {
+            progress.end(refusal);
+        }
         self.untidy.notify_one();
         self.running.end(None);
         self.note_change();

@@ -1,6 +1,6 @@
 //! Asks the replicas for another version, or for a dry run of one, and drives its migration.
 
-use super::{AGAIN, Failed, Keepers, UPGRADING, UPKEEP};
+use super::{AGAIN, Failed, Keepers, UPGRADING, UPKEEP, progress::Progress};
 use bytes::Bytes;
 use quorate_formats::state::{
     Install, MODULE_PART_BYTES_MAX, Migrating, ModulePart, Order, RULES_OF_LINEAGE, RULES_OF_MESSAGES,
@@ -8,14 +8,11 @@ use quorate_formats::state::{
 };
 use quorate_transport::{pod::FromPod, proto::failure::Kind};
 use quorate_wasm::Rule;
-use std::{sync::PoisonError, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
-use uuid::Uuid;
+use std::sync::PoisonError;
+use tokio::time::{sleep, timeout};
 
 /// The size of a part of a large module. Calls wait for one part at most.
 const UPLOAD_BYTES: usize = 1 << 20;
-/// How often the function's log tells how far a migration has come.
-const PROGRESS: Duration = Duration::from_secs(5);
 
 /// A reply with the reason of a refusal.
 type Explained = Result<(Reply, String), Failed>;
@@ -72,28 +69,20 @@ impl Keepers {
         let mut hold = Some(self.migrating.write().await);
         self.insist(&Order::Lineage).await?;
         self.opened.notify_one();
-        let (id, mut told) = (Uuid::now_v7(), None::<Instant>);
         let what = if matches!(order, Order::Try(_)) { "a dry run" } else { "a migration" };
-        let tell = |news: &str| self.bell.offer(id, version, format!("{what} {news}\n"));
+        let mut progress = Progress::new(&self.bell, what, version);
         loop {
             let Migrating { steps, holds_writes } = match self.insist(order).await? {
-                (Reply::Migrating(progress), _) => progress,
+                (Reply::Migrating(migrating), _) => migrating,
                 (reply, why) => {
-                    tell(&if why.is_empty() { "has ended".into() } else { format!("has failed: {why}") });
+                    progress.end(&why);
                     return Ok((reply, why));
                 }
             };
             if holds_writes != hold.is_some() {
                 hold = if holds_writes { Some(self.migrating.write().await) } else { None };
             }
-            if told.is_none_or(|told| told.elapsed() >= PROGRESS) {
-                tell(&if steps == 0 {
-                    "is copying the state".into()
-                } else {
-                    format!("has finished step {steps}")
-                });
-                told = Some(Instant::now());
-            }
+            progress.note(steps);
         }
     }
 
