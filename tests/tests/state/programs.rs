@@ -62,6 +62,8 @@ async fn a_receipt_proves_a_request_its_response_and_whether_it_has_changed_the_
             data.file("receipt.json", &text);
             assert_eq!(data.run(&["verify", "receipt.json", "--keys", "keys.json"]).await.code, Some(code));
         }
+        let proven = data.answer(&["verify", "receipt.json"]).await;
+        assert_eq!(proven.contains("shelf has not changed its state"), !has_changed, "{proven}");
     }
     assert!(!platform.post("/f/shelf", "Status: 200\n\n").await.headers.contains_key("quorate-receipt"));
     platform.stop().await;

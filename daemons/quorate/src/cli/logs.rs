@@ -93,7 +93,7 @@ async fn of_all(
         );
     }
     if all.is_empty() {
-        eprintln!("no function has written anything for this request lately");
+        eprintln!("no function that you may read has written anything for this request lately");
         return Ok(());
     }
     all.sort_by_key(|(at_ms, _)| *at_ms);

@@ -12,7 +12,10 @@ use quorate_records::{
     fault::FaultProof,
     receipt::{ExpressionReceipt, ReplicaKeys, VerifiedReceipt},
 };
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -69,9 +72,9 @@ impl Verify {
                 }
                 Err(_) => error.into(),
             }
-        });
+        })?;
         drop(json);
-        let verified = receipt?.verify(keys.as_ref())?;
+        let verified = receipt.verify(keys.as_ref())?;
         if verified.refusal.is_some() != self.refusal {
             return Err(Failure::OtherEnding { refusal: verified.refusal });
         }
@@ -86,12 +89,25 @@ impl Verify {
             }
             identified = format!("{} is the module of {}\n", path.display(), names.join(", "));
         }
+        let changed = receipt.changed();
         if global.json {
-            return print_json(&verified);
+            return print_json(&Proven { verified, changed });
         }
         say_trust(verified.trusted);
-        print(&(text(&verified) + &identified))
+        let unchanged = changed.iter().filter(|(_, has_changed)| !**has_changed && !self.refusal);
+        let unchanged: String =
+            unchanged.map(|(name, _)| format!("{name} has not changed its state\n")).collect();
+        print(&(text(&verified) + &unchanged + &identified))
     }
+}
+
+/// What the command prints as JSON.
+#[derive(serde::Serialize)]
+struct Proven<'a> {
+    #[serde(flatten)]
+    verified: VerifiedReceipt,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    changed: BTreeMap<&'a str, bool>,
 }
 
 fn fault(proof: &FaultProof, keys: Option<&ReplicaKeys>, global: &GlobalOptions) -> Result<(), Failure> {
@@ -169,7 +185,6 @@ fn text(verified: &VerifiedReceipt) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
 
     #[track_caller]
     fn claims(parameters: &[(&str, &str)], claim: &str) {

@@ -79,6 +79,18 @@ impl SignedCall {
 }
 
 impl ExpressionReceipt {
+    /// For each function that keeps state, whether any of its calls has changed that. [`verify`](Self::verify) proves it.
+    #[must_use]
+    pub fn changed(&self) -> BTreeMap<&str, bool> {
+        let mut changed = BTreeMap::new();
+        for operation in &self.operations {
+            if let Some(call) = &operation.state {
+                *changed.entry(&*operation.function).or_default() |= call.changed;
+            }
+        }
+        changed
+    }
+
     /// Checks that the fields about state are there exactly if an operation proves them, and that each function is described
     /// as it was at its last call.
     pub(super) fn check_state_fields(&self) -> Result<(), ReceiptError> {
