@@ -168,6 +168,7 @@ const lineOf = (/** @type {string} */ code) =>
 test("errors name the author's file and line", async () => {
   for (const [name, code] of Object.entries({
     rejection: "new RangeError",
+    subclass: "new SoldOut",
     endless: "const deeper",
     money: "money:",
     interval: "interval:",

@@ -65,3 +65,8 @@ def me() -> str:
 @app.get("/crash")
 def crash() -> str:
     return str(1 / 0)
+
+
+@app.get("/reserved")
+def reserved() -> ResponseReturnValue:
+    return "", 500, {"status": "200"}

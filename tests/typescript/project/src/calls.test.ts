@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { state } from "quorate/state";
-import { call, reset, upgrade } from "quorate/testing";
+import { call, request, reset, upgrade } from "quorate/testing";
 import { attempt, FAILURES, read, SUCCESSES } from "./calls.ts";
 
 for (const [name, [, output, value]] of Object.entries(SUCCESSES)) {
@@ -14,6 +14,12 @@ for (const [name, [, message]] of Object.entries(FAILURES)) {
     assert.equal(read(name), undefined);
   });
 }
+
+test("the paths that a gateway refuses don't reach the program", async () => {
+  for (const [path, status] of Object.entries({ "/a%0Ab": 400, "/%E9": 400, "/%C3%A9": 200, "/5%": 200 })) {
+    assert.equal((await request({ fetch: () => new Response() }, path)).status, status, path);
+  }
+});
 
 test("simultaneous calls take turns", async () => {
   reset();

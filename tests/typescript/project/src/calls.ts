@@ -5,6 +5,9 @@ import { state } from "quorate/state";
 const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 const deeper = (depth: number): number => 1 + deeper(depth + 1);
 
+class Refused extends Error {}
+class SoldOut extends Refused {}
+
 function raise(): never {
   throw new RangeError("raised");
 }
@@ -29,6 +32,7 @@ export const SUCCESSES: Record<string, [act: (key: string) => unknown, output: s
 /** Each has a part of its error message. */
 export const FAILURES: Record<string, [act: () => unknown, message: string]> = {
   thrown: [raise, "raised"],
+  subclass: [() => Promise.reject(new SoldOut("sold")), "sold"],
   rejection: [() => void Promise.resolve().then(raise), "raised"],
   microtask: [() => queueMicrotask(raise), "raised"],
   lateTimer: [() => void setTimeout(raise, 5000), "raised"],

@@ -62,6 +62,11 @@ function parseResponse(output: Uint8Array<ArrayBuffer>): Response {
  */
 export async function request(handler: Handler, address: string, options: RequestInit = {}): Promise<Response> {
   const url = new URL(address.startsWith("/") ? `http://localhost${address}` : address, "http://localhost");
+  const decode = () => url.pathname.replace(/(%[\da-f]{2})+/gi, decodeURIComponent);
+  const path = await Promise.try(decode).catch(() => undefined);
+  if (path === undefined || /\p{Cc}/u.test(path)) {
+    return new Response("the path is not UTF-8, or has control characters", { status: 400 });
+  }
   const asked = new Request(url, options);
   const input = await asked.bytes();
   const variables: Record<string, string> = {
@@ -69,7 +74,7 @@ export async function request(handler: Handler, address: string, options: Reques
     REQUEST_SCHEME: url.protocol.slice(0, -1),
     REQUEST_URI: url.pathname + url.search,
     SCRIPT_NAME: "",
-    PATH_INFO: decodeURIComponent(url.pathname),
+    PATH_INFO: path,
     QUERY_STRING: url.search.slice(1),
     REMOTE_ADDR: "127.0.0.1",
     SERVER_NAME: url.hostname,

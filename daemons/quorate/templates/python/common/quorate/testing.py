@@ -10,6 +10,7 @@ Those that a deployment sets don't: fuel, memory, input, output and `send_to`.
 
 import json
 import os
+import re
 import struct
 import sys
 from collections.abc import Callable, Mapping
@@ -103,7 +104,8 @@ def call_bytes(function: Callable[..., object] | str, *arguments: str | bytes | 
 def request(method: str, path: str, body: str | bytes = b"", headers: Mapping[str, str] | None = None) -> Response:
     """Sends an HTTP request to the program. The path can have a query."""
     route, _, query = path.partition("?")
-    variables = {"REQUEST_METHOD": method, "REQUEST_URI": path, "PATH_INFO": unquote(route), "QUERY_STRING": query}
+    route = unquote(route, errors="surrogateescape")
+    variables = {"REQUEST_METHOD": method, "REQUEST_URI": path, "PATH_INFO": route, "QUERY_STRING": query}
     variables |= {"SCRIPT_NAME": "", "SERVER_NAME": "localhost", "SERVER_PORT": "80", "SERVER_PROTOCOL": "HTTP/1.1"}
     variables |= {"REMOTE_ADDR": "127.0.0.1", "CONTENT_LENGTH": str(len(to_bytes(body)))}
     for name, value in {"Host": "localhost", **(headers or {})}.items():
@@ -215,6 +217,8 @@ def _run(index: int, variables: Mapping[str, str] | None = None, **fields: objec
 
 
 def _serve(variables: Mapping[str, str], body: bytes) -> tuple[str, Headers, bytes]:
+    if re.search(r"[\0-\x1f\x7f-\x9f\udc80-\udcff]", variables.get("PATH_INFO", "")):
+        return "400 Bad Request", Headers(), b"the path is not UTF-8, or has control characters"
     before = ask("save")
     rest, _ = _run(_index("_start"), variables, input=body)
     headers = Headers()

@@ -42,6 +42,9 @@ def serve(application: Callable[..., Any], otherwise: Export | None) -> None:
         lines = [f"Status: {status}", *[f"{name}: {value}" for name, value in headers]]
         if "\n" in (joined := "".join(lines)) or "\r" in joined:
             raise ValueError("a header of the response has a line break")
+        # It would replace the real status, also one that undoes the request.
+        if "status" in [name.lower() for name, _ in headers]:
+            raise ValueError("a response can't have a header named Status, which CGI reserves")
         head[:] = lines
         return body.append
 

@@ -31,7 +31,14 @@ Error.stackTraceLimit = 24;
 export function traceOf(error: Error, sites: NodeJS.CallSite[]): string {
   const heading = Error.prototype.toString.call(error);
   let stack = heading;
+  // V8 leaves out the constructors of the error's classes. Bundling may have added to their names.
+  const classes = new Set<string>();
+  const plain = (name: unknown) => String(name).replace(/^_|\d+$/g, "");
+  for (let type = error.constructor; type?.prototype instanceof Error; type = Object.getPrototypeOf(type)) {
+    classes.add(plain(type.name));
+  }
   for (const site of sites) {
+    if (stack === heading && classes.delete(plain(site.getFunctionName()))) continue;
     const place =
       site.getFileName() === "application" && placeOf(Number(site.getLineNumber()), Number(site.getColumnNumber()));
     if (place) stack += site.getFunctionName() ? `\n    at ${site.getFunctionName()} (${place})` : `\n    at ${place}`;
