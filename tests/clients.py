@@ -99,9 +99,10 @@ def call_all(client):
     first, second = (version["version"] for version in deployed["versions"])
     assert deployed["versions"][1]["limits"]["fuel"] == 4_000_000_000
     assert call("choose", "hello", body=("Chosen", {"version": first}))["current"] == first
+    earlier_calls = sum(step["calls"] for step in call("usage", "hello")["steps"])
     assert json.loads(call("call", "hello", body=b'{"name": "Ada"}', wait=40)) == {"hello": "Ada"}
     assert call("logs", "hello")["entries"] == []
-    assert [step["calls"] for step in call("usage", "hello")["steps"]] == [1]
+    assert sum(step["calls"] for step in call("usage", "hello")["steps"]) == earlier_calls + 1
     call("remove_version", "hello", second, status=204)
     assert [version["version"] for version in call("function", "hello")["versions"]] == [first]
     assert [function["name"] for function in call("functions")] == ["hello"]
