@@ -22,7 +22,7 @@
 //!
 //! The limits of keys, values, a call's changes, alarms, messages and events hold. Those that a deployment sets don't: fuel,
 //! memory, input, output and `send_to`. `print!`, `std::env` and `SystemTime` still use the process, so functions under test
-//! use [`output`](crate::output), [`variable`](crate::variable) and [`now`]. Only the platform checks that the target of a
+//! use [`output`](crate::output), [`variable`] and [`now`]. Only the platform checks that the target of a
 //! message is well formed and takes its options.
 
 mod outbox;
@@ -74,7 +74,7 @@ pub fn set_caller(name: &str) {
     with(|world| world.caller = Some(name.to_owned()));
 }
 
-/// Sets what [`variable`](crate::variable) returns for a name from now on.
+/// Sets what [`variable`] returns for a name from now on.
 pub fn set_variable(name: &str, value: &str) {
     with(|world| world.variables.insert(name.to_owned(), value.to_owned()));
 }
