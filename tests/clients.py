@@ -126,13 +126,16 @@ def call_all(client):
     assert call("state", "account")["count"] == 0 and call("alarms", "account")["count"] == 0
     assert call("restore", "account", body=b'{"key": "ada", "value": "7"}')["size"]["count"] == 1
     assert call("restore", "account", body=bytes(call("save", "account")))["size"]["count"] == 1
-    change = {"key": "ada", "old": "7", "value": "8"}
-    assert call("change_entry", "account", body=("EntryChange", change), wait=40)["result"] == "replaced"
     assert call("undone", "account")["calls"] == []
     (copy,) = call("states")[0]["copies"]
     call("discard", "account", copy["name"], status=204)
     assert call("states")[0]["copies"] == []
     call("remove", "account", delete_state=True, status=204)
+
+    # The removal undoes this change, so the next client would find it among the undone calls of `account`.
+    call("deploy", body=account, name="mended", status=201)
+    assert call("change_entry", "mended", body=("EntryChange", {"key": "ada", "value": "8"}), wait=40)["result"] == "inserted"
+    call("remove", "mended", delete_state=True, status=204)
 
     assert call("scale", "mul", body=("Scale", {"desired": 1})) == {"desired": 1}
     assert any(process["daemon"] == "gateway" for process in call("status"))
