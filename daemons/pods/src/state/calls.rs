@@ -67,7 +67,9 @@ impl StateModule {
         if let Some(content) = call.content.as_ref().filter(|_| call.attempt != Attempt::Last) {
             let _place = self.room.enter_ordered(&release.code.limits);
             let executed = self.run(context, call, content, books, state);
-            if let Some(reply) = holds_writes(state).filter(|_| !executed.changes.is_empty()) {
+            if !executed.changes.is_empty()
+                && let Some(reply) = holds_writes(state)
+            {
                 return (reply, Bytes::new());
             }
             log = Spent::by(release.version).and(executed.fuel).remark_in(context, executed.log.clone());
