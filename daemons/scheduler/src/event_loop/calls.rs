@@ -46,10 +46,7 @@ fn failed(detail: &str, kind: &str) -> String {
 /// What is wrong with the response of a program.
 fn error_in(output: &Value) -> Option<String> {
     match Response::parse(output.as_text()?) {
-        Ok(Response { status: Some(status @ 500..600), .. }) => {
-            Some(format!("has responded with status {status}"))
-        }
-        Ok(_) => None,
+        Ok(response) => Some(format!("has responded with status {}", response.server_error()?)),
         Err(why) => {
             Some(format!("has written no valid response: {why} ({})", ProblemKind::MalformedAnswer.name()))
         }

@@ -49,12 +49,18 @@ impl<'a> Response<'a> {
         }
         Ok(Self { status, headers, body: output })
     }
+
+    /// Its status, if that is from 500 to 599.
+    #[must_use]
+    pub fn server_error(&self) -> Option<u16> {
+        self.status.filter(|status| (500..600).contains(status))
+    }
 }
 
 /// Whether a client gets a status from 500 to 599 for this output. A gateway responds with 502 if it is malformed.
 #[must_use]
 pub fn is_server_error(output: &[u8]) -> bool {
-    matches!(Response::parse(output), Err(_) | Ok(Response { status: Some(500..600), .. }))
+    Response::parse(output).map_or(true, |response| response.server_error().is_some())
 }
 
 fn split(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
