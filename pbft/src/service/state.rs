@@ -115,13 +115,27 @@ struct PageSlot {
 
 impl State {
     /// The most pages in a state; indexes are below this.
-    pub(crate) const PAGES_MAX: u64 = PAGES_MAX;
+    pub const PAGES_MAX: u64 = PAGES_MAX;
 
     /// The bytes of a page; empty if it was never written.
     #[must_use]
     pub fn page(&self, index: u64) -> &[u8] {
         let pending = self.pending.iter().find(|(page, _)| *page == index);
         pending.map_or_else(|| self.tree.page(index), |(_, bytes)| bytes)
+    }
+
+    /// The pages that are not empty, with their indexes in ascending order. Later writes don't change what it yields.
+    ///
+    /// ```
+    /// let mut state = quorate_pbft::State::default();
+    /// state.write(70, b"late");
+    /// state.write(3, b"early");
+    /// assert!(state.pages().eq([(3, "early".into()), (70, "late".into())]));
+    /// ```
+    pub fn pages(&self) -> impl Iterator<Item = (u64, Bytes)> + use<> {
+        let mut copy = self.clone();
+        copy.flush();
+        std::iter::successors(copy.tree.next_page(0), move |(index, _)| copy.tree.next_page(index + 1))
     }
 
     /// Replaces a page. Writing no bytes removes it.
