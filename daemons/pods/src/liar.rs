@@ -4,7 +4,7 @@
 //! signals, so they exist neither in the pods' protocol nor for a pod in Kubernetes.
 
 use bytes::Bytes;
-use quorate_pbft::{Context, NotReadOnly, Service, State};
+use quorate_pbft::{Configuration, Context, NotReadOnly, Service, State};
 use std::{
     io,
     ops::RangeInclusive,
@@ -56,6 +56,16 @@ impl<S: Service> Service for Liar<S> {
 
     fn migrate(&self, from: u32, to: u32, state: &mut State) {
         self.service.migrate(from, to, state);
+    }
+
+    fn permits(
+        &self,
+        context: &Context,
+        current: &Configuration,
+        next: &Configuration,
+        state: &State,
+    ) -> bool {
+        self.service.permits(context, current, next, state)
     }
 
     fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
