@@ -8,6 +8,7 @@ pub mod dag_parse;
 pub mod dag_print;
 pub mod dag_run;
 pub mod group_call;
+pub mod group_files;
 pub mod message_target;
 pub mod pbft_decode;
 pub mod pbft_evidence;
@@ -79,6 +80,7 @@ mod tests {
         dag_print,
         dag_run,
         group_call,
+        group_files,
         message_target,
         pbft_decode,
         pbft_evidence,

@@ -1,20 +1,25 @@
 //! Executes a group's history again, by the rules that its replicas follow.
 
 use crate::{
-    Call, Entry, Error, Event, GroupFile, Head, Limits, Receipt, Rules,
+    Archive, Base, Call, Entry, Error, Event, GroupFile, Head, Limits, Outcome, Receipt, Rules,
     rules::{Books, Moment, status},
     text::as_hex,
+    vote::RULES_OF_CHARTER,
 };
 use quorate_formats::state::Line;
-use quorate_pbft::{Service, State};
+use quorate_pbft::{Service, State, service::PAGE_BYTES_MAX};
 use quorate_pods::state::Bare;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
+
+/// An entry with pages ends when it has so many bytes of them. Votes name the hash of these entries, so this never changes.
+const PART_BYTES: usize = 256 << 10;
 
 /// Checks each signature, vote, outcome and hash of a log. It trusts the log only for the order and the times.
 pub struct Audit {
     rules: Rules,
     state: State,
+    first: u64,
     head: Head,
     time: u64,
     /// The digest of the imported lines so far; `None` when the founding is over.
@@ -29,11 +34,13 @@ pub struct Audit {
 pub struct Audited {
     /// The number of entries in the log.
     pub entries: u64,
-    /// The calls and votes among them.
+    /// The index of the first one that was executed: 0, unless the audit began at a [`Base`].
+    pub first: u64,
+    /// The calls and votes among those that were executed.
     pub calls: u64,
     /// The alarms among them.
     pub alarms: u64,
-    /// How often the code or the members have changed.
+    /// How many changes the group has voted for.
     pub changes: u64,
     /// The hash of the last entry.
     #[serde(with = "as_hex")]
@@ -55,12 +62,84 @@ impl Audit {
         Self {
             rules: Rules::new(file),
             state: State::default(),
+            first: 0,
             head,
             time: 0,
             imported,
             calls: 0,
             alarms: 0,
         }
+    }
+
+    /// An audit that expects the first entry after a base. Take the base from a proven [status](crate::Status::base); the
+    /// entries with its `pages` may come from anybody.
+    ///
+    /// # Errors
+    /// When they can't be read, or are others.
+    pub fn resume(
+        file: GroupFile,
+        base: &Base,
+        pages: impl IntoIterator<Item = Result<Entry, Error>>,
+    ) -> Result<Self, Error> {
+        let other = || {
+            Error::Unproven(format!(
+                "the state is not the one before index {} that the group has voted for; it may be from another pruning",
+                base.log.length
+            ))
+        };
+        let mut audit = Self { first: base.log.length, head: base.log, imported: None, ..Self::new(file) };
+        let mut head = Base::before_state(base.log);
+        for entry in pages {
+            let entry = entry?;
+            let Event::Pages(pages) = &entry.event else { return Err(other()) };
+            let fit =
+                pages.iter().all(|(index, page)| *index < State::PAGES_MAX && page.len() <= PAGE_BYTES_MAX);
+            if entry.previous != head || !fit {
+                return Err(other());
+            }
+            pages.iter().for_each(|(index, page)| audit.state.write(*index, page));
+            (head, audit.time) = (entry.head(), entry.time);
+        }
+        if head == base.state { Ok(audit) } else { Err(other()) }
+    }
+
+    /// An audit that expects the first entry of a member's archive.
+    ///
+    /// # Errors
+    /// When the archive is pruned, and its state can't be read.
+    pub fn of_archive(file: GroupFile, archive: &Archive) -> Result<Self, Error> {
+        let Some(base) = archive.base() else { return Ok(Self::new(file)) };
+        let state = archive.state(false)?;
+        let pages = (0..base.state.length).map_while(|index| state.entry(index).ok()).map(Ok);
+        Self::resume(file, &base, pages).map_err(|error| archive.damaged(error))
+    }
+
+    /// The base after the entries so far, for a vote to prune them. Every audit of the same log arrives at the same one.
+    ///
+    /// # Errors
+    /// As [`Audit::finish`].
+    pub fn base(&mut self) -> Result<Base, Error> {
+        self.finish()?;
+        let state = self.pages().last().expect("a state has a module").head();
+        Ok(Base { log: self.head, time_ms: self.time / 1_000_000, state })
+    }
+
+    /// The entries with the pages of the state, for [`Audit::resume`].
+    pub fn pages(&self) -> impl Iterator<Item = Entry> + use<> {
+        let (mut pages, mut previous, time) = (self.state.pages(), Base::before_state(self.head), self.time);
+        std::iter::from_fn(move || {
+            let (mut part, mut bytes) = (Vec::new(), 0);
+            while bytes < PART_BYTES
+                && let Some((index, page)) = pages.next()
+            {
+                bytes += page.len();
+                part.push((index, page));
+            }
+            let (event, outcome) = (Event::Pages(part), Outcome::Output(bytes::Bytes::new()));
+            let entry = Entry { previous, time, version: RULES_OF_CHARTER, event, outcome };
+            previous = entry.head();
+            (bytes > 0).then_some(entry)
+        })
     }
 
     /// The log so far.
@@ -126,7 +205,7 @@ impl Audit {
                 self.alarms += 1;
             }
             Event::Growth => Rules::grow(now, &mut self.state),
-            Event::Begin(_) | Event::Import(_) => {}
+            Event::Begin(_) | Event::Import(_) | Event::Pages(_) => {}
         }
     }
 
@@ -165,11 +244,12 @@ impl Audit {
             return Err(Error::Unproven("the log is empty".into()));
         }
         self.end_founding()?;
-        let (status, &mut Self { head, calls, alarms, .. }) = (status(&self.state), self);
+        let (status, &mut Self { first, head, calls, alarms, .. }) = (status(&self.state), self);
         let members = status.seats.all.into_iter().map(|seat| seat.card.name).collect();
         let (entries, changes) = (head.length, status.seats.changes);
         Ok(Audited {
             entries,
+            first,
             calls,
             alarms,
             changes,

@@ -31,6 +31,8 @@ const TYPE: &str = "quorate-call";
 pub(crate) const APPROVE: &str = "_approve";
 /// A read of the members and their votes.
 pub(crate) const STATUS: &str = "_status";
+/// Its input for the whole status. Any other one asks for the form of the first version of the rules.
+pub(crate) const WITH_CHARTER: &[u8] = b"1";
 /// No function, but the permission to read the log, which a member's front checks.
 pub(crate) const LOG: &str = "_log";
 
@@ -114,6 +116,15 @@ impl Request {
         Self { is_read: true, ..self }
     }
 
+    pub(crate) fn is_vote(&self) -> bool {
+        self.function == APPROVE && !self.is_read
+    }
+
+    /// Whether it is an ordinary read of the status. Parties need that for their votes, so no quota may block it.
+    pub(crate) fn is_status(&self) -> bool {
+        self.function == STATUS && self.is_read && self.input.len() <= WITH_CHARTER.len()
+    }
+
     /// Signs a new call for the group with this fingerprint. `expires` is in seconds since the Unix epoch.
     ///
     /// # Errors
@@ -168,6 +179,17 @@ impl Call {
     pub fn verify(signed: Bytes, group: &[u8; 32]) -> Result<Self, InvalidCall> {
         let (call, content, signature) = Self::parse(signed, group)?;
         if call.key.has_signed(&content, &signature) { Ok(call) } else { Err(InvalidCall::Signature) }
+    }
+
+    /// Why a group with a list of callers has refused it.
+    pub(crate) fn not_admitted(&self) -> String {
+        if self.request.is_read {
+            return "reads need a key that is among the callers that the group admits".into();
+        }
+        format!(
+            "the key {} is not among the callers that the group admits; if that changes before the call expires, it may still be executed",
+            self.key.thumbprint()
+        )
     }
 
     /// The calls among these bytes, if all of their signatures are valid, and otherwise none.

@@ -2,7 +2,7 @@
 
 use crate::{
     Error, PublicKey,
-    disk::read_json,
+    disk::read_mailed,
     text::{as_base64, pretty, sha256},
 };
 use bytes::Bytes;
@@ -66,12 +66,12 @@ pub(crate) fn split(address: &str) -> Option<(&str, u16)> {
 }
 
 impl Card {
-    /// Reads and checks a card.
+    /// Reads and checks a card, also from a message in which a mail program has wrapped or quoted it.
     ///
     /// # Errors
     /// When the file can't be read, or has no valid card.
     pub fn read(path: &Path) -> Result<Self, Error> {
-        let card: Self = read_json(path, "a card that `quorate member init` has printed")?;
+        let card: Self = read_mailed(path, "a card that `quorate member init` has printed")?;
         card.check().map_err(|why| Error::Invalid(format!("{}: {why}", path.display())))?;
         Ok(card)
     }

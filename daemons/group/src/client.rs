@@ -1,23 +1,27 @@
 //! The client of a group. It believes no member, and turns to the next one on silence or nonsense.
 
+mod history;
 mod http;
 mod pages;
 mod race;
+mod votes;
 
+pub use history::Lookup;
 pub use pages::Entries;
+#[allow(unused_imports, reason = "only members use it, and quorate-group-client has none")]
+pub(crate) use pages::Wanted;
 
 use crate::{
-    Answer, Call, Card, Change, Directory, Error, GroupFile, Key, NotExecuted, Outcome, Proposal, Receipt,
-    Report, Request, Seat, Status, Tally,
-    call::{APPROVE, STATUS, WINDOW_S},
+    Call, Card, Directory, Error, GroupFile, Key, NotExecuted, Outcome, Receipt, Report, Request, Status,
+    call::{LOG, STATUS, WINDOW_S, WITH_CHARTER},
     directory::Listing,
     disk::{FILE_BYTES_MAX, read_json, write_file},
+    receipt::Relayed,
     text::{now_ms, pretty},
 };
 use bytes::Bytes;
 use futures::future::join_all;
 use http::{Ask, Connections, Miss};
-use quorate_formats::encoding::Encoded;
 use quorate_pbft::{
     crypto::SeedRng,
     receipt::{Receipt as Proof, Verifier},
@@ -25,17 +29,24 @@ use quorate_pbft::{
 use std::{
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
-use tokio::{net::TcpStream, sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
 /// How long a member has before the next one is asked, too. Large calls get a second more for each MiB.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a member has for its directory or its report.
 const BRIEFLY: Duration = Duration::from_secs(3);
+/// How often a client asks all members who the members are, because the one that answers its calls could withhold that.
+const REFRESH: Duration = Duration::from_hours(1);
+/// A clock that is closer to the group's time counts as right.
+const OFFSET_MS_MIN: u64 = 60_000;
 /// The longest answer: a verdict with the longest output or status, and the signatures.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
@@ -64,6 +75,10 @@ pub struct Client {
     preferred: AtomicUsize,
     /// By how much the group's time is known to be ahead of this machine's.
     offset_ms: AtomicI64,
+    /// When it has last asked all members along with a call.
+    refreshed: Mutex<Instant>,
+    /// The edition that it has last fetched. A member's may differ from its own because the member knows less.
+    consulted: Mutex<Option<String>>,
 }
 
 impl Client {
@@ -80,6 +95,8 @@ impl Client {
             verifier: Mutex::default(),
             preferred: usize::from(SeedRng::from_os().next_seed()[0]).into(),
             offset_ms: 0.into(),
+            refreshed: Instant::now().into(),
+            consulted: Mutex::default(),
         }
     }
 
@@ -88,7 +105,7 @@ impl Client {
     /// # Errors
     /// When the group file is invalid.
     pub fn open(path: &Path) -> Result<Self, Error> {
-        Ok(Self::new(GroupFile::read(path)?).remembering(path.with_added_extension("seen")))
+        Ok(Self::new(GroupFile::read(path)?).remembering(seen_beside(path)))
     }
 
     /// Keeps the latest members in a file, so that former ones can't answer in the group's name. What the file says is checked.
@@ -132,6 +149,15 @@ impl Client {
     #[must_use]
     pub fn directory(&self) -> Arc<Directory> {
         Arc::clone(&self.directory.borrow())
+    }
+
+    /// Reads a receipt, and checks it against the group file and the members that this client knows. It asks nobody, so a
+    /// receipt of former members that passes may still be backdated; [`Client::prove`] rules that out.
+    ///
+    /// # Errors
+    /// When the file can't be read, any of its fields is not proven, or its signers had left.
+    pub fn read_receipt(&self, path: &Path) -> Result<Receipt, Error> {
+        Receipt::read_knowing(path, &self.file, self.directory())
     }
 
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<Directory>> {
@@ -187,22 +213,6 @@ impl Client {
         Heard::Member
     }
 
-    /// If more than f of the members after a change accept no connection from here, so that it would stop the group: their names.
-    pub async fn absent_after(&self, status: &Status, change: &Change) -> Option<Vec<String>> {
-        let Change::Members(members) = change else { return None };
-        let (seats, directory) =
-            (status.seats.after(members).ok().filter(|_| !status.has(change))?, self.directory());
-        let is_absent = async |seat: &Seat| {
-            let connected = timeout(BRIEFLY, TcpStream::connect(&directory.latest(&seat.card).address)).await;
-            let is_new = seat.relay >= status.seats.relays;
-            (!matches!(connected, Ok(Ok(_))))
-                .then(|| seat.card.name.clone() + if is_new { " (new)" } else { "" })
-        };
-        let absent: Vec<_> =
-            join_all(seats.counted().iter().map(is_absent)).await.into_iter().flatten().collect();
-        (seats.counted().len() - absent.len() < seats.quorum()).then_some(absent)
-    }
-
     /// What a member says about itself, or why it does not answer.
     ///
     /// # Errors
@@ -223,6 +233,44 @@ impl Client {
         request.sign(key, self.file.fingerprint(), expires).map_err(|error| Error::Invalid(error.to_string()))
     }
 
+    /// The permission to read the log.
+    fn ticket(&self, reader: &Key) -> Result<Bytes, Error> {
+        Ok(self.sign(reader, Request::new(LOG, Bytes::new()).read())?.signed)
+    }
+
+    /// Asks for the group's proven time, by which the client signs from then on.
+    ///
+    /// # Errors
+    /// When no member answers in time.
+    pub async fn adopt_time(&self) -> Result<(), Error> {
+        self.note_time(self.ping().await?.verdict().time_ms);
+        Ok(())
+    }
+
+    /// Takes the time from the verdict on a new call. That on an older one may have been kept since.
+    fn note_time(&self, group_ms: u64) {
+        let offset_ms = group_ms.wrapping_sub(now_ms()).cast_signed();
+        self.offset_ms.store(if offset_ms.unsigned_abs() < OFFSET_MS_MIN { 0 } else { offset_ms }, Relaxed);
+    }
+
+    /// A short verdict with the time and the end of the log: a status for a module that no group has.
+    pub(crate) async fn ping(&self) -> Result<Receipt, Error> {
+        let request = Request { module: Some([0; 32]), ..Request::new(STATUS, Bytes::new()).read() };
+        let call = self.sign(&Key::generate(), request)?;
+        self.race(PATIENCE, |member| self.relay(member, &call)).await
+    }
+
+    async fn refresh_if_due(&self) {
+        {
+            let mut refreshed = lock(&self.refreshed);
+            if refreshed.elapsed() < REFRESH {
+                return;
+            }
+            *refreshed = Instant::now();
+        }
+        self.refresh().await;
+    }
+
     /// Sends a signed call until a member has a proven verdict. After an error, send the same call again: a new one would be
     /// executed, too.
     ///
@@ -231,7 +279,8 @@ impl Client {
     pub async fn send(&self, call: &Call) -> Result<Receipt, Error> {
         // The members may need a second for each 512 KiB, and another member would send it over the same links again.
         let patience = PATIENCE * (1 + u32::try_from(call.signed.len() >> 19).unwrap_or(0));
-        let mut receipt = self.race(patience, |member| self.relay(member, call)).await;
+        let (mut receipt, ()) =
+            tokio::join!(self.race(patience, |member| self.relay(member, call)), self.refresh_if_due());
         if let Err(Error::TimedOut { call: open, .. }) = &mut receipt {
             *open = (!call.request.is_read).then(|| call.clone().into());
         }
@@ -242,6 +291,7 @@ impl Client {
             NotExecuted::Expired => Error::Expired { expires_ms, group_ms },
             NotExecuted::TooEarly | NotExecuted::Forgotten => Error::Untimely { expires_ms, group_ms },
             NotExecuted::NoVoter => no_voter(call.key.thumbprint()),
+            NotExecuted::NoCaller => Error::Invalid(call.not_admitted()),
             NotExecuted::Invalid | NotExecuted::Busy => {
                 Error::Invalid("the group takes the call for invalid".into())
             }
@@ -251,11 +301,16 @@ impl Client {
     async fn relay(&self, member: Card, call: &Call) -> Result<Receipt, Miss> {
         let ask = Ask { body: Some(call.signed.clone()), ..Ask::of(&member, "/v1/calls", ANSWER_BYTES_MAX) };
         let nonsense = |why: &dyn std::fmt::Display| Miss::Failed(format!("an invalid answer ({why})"));
-        let answer: Answer =
+        let Relayed { answer, directory: edition } =
             serde_json::from_slice(&self.connections.ask(ask).await?).map_err(|_| nonsense(&"malformed"))?;
         let proof = Proof::from_bytes(&answer.proof).map_err(|error| nonsense(&error))?;
-        if proof.configuration > self.directory().chain().latest().number {
-            self.consult(&member.address, None).await;
+        let known = self.directory();
+        let is_news = edition.as_ref().is_some_and(|edition| *edition != known.edition())
+            && *lock(&self.consulted) != edition;
+        if (is_news || proof.configuration > known.chain().latest().number)
+            && self.consult(&member.address, None).await == Heard::Member
+        {
+            *lock(&self.consulted) = edition;
         }
         let directory = self.directory();
         // The keys of former members may have been found since.
@@ -267,7 +322,7 @@ impl Client {
             call.clone(),
             (answer.verdict, proof),
             directory,
-            &mut self.verifier.lock().unwrap_or_else(PoisonError::into_inner),
+            &mut lock(&self.verifier),
         );
         match receipt.map_err(|why| nonsense(&why))? {
             receipt if receipt.verdict().outcome == Outcome::NotExecuted(NotExecuted::Busy) => {
@@ -295,16 +350,36 @@ impl Client {
         request: Request,
         mut note: impl FnMut(&Call),
     ) -> Result<Receipt, Error> {
-        let outcome = self.send(&self.sign(key, request.clone()).inspect(&mut note)?).await;
-        let (Err(Error::Expired { group_ms, .. }) | Err(Error::Untimely { group_ms, .. })) = outcome else {
-            return outcome;
-        };
-        // The call is new, so the verdict on it is, too.
-        self.offset_ms.store(group_ms.wrapping_sub(now_ms()).cast_signed(), Relaxed);
-        if !request.is_read && matches!(outcome, Err(Error::Untimely { .. })) {
-            return outcome;
+        if request.is_read {
+            return self.read(key, request, note).await;
         }
-        self.send(&self.sign(key, request).inspect(note)?).await
+        // The group's time may stand still until the clocks have caught up, so an offset does not last.
+        if self.offset_ms.load(Relaxed) != 0 {
+            self.adopt_time().await?;
+        }
+        let outcome = self.settle(key, &self.sign(key, request.clone()).inspect(&mut note)?).await;
+        if self.corrects_time(&outcome) && matches!(outcome, Err(Error::Expired { .. })) {
+            return self.send(&self.sign(key, request).inspect(note)?).await;
+        }
+        outcome
+    }
+
+    async fn read(&self, key: &Key, request: Request, mut note: impl FnMut(&Call)) -> Result<Receipt, Error> {
+        let outcome = self.send(&self.sign(key, request.clone()).inspect(&mut note)?).await;
+        if self.corrects_time(&outcome) {
+            self.send(&self.sign(key, request).inspect(note)?).await
+        } else {
+            outcome
+        }
+    }
+
+    /// Notes the group's time if a new call did not fit it.
+    fn corrects_time(&self, outcome: &Result<Receipt, Error>) -> bool {
+        let Err(Error::Expired { group_ms, .. } | Error::Untimely { group_ms, .. }) = outcome else {
+            return false;
+        };
+        self.note_time(*group_ms);
+        true
     }
 
     /// Calls a function.
@@ -320,64 +395,17 @@ impl Client {
     /// # Errors
     /// As [`Client::send`].
     pub async fn status(&self) -> Result<(Status, Receipt), Error> {
-        let receipt = self.request(&Key::generate(), Request::new(STATUS, Bytes::new()).read()).await?;
-        let status = receipt.output().ok().and_then(|status| Status::from_bytes(status.clone()));
-        Ok((
-            status.ok_or_else(|| Error::Invalid("the group needs a later version of Quorate".into()))?,
-            receipt,
-        ))
+        let receipt = self.read(&Key::generate(), Request::new(STATUS, WITH_CHARTER).read(), |_| ()).await?;
+        Ok((receipt.status().ok_or_else(|| Error::later("the group"))?, receipt))
     }
+}
 
-    /// Votes for a change of the group that has this status. `module` is empty unless that is to change. Returns `None` if
-    /// the group already is as the change would make it.
-    ///
-    /// # Errors
-    /// As [`Client::send`], and when the vote can't count.
-    pub async fn approve(
-        &self,
-        key: &Key,
-        status: &Status,
-        change: Change,
-        module: Bytes,
-    ) -> Result<Option<Tally>, Error> {
-        if status.has(&change) {
-            return Ok(None);
-        }
-        let voter =
-            status.seats.of_voter(&key.public()).ok_or_else(|| no_voter(key.public().thumbprint()))?;
-        let proposal = Proposal {
-            changes: status.seats.changes,
-            ballot: status.seats.all[voter].ballots,
-            change,
-            module,
-        };
-        status.seats.check(voter, &proposal).map_err(|failure| Error::Invalid(failure.message))?;
-        let receipt = self.request(key, Request::new(APPROVE, proposal.to_bytes())).await;
-        let why = match receipt.as_ref().map(Receipt::output) {
-            Ok(Ok(tally)) => {
-                return serde_json::from_slice(tally).map_err(|error| Error::Invalid(error.to_string()));
-            }
-            // The others have been faster, and this party may be among those who have left.
-            Ok(Err(_)) | Err(Error::Invalid(_)) if self.status().await?.0.has(&proposal.change) => {
-                return Ok(None);
-            }
-            Ok(Err(failure)) => match &*failure.kind {
-                "outdated-vote" => {
-                    "a change, or another vote of this party, came first; look at the status, and vote again"
-                        .into()
-                }
-                "goes-back" => {
-                    "the module would see entries that a later migration has written; --force allows that"
-                        .into()
-                }
-                "migration-failed" => format!("the module's `migrate` has failed: {:?}", failure.message),
-                kind if failure.message.is_empty() => kind.to_owned(),
-                _ => failure.message.clone(),
-            },
-            Err(_) => return receipt.map(|_| None),
-        };
-        Err(Error::Invalid(format!("the vote does not count: {why}")))
-    }
+pub(crate) fn seen_beside(group: &Path) -> PathBuf {
+    group.with_added_extension("seen")
+}
+
+fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn no_voter(thumbprint: String) -> Error {

@@ -1,8 +1,13 @@
 //! Who the members are now, where they are, and who has lied. All of it carries its own proof, so it may come from anybody.
 
-use crate::{Card, GroupFile, MEMBERS_MAX, text::as_base64};
+use crate::{
+    Card, GroupFile, MEMBERS_MAX, Verdict,
+    debut::Debut,
+    seal::Seal,
+    text::{as_base64, sha256},
+};
 use bytes::Bytes;
-use quorate_formats::hex;
+use quorate_formats::{encoding::Encoded, hex};
 use quorate_pbft::{
     Configuration, MisbehaviourProof,
     membership::{Chain, Succession},
@@ -28,6 +33,10 @@ pub(crate) struct Listing {
     pub(crate) chain: Vec<Step>,
     pub(crate) cards: Vec<Card>,
     pub(crate) lies: Vec<Lie>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) seal: Option<Seal>,
+    #[serde(default)]
+    pub(crate) debuts: Vec<Debut>,
 }
 
 /// The proof that a member has signed what no correct one signs.
@@ -65,6 +74,12 @@ pub struct Report {
     pub is_primary: bool,
     /// By how many seconds its clock is ahead of the group's.
     pub clock_ahead_s: i64,
+    /// For how many more seconds the group's time stands still, because the members' clocks were ahead.
+    #[serde(default)]
+    pub time_ahead_s: u64,
+    /// How many entries of the log it has to copy before it is ready.
+    #[serde(default)]
+    pub missing_entries: u64,
     /// What it has seen others do wrong, without a proof.
     pub suspects: Vec<Suspect>,
 }
@@ -82,11 +97,16 @@ pub struct Suspect {
 /// The configurations of a group since its founding, and what is known about the members of the latest one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
+    group: [u8; 32],
     chain: Chain,
     /// The latest card of each member. While one is missing, those of former members stay, because they can tell.
     cards: Vec<Card>,
     /// At most one for each member.
     lies: Vec<Lie>,
+    /// The earliest one of the latest configuration. One of former members could be forged, and refute genuine receipts.
+    seal: Option<Seal>,
+    /// At most two for each member, which is enough to show that it has had another journal than its present one.
+    debuts: Vec<Debut>,
 }
 
 /// Whether a configuration has a replica with this key.
@@ -98,7 +118,8 @@ impl Directory {
     /// The directory of a new group.
     #[must_use]
     pub fn new(file: &GroupFile) -> Self {
-        Self { chain: Chain::new(file.genesis()), cards: file.cards().to_vec(), lies: Vec::new() }
+        let (group, chain, cards) = (*file.fingerprint(), Chain::new(file.genesis()), file.cards().to_vec());
+        Self { group, chain, cards, lies: Vec::new(), seal: None, debuts: Vec::new() }
     }
 
     /// The replicas' configurations.
@@ -164,11 +185,44 @@ impl Directory {
             chain: self.steps(u64::MAX),
             cards: self.cards.clone(),
             lies: self.lies().cloned().collect(),
+            seal: self.seal.clone(),
+            debuts: self.debuts.clone(),
+        }
+    }
+
+    /// A short name for all that a client needs of it. Members send theirs with each answer.
+    pub(crate) fn edition(&self) -> String {
+        let cards: Vec<_> = self.members().map(|(index, card)| (index, card.issued_ms)).collect();
+        hex::encode(&sha256(&((self.chain.latest().number, self.seal.is_some()), cards).to_bytes())[..8])
+    }
+
+    /// A verdict that is later than all genuine ones of former configurations.
+    pub(crate) fn sealed(&self) -> Option<Verdict> {
+        self.seal.as_ref()?.verdict()
+    }
+
+    pub(crate) fn add_seal(&mut self, seal: Seal) {
+        let is_earlier = |new: Verdict| self.sealed().is_none_or(|known| new.time_ms < known.time_ms);
+        if seal.verdict().is_some_and(is_earlier) && seal.is_of(self.chain.latest(), &self.group) {
+            self.seal = Some(seal);
+        }
+    }
+
+    /// The journals that a member is known to have begun.
+    pub(crate) fn debuts(&self, replica: &Bytes) -> impl Iterator<Item = &Debut> {
+        self.debuts.iter().filter(move |debut| debut.replica == replica)
+    }
+
+    pub(crate) fn add_debut(&mut self, debut: Debut) {
+        let is_news =
+            self.debuts(&debut.replica).count() < 2 && !self.debuts.iter().any(|known| known.repeats(&debut));
+        if is_news && has(self.chain.latest(), &debut.replica) && debut.is_signed(&self.group) {
+            self.debuts.push(debut);
         }
     }
 
     /// Takes from a listing what is new and proven. Looks at no more than a correct one has.
-    pub(crate) fn merge(&mut self, Listing { chain, cards, lies, .. }: Listing) {
+    pub(crate) fn merge(&mut self, Listing { chain, cards, lies, seal, debuts, .. }: Listing) {
         let steps = chain.into_iter().skip(self.chain.successions().len());
         let _ = steps
             .map_while(|step| Succession::from_bytes(step.succession).ok())
@@ -177,12 +231,16 @@ impl Directory {
         let proofs =
             lies.iter().take(MEMBERS_MAX).filter_map(|lie| MisbehaviourProof::from_bytes(&lie.proof).ok());
         proofs.for_each(|proof| self.add_lie(&proof));
+        seal.into_iter().for_each(|seal| self.add_seal(seal));
+        debuts.into_iter().take(2 * MEMBERS_MAX).for_each(|debut| self.add_debut(debut));
     }
 
     /// Adds the next configuration; returns whether the succession proves it.
     pub(crate) fn extend(&mut self, succession: Succession) -> bool {
         let Ok(latest) = self.chain.extend(succession) else { return false };
         self.lies.retain(|lie| has(latest, &lie.replica));
+        self.debuts.retain(|debut| has(latest, &debut.replica));
+        self.seal = None;
         self.forget_former_members();
         true
     }

@@ -1,6 +1,6 @@
 //! Reads and writes the small files: keys, and documents in JSON.
 
-use crate::{Error, Key, PublicKey};
+use crate::{Error, Key, PublicKey, mail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_formats::text::utf8;
 use rustls::pki_types::{PrivatePkcs8KeyDer, pem::PemObject as _};
@@ -11,8 +11,12 @@ use zeroize::Zeroizing;
 /// The largest key, card, group file or directory that is read.
 pub(crate) const FILE_BYTES_MAX: usize = 32 << 20;
 
+/// The labels of keys in PEM (RFC 7468).
+const PLAIN: &str = "PRIVATE KEY";
+pub(crate) const ENCRYPTED: &str = "ENCRYPTED PRIVATE KEY";
+
 /// A file's text in UTF-8, however an editor has saved it.
-fn read_text(path: &Path) -> Result<Vec<u8>, Error> {
+pub(crate) fn read_text(path: &Path) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes))
@@ -22,10 +26,33 @@ fn read_text(path: &Path) -> Result<Vec<u8>, Error> {
 
 /// Reads a file with JSON. `what` says what it has to be, and where that comes from.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path, what: &str) -> Result<T, Error> {
-    let text = read_text(path)?;
-    serde_json::from_slice(&text).map_err(|error| {
-        let why = if text.trim_ascii().is_empty() { "it is empty".to_owned() } else { error.to_string() };
+    parse(&read_text(path)?, path, what)
+}
+
+fn parse<T: DeserializeOwned>(text: &[u8], path: &Path, what: &str) -> Result<T, Error> {
+    serde_json::from_slice(text).map_err(|error| {
+        let why = match String::from_utf8_lossy(text).trim() {
+            "" => "it is empty".to_owned(),
+            text if text.contains("PRIVATE KEY-----") => "it is a private key".to_owned(),
+            text if text.contains("Content-Transfer-Encoding") => {
+                "it is a mail without one in its text; save the attachment".to_owned()
+            }
+            _ => error.to_string(),
+        };
         Error::Invalid(format!("{} is not {what}: {why}", path.display()))
+    })
+}
+
+/// The same for something that people send by mail.
+pub(crate) fn read_mailed<T: DeserializeOwned + PartialEq>(path: &Path, what: &str) -> Result<T, Error> {
+    let text = read_text(path)?;
+    parse(&text, path, what).or_else(|error| match mail::enclosed(&text) {
+        several if several.len() > 1 => Err(Error::Invalid(format!(
+            "{} is not {what}: it has {} different ones",
+            path.display(),
+            several.len()
+        ))),
+        mut found => found.pop().ok_or(error),
     })
 }
 
@@ -39,15 +66,7 @@ impl PublicKey {
     /// # Errors
     /// When it can't be read, or has something else.
     pub fn read(path: &Path) -> Result<Self, Error> {
-        let text = read_text(path)?;
-        serde_json::from_slice(&text).map_err(|error| {
-            let is_private = PrivatePkcs8KeyDer::from_pem_slice(&text).is_ok();
-            let why = if is_private { "it is a private key".to_owned() } else { error.to_string() };
-            Error::Invalid(format!(
-                "{} is not the .pub file that `quorate group key` writes: {why}",
-                path.display()
-            ))
-        })
+        read_mailed(path, "the .pub file that `quorate group key` writes")
     }
 }
 
@@ -57,7 +76,11 @@ impl Key {
     /// # Errors
     /// When it can't be read, or has something else.
     pub fn read(path: &Path) -> Result<Self, Error> {
-        Self::from_pkcs8(&read_pem(path)?).ok_or_else(|| {
+        Self::of_file(&read_pem(path)?, path)
+    }
+
+    pub(crate) fn of_file(pkcs8: &[u8], path: &Path) -> Result<Self, Error> {
+        Self::from_pkcs8(pkcs8).ok_or_else(|| {
             Error::Invalid(format!("the key in {} is neither for Ed25519 nor for P-256", path.display()))
         })
     }
@@ -72,8 +95,14 @@ impl Key {
 }
 
 pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let text = Zeroizing::new(read_text(path)?);
-    let der = PrivatePkcs8KeyDer::from_pem_slice(&text).map_err(|_| {
+    pkcs8_in(&Zeroizing::new(read_text(path)?), path)
+}
+
+pub(crate) fn pkcs8_in(text: &[u8], path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
+    let der = PrivatePkcs8KeyDer::from_pem_slice(text).map_err(|_| {
+        if section(text, ENCRYPTED).is_some() {
+            return Error::Invalid(format!("the key in {} needs a passphrase", path.display()));
+        }
         Error::Invalid(format!(
             "{} has no line BEGIN PRIVATE KEY; name the .key file that `quorate group key` writes, or convert another key with \
              `openssl pkey`",
@@ -83,12 +112,22 @@ pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
     Ok(Zeroizing::new(der.secret_pkcs8_der().to_vec()))
 }
 
-pub(crate) fn write_pem(path: &Path, pkcs8: &[u8]) -> Result<(), Error> {
-    let mut text = Zeroizing::new(String::from("-----BEGIN PRIVATE KEY-----\n"));
-    for line in pkcs8.chunks(48) {
+/// The bytes with a label in PEM. The parser of rustls skips encrypted keys.
+pub(crate) fn section(text: &[u8], label: &str) -> Option<Vec<u8>> {
+    let (_, rest) = str::from_utf8(text).ok()?.split_once(&format!("-----BEGIN {label}-----"))?;
+    STANDARD.decode(rest.split_once("-----END")?.0.replace(char::is_whitespace, "")).ok()
+}
+
+pub(crate) fn pem(label: &str, der: &[u8]) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(format!("-----BEGIN {label}-----\n"));
+    for line in der.chunks(48) {
         STANDARD.encode_string(line, &mut text);
         text.push('\n');
     }
-    text.push_str("-----END PRIVATE KEY-----\n");
-    write_file(path, text.as_bytes(), false)
+    text.extend(["-----END ", label, "-----\n"]);
+    text
+}
+
+pub(crate) fn write_pem(path: &Path, pkcs8: &[u8]) -> Result<(), Error> {
+    write_file(path, pem(PLAIN, pkcs8).as_bytes(), false)
 }

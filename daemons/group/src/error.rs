@@ -1,6 +1,6 @@
 //! What can go wrong for the users and the members of a group.
 
-use crate::{Call, text::date};
+use crate::{Base, Call, Head, Logged, text::date};
 use quorate_pbft::runtime::{ClientFailed, ServeFailed};
 use std::{
     io,
@@ -53,9 +53,13 @@ pub enum Error {
     /// The call is too far from the group's time. If it is ahead, a member may still relay it later. If it is behind, only the
     /// log knows whether it was executed.
     #[error(
-        "the call expires at {}, but the group's time is {}, so it can't tell what becomes of the call; check this machine's \
-         clock",
-        date(*expires_ms), date(*group_ms)
+        "the call expires at {}, but the group's time is {}, so {}",
+        date(*expires_ms), date(*group_ms),
+        if expires_ms < group_ms {
+            "only the log has its outcome, which `quorate group outcome` looks up"
+        } else {
+            "it can't tell what becomes of the call; check this machine's clock, or sign new calls with --group-time"
+        }
     )]
     Untimely {
         /// The call's `exp`, in milliseconds since the Unix epoch.
@@ -69,9 +73,31 @@ pub enum Error {
     /// A member's relay can't start.
     #[error("the relay has failed: {0}")]
     Relay(#[from] ClientFailed),
+    /// The log has the outcome of the call, but it is too late for a receipt.
+    #[error("the call was executed at {} as entry {}, which is too long ago for a receipt", .0.date(), .0.index())]
+    Executed(Box<Logged>),
+    /// The members don't keep the entries before this base.
+    #[error("the group has pruned the entries before index {}, so only the parties' exports have them", .0.log.length)]
+    Pruned(Base),
 }
 
 impl Error {
+    pub(crate) fn later(what: &str) -> Self {
+        Self::Invalid(format!("{what} needs a later version of Quorate"))
+    }
+
+    pub(crate) fn first_rules() -> Self {
+        Self::Invalid("the group can do this once its members run Quorate 0.1.4 or later; `quorate group status` shows their versions".into())
+    }
+
+    /// The group's log does not begin with one that ends here.
+    pub(crate) fn forked(known: Head) -> Self {
+        let (length, hash) = (known.length, quorate_formats::hex::encode(&known.hash));
+        Self::Unproven(format!(
+            "the members' log is no continuation of the {length} entries that end with the hash {hash}"
+        ))
+    }
+
     /// Names the file that an operation has failed on.
     pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> Self {
         move |source| Self::File { path: path.to_owned(), source }

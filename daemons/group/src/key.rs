@@ -1,6 +1,7 @@
 //! The keys of users and voters: Ed25519 or P-256.
 
 use crate::text::{base64, from_base64, sha256};
+use p256::pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _};
 use quorate_formats::encoded;
 use quorate_pbft::crypto::SeedRng;
 use ring::{
@@ -157,14 +158,20 @@ impl Key {
         Self::from_pkcs8(&Zeroizing::new([&PKCS8_HEAD[..], seed].concat())).expect("any 32 bytes are a key")
     }
 
-    /// Reads a key for Ed25519 or P-256 in PKCS#8 DER.
+    /// Reads a key for Ed25519 or P-256 in PKCS#8 DER, with or without its public part.
     #[must_use]
     pub fn from_pkcs8(der: &[u8]) -> Option<Self> {
         let (public, pair) = if let Ok(pair) = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der) {
             (PublicKey::Ed25519(pair.public_key().as_ref().try_into().ok()?), Pair::Ed25519(pair))
         } else {
-            let pair =
-                EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &SystemRandom::new()).ok()?;
+            let secret = p256::SecretKey::from_pkcs8_der(der).ok()?;
+            let whole = secret.to_pkcs8_der().ok()?;
+            let pair = EcdsaKeyPair::from_pkcs8(
+                &ECDSA_P256_SHA256_FIXED_SIGNING,
+                whole.as_bytes(),
+                &SystemRandom::new(),
+            )
+            .ok()?;
             (PublicKey::P256(pair.public_key().as_ref()[1..].try_into().ok()?), Pair::P256(pair))
         };
         Some(Self { pair, public, pkcs8: Zeroizing::new(der.to_vec()) })

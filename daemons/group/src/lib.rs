@@ -27,19 +27,24 @@
 // From the ground up: a module uses only those of earlier groups.
 
 mod limits;
+mod mail;
 mod text;
 
+mod debut;
 mod key;
+mod verdict;
 
 mod call;
+mod charter;
 
 mod error;
 
 mod disk;
 
 mod card;
+mod passphrase;
+mod seal;
 
-mod verdict;
 mod vote;
 
 mod file;
@@ -51,6 +56,7 @@ mod log;
 mod archive;
 mod receipt;
 mod rules;
+mod testimony;
 mod tls;
 
 mod audit;
@@ -64,7 +70,8 @@ pub use archive::Archive;
 pub use audit::{Audit, Audited};
 pub use call::{Call, InvalidCall, Request};
 pub use card::Card;
-pub use client::{Client, Entries};
+pub use charter::{Base, Callers, Charter, Voter};
+pub use client::{Client, Entries, Lookup};
 pub use directory::{Directory, Lie, Report, Suspect};
 pub use error::Error;
 pub use file::GroupFile;
@@ -74,5 +81,5 @@ pub use log::{Entry, Event, LogLine};
 pub use quorate_formats::state::Failure;
 pub use receipt::{Answer, Receipt, ReceiptFile};
 pub use rules::Rules;
-pub use verdict::{Head, NotExecuted, Outcome, Verdict};
+pub use verdict::{Head, Logged, NotExecuted, Outcome, Verdict};
 pub use vote::{Change, Code, MEMBERS_MAX, Members, Proposal, Seat, Seats, Status, Tally};

@@ -4,7 +4,7 @@ use quorate_formats::encoded;
 use quorate_request::FunctionLimits;
 use serde::{Deserialize, Serialize};
 
-/// The longest input and the longest output of a call. Each member keeps both for ever.
+/// The longest input and the longest output of a call. Each member keeps both in its archive.
 pub const INPUT_BYTES_MAX: u32 = 256 << 10;
 /// The largest module of a group. Each vote for it carries it.
 pub const MODULE_BYTES_MAX: usize = 8 << 20;

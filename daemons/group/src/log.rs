@@ -1,7 +1,7 @@
 //! The entries of a group's history, and how people and scripts see them.
 
 use crate::{
-    Call, Change, Error, Failure, Head, Outcome, Proposal,
+    Call, Change, Error, Failure, Head, Logged, Outcome, Proposal,
     call::APPROVE,
     text::{as_base64, as_hex, date, sha256},
 };
@@ -16,7 +16,7 @@ encoded! {
         pub previous: Head,
         /// The agreed time, in nanoseconds since the Unix epoch; 0 for what the group began with.
         pub time: u64,
-        /// The version of the rules that applied.
+        /// The version of the rules that an audit needs for it.
         pub version: u32,
         /// What happened.
         pub event: Event,
@@ -39,6 +39,8 @@ encoded! {
         Alarm(name: String) = 3,
         /// The members on new seats have all arrived, and count from now on.
         Growth = 4,
+        /// Its state had these pages at a [`Base`](crate::Base). Such entries form a log of their own.
+        Pages(pages: Vec<(u64, Bytes)>) = 5,
     }
 }
 
@@ -53,6 +55,23 @@ impl Entry {
     #[must_use]
     pub fn head(&self) -> Head {
         Head { length: self.previous.length.saturating_add(1), hash: sha256(&self.to_bytes()) }
+    }
+
+    /// The id of its call or vote.
+    pub(crate) fn id(&self) -> Option<[u8; 32]> {
+        let Event::Call(signed) = &self.event else { return None };
+        Some(sha256(&signed[..signed.iter().rposition(|byte| *byte == b'.')?]))
+    }
+
+    /// What it says about its call or vote.
+    #[must_use]
+    pub fn logged(&self) -> Option<Logged> {
+        Some(Logged {
+            id: self.id()?,
+            time_ms: self.time / 1_000_000,
+            head: self.head(),
+            outcome: self.outcome.clone(),
+        })
     }
 }
 
@@ -147,6 +166,7 @@ impl LogLine {
                 ("alarm", Readable { alarm: Some(name.clone()), ..Readable::of_outcome(&entry.outcome) })
             }
             Event::Growth => ("growth", Readable::default()),
+            Event::Pages(_) => ("pages", Readable::default()),
         };
         let (time, bytes) = (date(entry.time / 1_000_000), entry.to_bytes());
         Self {

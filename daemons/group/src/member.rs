@@ -1,15 +1,19 @@
 //! A member of a group: a replica, a relay that submits operations to all replicas, and a front for HTTP.
 //!
-//! `folder` has its keys and files. `front` answers clients within the `limits` for strangers, with the help of `relay` and
-//! `health`. `duties` does what the group needs done without being asked.
+//! `folder` has its keys and files. `front` answers clients within the `limits` for strangers, with the help of `relay`,
+//! `reading` and `health`. `duties` does what the group needs done without being asked, such as `archiving` the log in `history`.
 
+mod archiving;
 mod duties;
 mod folder;
 mod front;
 mod health;
+mod history;
+mod ids;
 mod limits;
 mod observed;
 mod peers;
+mod reading;
 mod relay;
 mod reply;
 
@@ -17,26 +21,31 @@ pub use folder::{Folder, Whereabouts};
 pub use observed::Observed;
 
 use crate::{
-    Archive, Card, Client, Directory, Error, GroupFile, Head, Key, PublicKey, Rules, client::Heard, tls,
+    Card, Client, Directory, Error, GroupFile, Key, PublicKey, Rules,
+    client::{Heard, seen_beside},
+    debut::Debut,
+    tls,
 };
+use archiving::Coverage;
+use history::History;
 use quorate_pbft::{
     ClientId, Incarnation, Readiness, ReplicaId, Service,
-    crypto::SeedRng,
+    crypto::{Identity, SeedRng},
     runtime::{
         self, AddressBook, ClientSetup, JournalSetup, Protection, ReplicaDetails, ReplicaSetup, ReplicaStatus,
     },
 };
 use quorate_transport::network::TlsSessions;
+use reading::Reading;
 use std::{
     num::NonZero,
     path::{Path, PathBuf},
-    pin::pin,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 use tokio::{
     net::TcpListener,
-    sync::watch,
+    sync::{Notify, watch},
     time::{sleep, timeout},
 };
 
@@ -69,6 +78,8 @@ pub struct Setup {
     pub is_log_public: bool,
     /// The most requests per second from one network address.
     pub rate: NonZero<u32>,
+    /// Where the clients of the same group file keep the members.
+    seen: PathBuf,
 }
 
 impl Setup {
@@ -82,8 +93,20 @@ impl Setup {
     pub fn new(folder: Folder, path: &Path, [front, peers]: [TcpListener; 2]) -> Result<Self, Error> {
         let file = GroupFile::read(path)?;
         let (module, state) = file.attachments(path);
-        let (readers, rate) = (Vec::new(), Self::RATE);
-        Ok(Self { folder, file, module, state, front, peers, via: None, readers, is_log_public: false, rate })
+        let (readers, rate, seen) = (Vec::new(), Self::RATE, seen_beside(path));
+        Ok(Self {
+            folder,
+            file,
+            module,
+            state,
+            front,
+            peers,
+            via: None,
+            readers,
+            is_log_public: false,
+            rate,
+            seen,
+        })
     }
 }
 
@@ -97,7 +120,7 @@ pub enum Stage {
     Waiting,
     /// Its replica runs, and it listens.
     Started,
-    /// Its replica has caught up with a quorum for the first time.
+    /// Its replica has caught up with a quorum for the first time, and it has the log.
     Ready,
 }
 
@@ -105,6 +128,8 @@ pub enum Stage {
 struct Member {
     card: Card,
     index: ReplicaId,
+    /// The key of its replica.
+    identity: Identity,
     reader: Key,
     /// The member's own client of its group, which has the directory.
     client: Client,
@@ -112,10 +137,12 @@ struct Member {
     observed: Observed,
     replica: watch::Receiver<ReplicaStatus>,
     details: watch::Receiver<ReplicaDetails>,
-    /// The folder with the archive.
-    home: PathBuf,
-    archive: Archive,
-    archived: watch::Sender<Head>,
+    history: History,
+    coverage: watch::Sender<Coverage>,
+    /// How many entries it still has to copy from the others.
+    missing: AtomicU64,
+    /// Tells that a member has called whose debut is not known here.
+    unacquainted: Notify,
     addresses: watch::Sender<AddressBook>,
 }
 
@@ -136,18 +163,24 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     tell: impl Fn(Stage),
     adjust: impl FnOnce(Observed, &mut ReplicaSetup) -> S,
 ) -> Result<(), Error> {
-    let Setup { folder, file, module, state, front, peers, via, readers, is_log_public, rate } = setup;
+    let Setup { folder, file, module, state, front, peers, via, readers, is_log_public, rate, seen } = setup;
     let (card, keys, home) = (folder.card()?, folder.keys()?, folder.home(&file));
     let _lock = folder.lock(&home)?;
     let client = Client::new(file.clone()).remembering(folder.directory(&file)).via(via);
+    let debut = folder::debut(&home)?;
+    if debut.is_none() {
+        client.recall(&seen);
+    }
+    let own = tls::own(&keys.replica);
     let seated = tokio::select! {
-        seated = wait_for_seat(&client, &card, &tell) => seated,
-        never = front::decline(&front) => match never {},
+        seated = wait_for_seat(&client, &card, debut.is_none(), &tell) => seated,
+        never = front::decline(&front, tls::front(&own)) => match never {},
     };
     let Some((joined, index, relay)) = seated else { return Ok(()) };
     client.learn(|directory| directory.add_card(&card));
-    let (directory, archive) = (client.directory(), Archive::open(&home, true)?);
-    let (chain, archived) = (directory.chain(), archive.head(file.fingerprint())?);
+    let (directory, group) = (client.directory(), *file.fingerprint());
+    folder::check_debut(&directory, &card, debut.as_ref())?;
+    let (chain, history) = (directory.chain(), History::open(home.clone(), &group)?);
 
     let rules = Rules::new(file);
     // This file is first written when the replica has started, and so its journal has the state.
@@ -155,7 +188,8 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let needs_state = joined == 0 && !incarnation.exists();
     let state = needs_state.then(|| rules.first_state(&module, state.as_deref())).transpose()?;
     let journal = folder.journal(&home, chain.get(joined).expect("it is in the chain"), index)?;
-    let own = tls::own(&keys.replica);
+    let debut = debut.map_or_else(|| folder::make_debut(&home, &keys.replica, &group), Ok)?;
+    client.learn(|directory| directory.add_debut(debut.clone()));
     let peers_tls =
         peers::Peers { own: Arc::clone(&own), directory: client.watch(), sessions: TlsSessions::default() };
     let protection = Protection(Some(Arc::new(peers_tls)));
@@ -165,7 +199,7 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let mut setup = ReplicaSetup::new(
         chain.genesis().clone(),
         index,
-        keys.replica,
+        keys.replica.clone(),
         peers,
         book.clone(),
         random.next_seed(),
@@ -185,46 +219,59 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let relay = runtime::Client::connect(setup)?;
     relay.gather_answers(false);
 
-    let (replica, details, archived) = (handle.status(), handle.details(), watch::Sender::new(archived));
-    let reader = keys.reader;
     let member = Arc::new(Member {
         index,
         card,
-        reader,
+        identity: keys.replica,
+        reader: keys.reader,
         client,
         relay,
         observed,
-        replica,
-        details,
-        home,
-        archive,
-        archived,
+        replica: handle.status(),
+        details: handle.details(),
+        history,
+        coverage: watch::Sender::new(Coverage::Pending),
+        missing: 0.into(),
+        unacquainted: Notify::new(),
         addresses,
     });
-    let front = front::serve(Arc::clone(&member), front, tls::front(&own), (readers, is_log_public), rate);
-    let life = async {
-        tell(Stage::Started);
-        let (mut replica, mut directory) = (member.replica.clone(), member.client.watch());
-        let mut removed = pin!(async {
-            directory.wait_for(|directory| seat(directory, &member.card).is_none()).await.is_ok()
-        });
-        let ready = async { replica.wait_for(|status| status.readiness == Readiness::Ready).await.is_ok() };
-        tokio::select! {
-            _ = &mut removed => {}
-            true = ready => {
-                tell(Stage::Ready);
-                removed.await;
-            }
-        }
-        sleep(FAREWELL).await;
-    };
+    let reading = Reading::new(Arc::clone(&member), readers, is_log_public);
+    let front = front::serve(Arc::clone(&member), front, tls::front(&own), reading, rate);
     tokio::select! {
         stopped = handle.stopped() => return Ok(stopped?),
         error = duties::fulfil(&member) => return Err(error),
         () = front => {}
-        () = life => {}
+        lived = live(&member, &debut, tell) => lived?,
     }
     Ok(handle.shutdown().await?)
+}
+
+/// Tells the stages of a member that has started, until it is removed or turns out to have lost a journal.
+async fn live(member: &Member, debut: &Debut, tell: impl Fn(Stage)) -> Result<(), Error> {
+    tell(Stage::Started);
+    let ready = async {
+        let _ = member.replica.clone().wait_for(|status| status.readiness == Readiness::Ready).await;
+        let _ = member.coverage.subscribe().wait_for(|coverage| coverage.is_enough()).await;
+        tell(Stage::Ready);
+        std::future::pending().await
+    };
+    let removed = async {
+        let mut known = member.client.watch();
+        loop {
+            let directory = Arc::clone(&known.borrow_and_update());
+            if seat(&directory, &member.card).is_none() {
+                return Ok::<_, Error>(());
+            }
+            folder::check_debut(&directory, &member.card, Some(debut))?;
+            known.changed().await.expect("the member keeps the sender");
+        }
+    };
+    tokio::select! {
+        () = ready => {}
+        removed = removed => removed?,
+    }
+    sleep(FAREWELL).await;
+    Ok(())
 }
 
 fn address_book(directory: &Directory) -> AddressBook {
@@ -244,11 +291,13 @@ fn seat(directory: &Directory, card: &Card) -> Option<(u64, ReplicaId)> {
 async fn wait_for_seat(
     client: &Client,
     card: &Card,
+    is_new: bool,
     tell: &impl Fn(Stage),
 ) -> Option<(u64, ReplicaId, ClientId)> {
     let [_, relay] = card.keys();
-    // Those who are down must not delay a member that knows its seat.
-    let mut heard = timeout(VIEW_TIMEOUT, client.exchange(None)).await.ok();
+    // Those who are down must not delay a member that knows its seat, unless they may know that it has run before.
+    let mut heard =
+        timeout(if is_new { Duration::MAX } else { VIEW_TIMEOUT }, client.exchange(None)).await.ok();
     let mut told = None;
     loop {
         let directory = client.directory();

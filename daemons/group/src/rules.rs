@@ -5,9 +5,11 @@
 //! * *upon a call that is invalid, too early or too old*: say so, and change nothing.
 //! * *upon a call that is remembered*: repeat its verdict. That holds for refusals, too. Otherwise, a member could keep a
 //!   refused transfer, and relay it again when the account has money.
-//! * *upon a read*: answer it, and change nothing.
+//! * *upon a call whose key the charter does not admit*: say so, and change nothing.
+//! * *upon a read*: answer it, and only charge its relay.
 //! * *upon any other call*: execute it, log it, and remember its verdict until ten minutes after it expires.
 //! * *upon the (2f + 1)th equal vote*: make the change, and void all votes.
+//! * *upon a party's vote for another key of its own*: take that key, and void no other party's vote.
 //! * *upon a member's report*: note how much of the log it has archived. What 2f + 1 have archived leaves the state.
 //! * *upon a ring*: ring and log the alarms that are due by the agreed time.
 //!
@@ -18,17 +20,20 @@
 //! member's response.
 
 mod books;
+mod charter;
 mod outcomes;
 mod votes;
 
-pub(crate) use books::{Books, entries, seats, status};
+pub(crate) use books::{Books, entries, seats};
+pub(crate) use charter::charter;
 pub(crate) use outcomes::{QUOTA_BYTES, cost};
 
 use crate::{
-    Call, Entry, Error, Event, Failure, GroupFile, NotExecuted, Outcome, Verdict,
-    call::{APPROVE, STATUS, WINDOW_S},
+    Call, Entry, Error, Event, Failure, GroupFile, NotExecuted, Outcome, Status, Verdict,
+    call::{STATUS, WINDOW_S, WITH_CHARTER},
     founding::import,
     text::sha256,
+    vote::RULES_OF_CHARTER,
 };
 use bytes::Bytes;
 use outcomes::Account;
@@ -39,7 +44,7 @@ use quorate_wasm::Rule;
 use std::{io, ops::RangeInclusive, path::Path};
 
 /// For each version of the rules, how the modules that are voted in under it count their fuel. A module keeps its rule.
-const ENGINES: [Rule; 1] = [Rule::Second];
+const ENGINES: [Rule; 2] = [Rule::Second; 2];
 
 /// With so many bytes of the log in the state, only votes are executed, until the members have archived them.
 const LOG_BYTES_MAX: u64 = 256 << 20;
@@ -49,9 +54,9 @@ const ALARMS_MAX: usize = 64;
 encoded! {
     /// The operations besides calls. A call is its JWS, which begins with a letter.
     pub(crate) enum Duty {
-        /// The member has the state, and has archived so many entries.
+        /// The member has the state and the log, and has archived so many entries.
         Report(archived: u64) = 0,
-        /// An alarm seems due.
+        /// An alarm seems due, or the member wants to see the state.
         Ring = 1,
     }
 }
@@ -75,6 +80,10 @@ impl Moment {
     fn ms(self) -> u64 {
         self.time / 1_000_000
     }
+}
+
+pub(crate) fn status(state: &State) -> Status {
+    books::status(charter(state), state)
 }
 
 impl Rules {
@@ -157,7 +166,7 @@ impl Rules {
         };
         let not = |why| verdict(books.head, Outcome::NotExecuted(why), state);
         let Some(call) = call else { return not(NotExecuted::Invalid) };
-        let (now_s, is_vote) = (now.ms() / 1000, call.request.function == APPROVE && !call.request.is_read);
+        let (now_s, is_vote) = (now.ms() / 1000, call.request.is_vote());
         if call.expires > now_s + WINDOW_S {
             return not(NotExecuted::TooEarly);
         }
@@ -170,8 +179,20 @@ impl Rules {
         if call.expires < now_s {
             return not(NotExecuted::Expired);
         }
+        if !is_vote && !charter::admits(&call, state) {
+            return not(NotExecuted::NoCaller);
+        }
         if call.request.is_read {
-            return verdict(books.head, self.invoke(now, &call, state).into(), state);
+            let is_charged = now.version >= RULES_OF_CHARTER && !call.request.is_status();
+            let account = relay.filter(|_| is_charged).map(Account::Relay);
+            if account.is_some_and(|account| account.is_full(state)) {
+                return not(NotExecuted::Busy);
+            }
+            let verdict = verdict(books.head, self.invoke(now, &call, state).into(), state);
+            if let Some(account) = account {
+                outcomes::charge_read(account, cost(&call, &verdict), now_s, state);
+            }
+            return verdict;
         }
         let voter =
             is_vote.then(|| books::seats(state)).and_then(|seats| Some((seats.of_voter(&call.key)?, seats)));
@@ -193,13 +214,20 @@ impl Rules {
         verdict
     }
 
+    /// Whether a call is worth ordering. A caller who is no longer admitted may still ask for the verdict on an earlier one.
+    pub(crate) fn would_answer(call: &Call, state: &State) -> bool {
+        charter::admits(call, state) || outcomes::recall(call, state).is_some()
+    }
+
     fn invoke(&self, now: Moment, call: &Call, state: &mut State) -> Result<Bytes, Failure> {
         let request = &call.request;
         if request.module.is_some_and(|module| module != books::module(state)) {
             return Err(Failure::new("other-module", ""));
         }
         if request.function == STATUS && request.is_read {
-            return Ok(books::status(state).to_bytes());
+            let (status, is_whole) =
+                (status(state), now.version >= RULES_OF_CHARTER && request.input == WITH_CHARTER);
+            return Ok(if is_whole { status } else { status.in_first_form() }.to_bytes());
         }
         let invocation = Invocation {
             id: *call.id.first_chunk().expect("a digest is longer"),

@@ -1,16 +1,22 @@
 //! What the replicas sign about a call.
 
-use crate::{Failure, text::date};
+use crate::{
+    Failure,
+    text::{as_hex, date, sha256},
+};
 use bytes::Bytes;
-use quorate_formats::encoded;
+use quorate_formats::{encoded, encoding::Encoded};
+use serde::{Deserialize, Serialize};
 
 encoded! {
     /// The end of the log. Each entry contains the hash of the one before, so this stands for all of them.
-    #[derive(Copy, Default)]
+    #[derive(Copy, Default, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
     pub struct Head {
         /// The number of entries.
         pub length: u64,
         /// The SHA-256 of the last one; without any, the group's fingerprint.
+        #[serde(with = "as_hex")]
         pub hash: [u8; 32],
     }
 }
@@ -58,6 +64,8 @@ encoded! {
         Invalid = 4,
         /// It is a vote, and its key votes for no member.
         NoVoter = 5,
+        /// Its key is not among the callers that the group admits at present.
+        NoCaller = 6,
     }
 }
 
@@ -72,5 +80,51 @@ impl Verdict {
 impl From<Result<Bytes, Failure>> for Outcome {
     fn from(outcome: Result<Bytes, Failure>) -> Self {
         outcome.map_or_else(Self::Failure, Self::Output)
+    }
+}
+
+encoded! {
+    /// What the log says about a call.
+    #[non_exhaustive]
+    pub struct Logged {
+        /// The call's id.
+        pub id: [u8; 32],
+        /// The agreed time of its execution, in milliseconds since the Unix epoch.
+        pub time_ms: u64,
+        /// The log that ends with it.
+        pub head: Head,
+        /// Its output or its failure.
+        pub outcome: Outcome,
+    }
+}
+
+impl Logged {
+    /// The index of its entry.
+    #[must_use]
+    pub fn index(&self) -> u64 {
+        self.head.length.saturating_sub(1)
+    }
+
+    /// Its time as in RFC 3339.
+    #[must_use]
+    pub fn date(&self) -> String {
+        date(self.time_ms)
+    }
+
+    /// The function's output, or why it has changed nothing.
+    ///
+    /// # Errors
+    /// When the call has failed.
+    pub fn output(&self) -> Result<Bytes, Failure> {
+        match &self.outcome {
+            Outcome::Output(output) => Ok(output.clone()),
+            Outcome::Failure(failure) => Err(failure.clone()),
+            Outcome::NotExecuted(_) => Err(Failure::new("not-executed", "")),
+        }
+    }
+
+    /// Stands for all of it, and tells nothing to those who don't know the call.
+    pub(crate) fn digest(&self) -> [u8; 32] {
+        sha256(&self.to_bytes())
     }
 }

@@ -1,6 +1,6 @@
 //! Who the members are, what they can vote for, and what follows from it.
 
-use crate::{Card, Failure, Limits, PublicKey, text::as_hex, text::sha256};
+use crate::{Base, Callers, Card, Charter, Failure, Limits, PublicKey, Voter, text::as_hex, text::sha256};
 use bytes::Bytes;
 use quorate_formats::{encoded, encoding::Encoded, hex};
 use quorate_pbft::{Configuration, crypto, membership::Roster};
@@ -9,6 +9,8 @@ use std::{collections::HashSet, fmt};
 
 /// The most members of a group, for f = 10.
 pub const MEMBERS_MAX: usize = 31;
+/// The first version of the rules with a [`Charter`].
+pub(crate) const RULES_OF_CHARTER: u32 = 1;
 
 encoded! {
     /// A module and how it runs.
@@ -49,6 +51,12 @@ encoded! {
         Members(members: Members) = 1,
         /// Nothing: it withdraws its open vote.
         Withdrawal = 2,
+        /// Another key for a party's votes. That party's own vote is enough.
+        Voter(voter: Voter) = 3,
+        /// Other callers; `None` admits anybody.
+        Callers(callers: Option<Callers>) = 4,
+        /// The members drop the log before this base. With its vote, a party confirms that it has an export up to there.
+        Prune(base: Base) = 5,
     }
 }
 
@@ -80,7 +88,7 @@ encoded! {
     /// A member, as the group's state has it.
     #[non_exhaustive]
     pub struct Seat {
-        /// The card with which it has joined.
+        /// The card with which it has joined, but with the present voter, which the signature may not cover.
         pub card: Card,
         /// The index of its relay among the clients of the replicas. No two members ever have the same.
         pub relay: u32,
@@ -88,7 +96,7 @@ encoded! {
         pub vote: Option<Change>,
         /// The number of its party's votes that have counted.
         pub ballots: u64,
-        /// Whether it is a founder, or has reported that it has the state.
+        /// Whether it is a founder, or has reported that it has the state and the log.
         pub has_arrived: bool,
         /// How many entries of the log it has archived, by its own report.
         pub archived: u64,
@@ -112,24 +120,48 @@ encoded! {
     }
 }
 
-encoded! {
-    /// What a group says about itself.
-    #[non_exhaustive]
-    pub struct Status {
-        /// Its members and their votes.
-        pub seats: Seats,
-        /// The SHA-256 of its module.
-        pub module: [u8; 32],
-        /// The limits of each call.
-        pub limits: Limits,
-        /// The number of entries in the function's state.
-        pub entries: u64,
-        /// Their size.
-        pub bytes: u64,
+/// What a group says about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// Its members and their votes.
+    pub seats: Seats,
+    /// The SHA-256 of its module.
+    pub module: [u8; 32],
+    /// The limits of each call.
+    pub limits: Limits,
+    /// The number of entries in the function's state.
+    pub entries: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// `None` while the members have the first version of the rules.
+    pub charter: Option<Charter>,
+}
+
+/// A missing charter takes no byte, so a status has to be the last value in its bytes.
+impl Encoded for Status {
+    fn write(&self, to: &mut Vec<u8>) {
+        self.seats.write(to);
+        ((self.module, self.limits), (self.entries, self.bytes)).write(to);
+        self.charter.iter().for_each(|charter| charter.write(to));
+    }
+
+    fn read(from: &mut Bytes) -> Option<Self> {
+        let (seats, ((module, limits), (entries, bytes))) = Encoded::read(from)?;
+        let charter = if from.is_empty() { None } else { Some(Charter::read(from)?) };
+        Some(Self { seats, module, limits, entries, bytes, charter })
     }
 }
 
 impl Change {
+    /// The first version of the rules that knows it.
+    pub(crate) fn version(&self) -> u32 {
+        match self {
+            Self::Module(_) | Self::Members(_) | Self::Withdrawal => 0,
+            Self::Voter(_) | Self::Callers(_) | Self::Prune(_) => RULES_OF_CHARTER,
+        }
+    }
+
     /// The change of these members. Their order does not matter.
     #[must_use]
     pub fn members(mut remove: Vec<String>, mut add: Vec<Card>) -> Self {
@@ -165,6 +197,15 @@ impl fmt::Display for Change {
                 to.write_str(&removed.chain(added).collect::<Vec<_>>().join(", "))
             }
             Self::Withdrawal => to.write_str("withdraw the open vote"),
+            Self::Voter(Voter { member, key }) => {
+                write!(to, "let the key {} vote for {member}", key.thumbprint())
+            }
+            Self::Callers(None) => to.write_str("admit any caller"),
+            Self::Callers(Some(callers)) => write!(to, "admit only these callers: {callers}"),
+            Self::Prune(Base { log, state, .. }) => {
+                let [hash, state] = [log, state].map(|head| hex::encode(&head.hash[..8]));
+                write!(to, "prune the entries before index {} (hash {hash}, state {state})", log.length)
+            }
         }
     }
 }
@@ -177,14 +218,31 @@ impl Status {
         match change {
             Change::Module(code) => (code.sha256, code.limits) == (self.module, self.limits),
             Change::Members(Members { remove, add }) => {
-                let is_added = |card: &Card| {
-                    add.iter().any(|added| (&added.replica, added.voter) == (&card.replica, card.voter))
-                };
+                let is_added = |card: &Card| add.iter().any(|added| added.replica == card.replica);
                 cards().filter(|card| is_added(card)).count() == add.len()
                     && cards().all(|card| is_added(card) || !remove.contains(&card.name))
             }
             Change::Withdrawal => false,
+            Change::Voter(Voter { member, key }) => {
+                cards().any(|card| (&card.name, &card.voter) == (member, key))
+            }
+            Change::Callers(callers) => {
+                self.charter.as_ref().is_some_and(|charter| charter.callers == *callers)
+            }
+            Change::Prune(base) => self.base() == Some(*base),
         }
+    }
+
+    /// Where the members' log begins, if it was pruned.
+    #[must_use]
+    pub fn base(&self) -> Option<Base> {
+        self.charter.as_ref()?.base
+    }
+
+    /// Leaves out what clients of the first version of the rules could not read.
+    pub(crate) fn in_first_form(mut self) -> Self {
+        self.seats.all.iter_mut().for_each(|seat| _ = seat.vote.take_if(|vote| vote.version() > 0));
+        Self { charter: None, ..self }
     }
 }
 
@@ -219,13 +277,25 @@ impl Seats {
         self.counted().iter().position(|seat| seat.card.voter == *key)
     }
 
+    fn names(&self) -> String {
+        self.all.iter().map(|seat| &*seat.card.name).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The index of the seat that gets another voter, or what is wrong with that. Replicas have to agree on these words.
+    pub(crate) fn for_voter(&self, Voter { member, key }: &Voter) -> Result<usize, String> {
+        if let Some(seat) = self.all.iter().find(|seat| seat.card.voter == *key) {
+            return Err(format!("that key already votes for {}", seat.card.name));
+        }
+        let index = self.all.iter().position(|seat| seat.card.name == *member);
+        index.ok_or_else(|| format!("only members have a voter, and these are {}", self.names()))
+    }
+
     /// The seats after a change, or what is wrong with it. Replicas have to agree on these words.
     pub(crate) fn after(&self, Members { remove, add }: &Members) -> Result<Self, String> {
         let size = (self.all.len() + add.len()).saturating_sub(remove.len());
         let leaves = |seat: &Seat| remove.contains(&seat.card.name);
         if self.all.iter().filter(|seat| leaves(seat)).count() != remove.len() {
-            let names: Vec<_> = self.all.iter().map(|seat| &*seat.card.name).collect();
-            return Err(format!("only members can be removed, and these are {}", names.join(", ")));
+            return Err(format!("only members can be removed, and these are {}", self.names()));
         }
         if size % 3 != 1 || !(4..=MEMBERS_MAX).contains(&size) {
             return Err(format!("a group has 4, 7, 10 and so on up to {MEMBERS_MAX} members, not {size}"));
@@ -290,7 +360,11 @@ impl Seats {
             }
             Change::Module(code) if sha256(module) == code.sha256 => code.limits.check().map_err(invalid),
             Change::Members(members) if module.is_empty() => self.after(members).map(drop).map_err(invalid),
-            Change::Withdrawal if module.is_empty() => Ok(()),
+            Change::Voter(new) if module.is_empty() => self.for_voter(new).map(drop).map_err(invalid),
+            Change::Callers(callers) if module.is_empty() => {
+                callers.iter().try_for_each(Callers::check).map_err(invalid)
+            }
+            Change::Withdrawal | Change::Prune(_) if module.is_empty() => Ok(()),
             _ => Err(invalid("the vote has another module than it names".into())),
         }
     }

@@ -163,6 +163,8 @@ fn the_edge_cases_of_ed25519_are_pinned() {
 #[test]
 fn a_read_changes_nothing_and_is_not_logged() {
     let mut table = Table::new();
+    // Later rules note the size of a read in its relay's quota.
+    table.version = 0;
     table.call("add", "3");
     let before = table.pages();
     let mut read = |function, input| said(&table.ask(&ada(), Request::new(function, input).read()));

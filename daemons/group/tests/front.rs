@@ -145,11 +145,42 @@ async fn a_stranger_can_not_use_up_a_members_quota() {
     parties.start_as(0, setup, |service, _| service);
     (1..3).for_each(|party| parties.start(party));
     let (client, address) = (parties.client(), parties.file.cards()[0].address.clone());
-    let large =
-        client.sign(&ada(), Request::new("echo", vec![b'x'; INPUT_BYTES_MAX as usize])).expect("it fits");
-    let is_refused = async || ask([127, 0, 0, 2], &address, POST, &large.signed).await.contains("its share");
-    eventually("the stranger has used up its share", is_refused).await;
-    assert!(ask(HERE, &address, POST, &large.signed).await.starts_with("HTTP/1.1 200"));
+    let echo = Request::new("echo", vec![b'x'; INPUT_BYTES_MAX as usize]);
+    for (stranger, request) in [([127, 0, 0, 2], echo.clone()), ([127, 0, 0, 3], echo.read())] {
+        let large = client.sign(&ada(), request).expect("it fits");
+        let is_refused = async || ask(stranger, &address, POST, &large.signed).await.contains("its share");
+        eventually("the stranger has used up its share", is_refused).await;
+        assert!(ask(HERE, &address, POST, &large.signed).await.starts_with("HTTP/1.1 200"));
+    }
+}
+
+#[tokio::test]
+async fn slow_readers_of_one_address_hold_only_its_share_of_the_memory() {
+    const PAGE: &str = "GET /v1/log?from=1&before=2";
+    let mut parties = Parties::found();
+    let mut setup = parties.setup(0);
+    (setup.rate, setup.is_log_public) = (Setup::RATE, true);
+    parties.start_as(0, setup, |service, _| service);
+    (1..3).for_each(|party| parties.start(party));
+    let (client, address) = (parties.client(), parties.file.cards()[0].address.clone());
+    // The entry has 8 MiB, which is more than the buffers of a socket take.
+    client.call(&voter(0), "_approve", &vec![0; 6 << 20]).await.expect("it answers");
+    let is_served = async |from| {
+        ask(from, &address, &format!("{PAGE}\naccept: */*"), b"").await.starts_with("HTTP/1.1 200")
+    };
+    eventually("it has the entry", async || is_served(HERE).await).await;
+    let (mut readers, mut statuses) = (Vec::new(), Vec::new());
+    for _ in 0..4 {
+        let (mut reader, mut line) = (connect([127, 0, 0, 2], &address).await, [0; 12]);
+        reader.write_all(format!("{PAGE} HTTP/1.1\r\nhost: member\r\n\r\n").as_bytes()).await.expect("sent");
+        reader.read_exact(&mut line).await.expect("it answers");
+        statuses.push(String::from_utf8_lossy(&line[9..]).into_owned());
+        readers.push(reader);
+    }
+    assert_eq!(statuses, ["200", "200", "429", "429"]);
+    assert!(is_served([127, 0, 0, 3]).await);
+    drop(readers);
+    eventually("the room is free again", async || is_served([127, 0, 0, 2]).await).await;
 }
 
 #[tokio::test]

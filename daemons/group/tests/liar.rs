@@ -4,6 +4,7 @@ use crate::{
     parties::{Parties, audit, eventually},
     table::{ada, card, counter, voter},
 };
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use futures::future::join_all;
 use http_body_util::{BodyExt, Full};
@@ -54,6 +55,8 @@ struct Enemy {
     seen: Mutex<(Vec<Bytes>, Option<Answer>)>,
     calls: AtomicUsize,
     pages: AtomicUsize,
+    denials: AtomicUsize,
+    replica: Identity,
 }
 
 impl Enemy {
@@ -140,8 +143,18 @@ impl Enemy {
         entries.iter().flat_map(|entry| entry.to_bytes().to_bytes()).collect()
     }
 
+    /// Testifies that the log lacks a call.
+    fn denial(&self, route: &str) -> Vec<u8> {
+        self.denials.fetch_add(1, Relaxed);
+        let statement =
+            [&b"quorate testimony 1\n"[..], self.group.fingerprint(), &route.to_owned().to_bytes(), &[0, 0]];
+        let signature = URL_SAFE_NO_PAD.encode(self.replica.sign(&statement.concat()).0);
+        serde_json::json!({ "answer": "AAA", "signature": signature }).to_string().into()
+    }
+
     async fn answer(&self, request: hyper::Request<Incoming>) -> Response<Full<Bytes>> {
         let body = match request.uri().query() {
+            Some(_) if request.uri().path() == "/v1/outcome" => Some(self.denial(&request.uri().to_string())),
             Some(query) => Some(self.page(query).await),
             None => {
                 let signed = request.into_body().collect().await.expect("the client sends it").to_bytes();
@@ -219,7 +232,17 @@ async fn start(parties: &mut Parties) -> Arc<Enemy> {
         ClientSetup::new(genesis.clone(), ClientId(3), relay, Incarnation(u64::MAX - 1), peers, [3; 32]);
     let relay = Relay::connect(ClientSetup { transport, ..setup }).expect("it is a client");
     let (group, seen) = (parties.file.clone(), Mutex::default());
-    let enemy = Arc::new(Enemy { relay, genesis, folder, group, seen, calls: 0.into(), pages: 0.into() });
+    let enemy = Arc::new(Enemy {
+        relay,
+        genesis,
+        folder,
+        group,
+        seen,
+        calls: 0.into(),
+        pages: 0.into(),
+        denials: 0.into(),
+        replica: replica.clone(),
+    });
 
     let private = PrivatePkcs8KeyDer::from(replica.to_pkcs8().to_vec());
     let private = default_provider().key_provider.load_private_key(private.into()).expect("it is a key");
@@ -291,6 +314,15 @@ async fn no_client_accepts_a_wrong_answer_all_are_served_and_the_audit_agrees() 
         assert_eq!(entries.map(|entry| entry.expect("it can be read")).collect::<Vec<_>>(), log);
     }
     assert!(enemy.pages.load(Relaxed) >= LOG_TRICKS);
+    // The others answer only when they have archived the call, so the denial comes first.
+    while enemy.denials.load(Relaxed) < 3 {
+        client.prefer(0);
+        let receipt = client.call(&ada(), "count", b"").await.expect("it answers");
+        assert_eq!(
+            client.look_up(&ada(), receipt.call().id).await.expect("two members agree").logged,
+            receipt.logged()
+        );
+    }
     let report = client.report(&parties.file.cards()[0]).await.expect("it answers");
     assert!(report.suspects.iter().any(|suspect| suspect.member == "dyn"), "{report:?}");
 }
@@ -299,6 +331,10 @@ async fn no_client_accepts_a_wrong_answer_all_are_served_and_the_audit_agrees() 
 struct Embezzler(Observed);
 
 impl Service for Embezzler {
+    fn versions(&self) -> std::ops::RangeInclusive<u32> {
+        self.0.versions()
+    }
+
     fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
         state.write(7 << 24, b"mine");
         self.0.execute(context, operation, state)

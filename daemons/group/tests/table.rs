@@ -47,6 +47,8 @@ pub(crate) struct Table {
     pub(crate) rules: Rules,
     pub(crate) state: State,
     pub(crate) now_s: u64,
+    /// The version of the rules that the replicas have agreed on.
+    pub(crate) version: u32,
     /// The entries so far, also those that have left the state.
     pub(crate) log: Vec<Entry>,
 }
@@ -77,7 +79,7 @@ impl Table {
         let file = file.expect("it is a group");
         let rules = Rules::new(file.clone());
         let state = rules.first_state(&module, state.as_deref()).expect("these are its files");
-        Self { log: Rules::entries(&state, 0).collect(), file, rules, state, now_s: START_S }
+        Self { log: Rules::entries(&state, 0).collect(), file, rules, state, now_s: START_S, version: 1 }
     }
 
     /// All of the state, to be compared.
@@ -90,7 +92,7 @@ impl Table {
             client: ClientId(relay),
             time: self.now_s * 1_000_000_000,
             sequence: Sequence(1),
-            version: 0,
+            version: self.version,
         }
     }
 
@@ -125,7 +127,7 @@ impl Table {
     }
 
     pub(crate) fn status(&mut self) -> Status {
-        let Outcome::Output(status) = self.ask(&ada(), Request::new("_status", "").read()).outcome else {
+        let Outcome::Output(status) = self.ask(&ada(), Request::new("_status", "1").read()).outcome else {
             panic!("anybody may read it")
         };
         Status::from_bytes(status).expect("it is one")
@@ -133,8 +135,11 @@ impl Table {
 
     pub(crate) fn ballot(&mut self, party: usize, change: &Change, module: &[u8]) -> Call {
         let seats = self.status().seats;
-        let ballot =
-            seats.all.iter().find(|seat| seat.card.name == NAMES[party]).map_or(0, |seat| seat.ballots);
+        let ballot = seats
+            .all
+            .iter()
+            .find(|seat| seat.card.voter == voter(party).public())
+            .map_or(0, |seat| seat.ballots);
         let proposal = Proposal {
             changes: seats.changes,
             ballot,

@@ -12,12 +12,12 @@ use std::{
     },
 };
 
-/// A build that also has version 1, in which it notes that it has executed something.
+/// A build that also has version 2, in which it notes that it has executed something.
 struct Later(Observed, Arc<AtomicU32>);
 
 impl Service for Later {
     fn versions(&self) -> RangeInclusive<u32> {
-        0..=1
+        0..=2
     }
 
     fn execute(&self, context: &Context, operation: &[u8], state: &mut State) -> Bytes {
@@ -45,11 +45,11 @@ async fn the_group_goes_on_while_one_party_after_the_other_upgrades() {
             client.prefer(member);
             add().await;
         }
-        assert!(party >= 2 || versions[0].load(Relaxed) == 0, "two parties can't change the rules");
+        assert!(party >= 2 || versions[0].load(Relaxed) < 2, "two parties can't change the rules");
     }
     let all_have_switched = async || {
         add().await;
-        versions.iter().all(|version| version.load(Relaxed) == 1)
+        versions.iter().all(|version| version.load(Relaxed) == 2)
     };
     crate::parties::eventually("all members follow the later rules", all_have_switched).await;
 }

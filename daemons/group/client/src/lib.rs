@@ -20,7 +20,9 @@ mod shared {
     pub(crate) mod archive;
     pub(crate) mod call;
     pub(crate) mod card;
+    pub(crate) mod charter;
     pub(crate) mod client;
+    pub(crate) mod debut;
     pub(crate) mod directory;
     pub(crate) mod disk;
     pub(crate) mod error;
@@ -28,7 +30,10 @@ mod shared {
     pub(crate) mod key;
     pub(crate) mod limits;
     pub(crate) mod log;
+    pub(crate) mod mail;
     pub(crate) mod receipt;
+    pub(crate) mod seal;
+    pub(crate) mod testimony;
     pub(crate) mod text;
     pub(crate) mod tls;
     pub(crate) mod verdict;
@@ -36,13 +41,14 @@ mod shared {
 }
 
 use shared::{
-    archive, call, card, client, directory, disk, error, file, key, limits, log, receipt, text, tls, verdict,
-    vote,
+    archive, call, card, charter, client, debut, directory, disk, error, file, key, limits, log, mail,
+    receipt, seal, testimony, text, tls, verdict, vote,
 };
 
 pub use call::{Call, InvalidCall, Request};
 pub use card::Card;
-pub use client::{Client, Entries};
+pub use charter::{Base, Callers, Charter, Voter};
+pub use client::{Client, Entries, Lookup};
 pub use directory::{Directory, Lie, Report, Suspect};
 pub use error::Error;
 pub use file::GroupFile;
@@ -51,7 +57,7 @@ pub use limits::{INPUT_BYTES_MAX, Limits, MODULE_BYTES_MAX};
 pub use log::{Entry, Event, LogLine};
 pub use quorate_formats::state::Failure;
 pub use receipt::{Answer, Receipt, ReceiptFile};
-pub use verdict::{Head, NotExecuted, Outcome, Verdict};
+pub use verdict::{Head, Logged, NotExecuted, Outcome, Verdict};
 pub use vote::{Change, Code, MEMBERS_MAX, Members, Proposal, Seat, Seats, Status, Tally};
 
 /// The engine of a group. A client executes nothing, so it accepts every one.

@@ -95,8 +95,13 @@ impl Connections {
         let reason = problem["detail"].as_str().unwrap_or(status.as_str());
         let reason =
             reason.chars().filter(|letter| matches!(letter, ' '..='~')).take(REASON_CHARACTERS_MAX).collect();
-        let is_final =
-            matches!(status, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN | StatusCode::PAYLOAD_TOO_LARGE);
+        let is_final = matches!(
+            status,
+            StatusCode::BAD_REQUEST
+                | StatusCode::FORBIDDEN
+                | StatusCode::GONE
+                | StatusCode::PAYLOAD_TOO_LARGE
+        );
         Err(if is_final { Miss::Refused(reason) } else { Miss::Failed(reason) })
     }
 }

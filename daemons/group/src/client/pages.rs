@@ -10,9 +10,9 @@ use super::{
     http::{Ask, Miss},
 };
 use crate::{
-    Card, Entry, Error, Head, Key, Request,
+    Base, Card, Entry, Error, Head, Key,
     archive::{PAGE_BYTES, split},
-    call::{CALL_BYTES_MAX, LOG},
+    call::CALL_BYTES_MAX,
 };
 use bytes::Bytes;
 use quorate_formats::encoding::Encoded;
@@ -23,9 +23,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// What is fetched.
+#[derive(Clone, Copy)]
+pub(crate) enum Wanted {
+    /// The log from an index up to a head.
+    Log(u64, Head),
+    /// The entries with the pages of a base.
+    State(Base),
+}
+
 /// Entries that lead to a signed head, the earliest first.
 #[derive(Debug)]
 pub struct Entries {
+    /// The log before the first one.
+    previous: Head,
     folder: PathBuf,
     file: File,
     /// The lengths of the pages in the file, and their sum.
@@ -35,6 +46,14 @@ pub struct Entries {
 }
 
 impl Entries {
+    /// Checks that they continue a log that the reader has seen before.
+    ///
+    /// # Errors
+    /// When they don't, so that one of the two is forged.
+    pub fn following(self, known: Head) -> Result<Self, Error> {
+        if self.previous == known { Ok(self) } else { Err(Error::forked(known)) }
+    }
+
     /// The bytes of the entries in the next page.
     pub(crate) fn page(&mut self) -> Option<Result<Vec<Bytes>, Error>> {
         let mut page = vec![0; self.pages.pop()?];
@@ -55,8 +74,7 @@ impl Iterator for Entries {
                 Err(error) => return Some(Err(error)),
             }
         }
-        let later = || Error::Invalid("the log needs a later version of Quorate".into());
-        self.current.next().map(|entry| Entry::from_bytes(entry).ok_or_else(later))
+        self.current.next().map(|entry| Entry::from_bytes(entry).ok_or_else(|| Error::later("the log")))
     }
 }
 
@@ -73,33 +91,58 @@ impl Client {
         head: Head,
         progress: impl Fn(u64),
     ) -> Result<Entries, Error> {
-        self.fetch(reader, (from, head), &std::env::temp_dir(), progress).await
+        self.fetch(reader, Wanted::Log(from, head), &std::env::temp_dir(), progress).await
+    }
+
+    /// The same for the entries with the state at the base of a pruned log, with which an audit begins.
+    ///
+    /// # Errors
+    /// As [`Client::log`].
+    pub async fn state(&self, reader: &Key, base: &Base, progress: impl Fn(u64)) -> Result<Entries, Error> {
+        self.fetch(reader, Wanted::State(*base), &std::env::temp_dir(), progress).await
     }
 
     pub(crate) async fn fetch(
         &self,
         reader: &Key,
-        (from, mut head): (u64, Head),
+        wanted: Wanted,
         folder: &Path,
         progress: impl Fn(u64),
     ) -> Result<Entries, Error> {
+        let (route, from, mut head) = match wanted {
+            Wanted::Log(from, head) => ("/v1/log?".into(), from, head),
+            Wanted::State(base) => (format!("/v1/state?base={}&", base.log.length), 0, base.state),
+        };
         let mut file = tempfile::tempfile_in(folder).map_err(Error::at(folder))?;
         let (mut pages, mut bytes) = (Vec::new(), 0);
         while head.length > from {
             progress(head.length - from);
-            let ticket = self.sign(reader, Request::new(LOG, Bytes::new()).read())?.signed;
+            let ticket = self.ticket(reader)?;
             let (page, before) =
-                self.race(2 * PATIENCE, |member| self.page(member, &ticket, from, head)).await?;
+                self.race(2 * PATIENCE, |member| self.page(member, (&route, &ticket), from, head)).await?;
             file.write_all(&page).map_err(Error::at(folder))?;
             pages.push(page.len());
             (head, bytes) = (before, bytes + page.len() as u64);
         }
-        Ok(Entries { folder: folder.to_owned(), file, pages, bytes, current: Vec::new().into_iter() })
+        Ok(Entries {
+            previous: head,
+            folder: folder.to_owned(),
+            file,
+            pages,
+            bytes,
+            current: Vec::new().into_iter(),
+        })
     }
 
     /// The page that ends with `head`, and the log before it.
-    async fn page(&self, member: Card, ticket: &[u8], from: u64, head: Head) -> Result<(Bytes, Head), Miss> {
-        let path = format!("/v1/log?from={from}&before={}", head.length);
+    async fn page(
+        &self,
+        member: Card,
+        (route, ticket): (&str, &[u8]),
+        from: u64,
+        head: Head,
+    ) -> Result<(Bytes, Head), Miss> {
+        let path = format!("{route}from={from}&before={}", head.length);
         let ask = Ask { ticket: Some(ticket), ..Ask::of(&member, &path, PAGE_BYTES + 2 * CALL_BYTES_MAX) };
         let page = self.connections.ask(ask).await?;
         let step_back = |head, entry: &Bytes| {

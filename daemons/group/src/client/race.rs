@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// What has become of the attempts so far.
 #[derive(Default)]
-struct Attempts {
+pub(super) struct Attempts {
     /// The latest one at each member, by its key: its name, and the miss, or `None` while it runs.
     latest: BTreeMap<Bytes, (String, Option<Miss>)>,
     has_connected: bool,
@@ -25,11 +25,11 @@ struct Attempts {
 
 impl Attempts {
     /// Notes an attempt, unless the member is still at the last one.
-    fn begin(&mut self, member: &Card) -> bool {
+    pub(super) fn begin(&mut self, member: &Card) -> bool {
         !matches!(self.latest.insert(member.replica.clone(), (member.name.clone(), None)), Some((_, None)))
     }
 
-    fn end(&mut self, member: Card, miss: Miss) {
+    pub(super) fn end(&mut self, member: Card, miss: Miss) {
         self.has_connected |= !matches!(miss, Miss::Unreachable(_));
         self.latest.insert(member.replica, (member.name, Some(miss)));
     }
@@ -46,6 +46,14 @@ impl Attempts {
     fn is_refused(&self, f: usize) -> bool {
         self.count(|miss| matches!(miss, Miss::Refused(_))) > f
             && self.count(|miss| !matches!(miss, Miss::Failed(_))) == self.latest.len()
+    }
+
+    pub(super) fn refusal(&self) -> Error {
+        Error::Invalid(format!("the members refuse ({})", self.why()))
+    }
+
+    pub(super) fn time_out(&self, waited: Duration) -> Error {
+        Error::TimedOut { waited, why: self.why(), call: None }
     }
 
     /// The misses, each with the names of those who share it.
@@ -124,8 +132,8 @@ impl Client {
                 let via = self.via.iter().map(|via| format!("; {via} has named no others"));
                 Err(Error::Unreachable(attempts.why() + &via.collect::<String>()))
             }
-            Ok(None) => Err(Error::Invalid(format!("the members refuse ({})", attempts.why()))),
-            Err(_) => Err(Error::TimedOut { waited: self.timeout, why: attempts.why(), call: None }),
+            Ok(None) => Err(attempts.refusal()),
+            Err(_) => Err(attempts.time_out(self.timeout)),
         }
     }
 }

@@ -1,20 +1,19 @@
 //! What every member does without being asked. Any of it may happen twice, and no member waits for another one to do it.
 
-use super::{Member, address_book};
+use super::{
+    Member, address_book,
+    archiving::{Coverage, archive, prune},
+    observed::next,
+};
 use crate::{
     Error,
-    archive::PAGE_BYTES,
-    rules::{self, Books, Duty},
+    rules::{self, Duty},
     text::now_ms,
 };
-use bytes::Bytes;
 use quorate_formats::encoding::Encoded;
 use quorate_pbft::{Evidence, Readiness, State};
 use std::{convert::Infallible, sync::Arc, time::Duration};
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 /// The shortest time between two reports, and so how far the archives are behind.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -29,6 +28,8 @@ const GOSSIP: Duration = Duration::from_secs(5);
 pub(super) async fn fulfil(member: &Arc<Member>) -> Error {
     tokio::select! {
         Err(error) = archive(member) => error,
+        never = prune(member) => match never {},
+        never = seal(member) => match never {},
         never = report(member) => match never {},
         never = ring(member) => match never {},
         never = reconfigure(member) => match never {},
@@ -37,70 +38,24 @@ pub(super) async fn fulfil(member: &Arc<Member>) -> Error {
     }
 }
 
-/// The next state that the replica shows.
-async fn next(states: &mut watch::Receiver<Option<State>>) -> State {
-    states.changed().await.expect("the member keeps the sender");
-    states.borrow_and_update().clone().expect("only the first value is none")
-}
-
 async fn submit(member: &Member, duty: Duty) -> bool {
     let outcome = member.relay.call(duty.to_bytes()).await;
     outcome.inspect_err(|error| tracing::debug!(%error, ?duty, "the group has not answered")).is_ok()
 }
 
-/// Tells the group how long the archive is. A newcomer's first report says that it has the state.
+/// Tells the group how long the archive is. The group exchanges no further member until a newcomer's first report, so that one
+/// waits until the archive is whole. Until then, a ring makes the replica show its state.
 async fn report(member: &Member) -> Infallible {
     loop {
         let is_ready = member.replica.borrow().readiness == Readiness::Ready;
-        let archived = member.archived.borrow().length;
-        let has_reported = is_ready && submit(member, Duty::Report(archived)).await;
+        let has_log = *member.coverage.borrow() != Coverage::Pending;
+        let duty = if has_log { Duty::Report(member.history.length()) } else { Duty::Ring };
+        let has_reported = is_ready && submit(member, duty).await && has_log;
         sleep(PAUSE).await;
         if has_reported {
             let _ = timeout(HEARTBEAT, member.observed.news().notified()).await;
         }
     }
-}
-
-/// Appends the state's entries to the archive, after those that have already left the state.
-async fn archive(member: &Arc<Member>) -> Result<Infallible, Error> {
-    let mut states = member.observed.state();
-    loop {
-        let state = next(&mut states).await;
-        let (trimmed, length) = (Books::of(&state).trimmed, member.archived.borrow().length);
-        if length < trimmed.length {
-            tracing::info!(entries = trimmed.length - length, "copying the log from other members");
-            let mut entries =
-                match member.client.fetch(&member.reader, (length, trimmed), &member.home, drop).await {
-                    Ok(entries) => entries,
-                    Err(error) => {
-                        tracing::warn!(%error, "can't copy the log yet");
-                        sleep(AGAIN).await;
-                        continue;
-                    }
-                };
-            while let Some(page) = entries.page() {
-                append(member, page?).await?;
-            }
-        }
-        while let page @ [_, ..] = &page(&state, member)[..] {
-            append(member, page.to_vec()).await?;
-        }
-    }
-}
-
-/// The state's next entries for the archive.
-fn page(state: &State, member: &Member) -> Vec<Bytes> {
-    let mut bytes = 0;
-    let has_room = |entry: &Bytes| (bytes < PAGE_BYTES, bytes += entry.len()).0;
-    rules::entries(state, member.archived.borrow().length).take_while(has_room).collect()
-}
-
-async fn append(member: &Arc<Member>, entries: Vec<Bytes>) -> Result<(), Error> {
-    let (writer, head) = (Arc::clone(member), *member.archived.borrow());
-    let head = tokio::task::spawn_blocking(move || writer.archive.append(head, &entries)).await;
-    member.archived.send_replace(head.expect("appending does not panic")?);
-    member.observed.news().notify_one();
-    Ok(())
 }
 
 /// Asks the group to ring the alarms that seem due. The replicas decide by the agreed time.
@@ -181,6 +136,20 @@ async fn follow(member: &Member) -> Infallible {
 async fn gossip(member: &Member) -> Infallible {
     loop {
         member.client.exchange(Some(&member.card)).await;
-        sleep(GOSSIP).await;
+        sleep(PAUSE / 5).await;
+        let _ = timeout(GOSSIP, member.unacquainted.notified()).await;
+    }
+}
+
+/// Lets the members seal the history after each change.
+async fn seal(member: &Member) -> Infallible {
+    let mut directory = member.client.watch();
+    loop {
+        let _ =
+            directory.wait_for(|known| known.chain().latest().number > 0 && known.sealed().is_none()).await;
+        if let Ok(receipt) = member.client.ping().await {
+            member.client.learn(|directory| directory.add_seal(receipt.seal()));
+        }
+        sleep(AGAIN).await;
     }
 }

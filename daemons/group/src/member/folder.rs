@@ -1,10 +1,11 @@
 //! A member's folder: its private keys, its card, and a subfolder for each group that it has run.
 
 use crate::{
-    Archive, Card, Error, GroupFile, Key, PublicKey,
+    Archive, Card, Directory, Error, GroupFile, Key, PublicKey,
     card::split,
-    disk::{read_pem, write_file, write_pem},
-    text::now_ms,
+    debut::Debut,
+    disk::{read_json, read_pem, write_file, write_pem},
+    text::{now_ms, pretty},
 };
 use bytes::Bytes;
 use quorate_formats::hex;
@@ -23,6 +24,7 @@ const CARD: &str = "card.json";
 const REPLICA: &str = "replica.key";
 const RELAY: &str = "relay.key";
 const READER: &str = "reader.key";
+const DEBUT: &str = "debut.json";
 
 /// Where a member keeps all that it has. Never restore it from a backup: its replica could vote twice.
 #[derive(Clone, Debug)]
@@ -68,7 +70,8 @@ impl Folder {
         if let Some(former) = former.as_ref().filter(|former| (&*former.name, former.voter) != (name, voter))
         {
             return Err(Error::Invalid(format!(
-                "{} has the member {} with the voter {}; another name or voter needs another folder, which --data names",
+                "{} has the member {} with the voter {}; another name or voter needs another folder, which --data names. \
+                 To move this member, leave out --voter; to replace its voter, use `quorate group approve --voter`",
                 self.0.display(),
                 former.name,
                 former.voter.thumbprint()
@@ -137,7 +140,7 @@ impl Folder {
     /// # Errors
     /// When it has none.
     pub fn archive(&self, group: &GroupFile) -> Result<Archive, Error> {
-        Archive::open(&self.home(group), false)
+        Archive::open(&self.home(group), group.fingerprint(), false)
     }
 
     /// The file in which the member keeps the members of a group, for [`Client::recall`](crate::Client::recall).
@@ -191,10 +194,34 @@ impl Folder {
         if journal.read_dir().is_ok_and(|mut files| files.next().is_some()) {
             return Ok(journal);
         }
-        Err(Error::Invalid(format!(
-            "the journal in {} is gone, so this member could contradict its own votes; make a new one in another folder with \
-             `quorate member init`, and let the parties approve its card in place of this one",
-            journal.display()
-        )))
+        Err(amnesia(&format!("the journal in {} is gone", journal.display())))
     }
+}
+
+fn amnesia(cause: &str) -> Error {
+    Error::Invalid(format!(
+        "{cause}, so this member could contradict its own votes; make a new one in another folder with `quorate member init`, \
+         and let the parties approve its card in place of this one"
+    ))
+}
+
+/// The member's statement about the journal in its subfolder, if it has made one.
+pub(super) fn debut(home: &Path) -> Result<Option<Debut>, Error> {
+    let path = home.join(DEBUT);
+    path.exists().then(|| read_json(&path, "what the member has written")).transpose()
+}
+
+pub(super) fn make_debut(home: &Path, replica: &Identity, group: &[u8; 32]) -> Result<Debut, Error> {
+    let debut = Debut::new(replica, group, SeedRng::from_os().next_seed());
+    write_file(&home.join(DEBUT), pretty(&debut).as_bytes(), false).map(|()| debut)
+}
+
+/// Fails if the member with this card is known to have begun another journal than its `own`.
+pub(super) fn check_debut(directory: &Directory, card: &Card, own: Option<&Debut>) -> Result<(), Error> {
+    if directory.debuts(&card.replica).all(|known| own.is_some_and(|own| own.repeats(known))) {
+        return Ok(());
+    }
+    Err(amnesia(
+        "the other members prove that these keys have run before, with a journal that is not in this folder",
+    ))
 }

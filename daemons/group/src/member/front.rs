@@ -4,20 +4,18 @@ use super::{
     Member,
     health::{count, describe_metrics},
     limits::{Held, Quota, Rate, Stock, percent, stranger},
+    reading::Reading,
     relay::Relay,
     reply::{Problem, Reply, json, problem, reply},
 };
-use crate::{
-    Call, PublicKey,
-    call::{CALL_BYTES_MAX, LOG, WINDOW_S},
-    text::now_ms,
-};
+use crate::{Card, call::CALL_BYTES_MAX};
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
 use hyper::{
-    Method, Request, StatusCode,
+    Method, Request, Response, StatusCode,
     body::{Body, Incoming},
     header,
+    http::request::Parts,
 };
 use quorate_http::server::{self, Limits, Requests, Server};
 use rustls::ServerConfig;
@@ -34,11 +32,13 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-/// The most connections, and the most bytes of requests in progress.
+/// The most connections, and the most bytes of the requests in progress, and of the responses.
 const CONNECTIONS_MAX: u64 = 2048;
 const BODY_BYTES_MAX: u64 = 128 << 20;
 /// A request counts once more against the rate for each so many bytes.
 const BYTES_PER_REQUEST: u64 = 16 << 10;
+/// A shorter response needs no room, because the number of connections is limited.
+const SHORT_BYTES_MAX: usize = 16 << 10;
 /// A new card is written to the disk, so it counts as so many requests.
 const REQUESTS_PER_CARD: u64 = 10;
 /// The longest card.
@@ -57,19 +57,29 @@ const LIMITS: Limits = Limits {
     connection_time: Duration::from_secs(600),
     drain_time: BODY_TIME,
 };
-/// How long a request waits for entries that are not in the archive yet.
-const ARCHIVE_TIME: Duration = Duration::from_secs(5);
 /// The first byte of a TLS handshake (RFC 8446, section 5.1). No method of HTTP begins with it.
 const HANDSHAKE: u8 = 22;
+
+const ROUTES: [&str; 9] = [
+    "/v1/calls",
+    "/v1/group",
+    "/v1/log",
+    "/v1/state",
+    "/v1/entry",
+    "/v1/outcome",
+    "/v1/member",
+    "/readyz",
+    "/metrics",
+];
 
 struct Front {
     member: Arc<Member>,
     tls: TlsAcceptor,
-    readers: Vec<PublicKey>,
-    is_log_public: bool,
+    reading: Reading,
     rate: Rate,
     places: Arc<Stock>,
     bodies: Arc<Stock>,
+    responses: Arc<Stock>,
     relay: Arc<Relay>,
 }
 
@@ -78,34 +88,41 @@ pub(super) async fn serve(
     member: Arc<Member>,
     listener: TcpListener,
     tls: Arc<ServerConfig>,
-    (readers, is_log_public): (Vec<PublicKey>, bool),
+    reading: Reading,
     rate: NonZero<u32>,
 ) {
     describe_metrics();
     let percent = percent(rate);
-    let (rate, bodies) = (Rate::new(rate), Stock::new(BODY_BYTES_MAX, percent));
+    let (rate, [bodies, responses]) =
+        (Rate::new(rate), [BODY_BYTES_MAX; 2].map(|size| Stock::new(size, percent)));
     let relay = Arc::new(Relay::new(Arc::clone(&member), Quota::new(percent)));
     let places = Stock::new(CONNECTIONS_MAX, percent);
-    let front = Front { member, tls: tls.into(), readers, is_log_public, rate, places, bodies, relay };
+    let front = Front { member, tls: tls.into(), reading, rate, places, bodies, responses, relay };
     Server::new(front, LIMITS).accept(&listener).await;
 }
 
 /// Answers for a member that has no seat yet.
-pub(super) async fn decline(listener: &TcpListener) -> Infallible {
-    struct Unseated;
+pub(super) async fn decline(listener: &TcpListener, tls: Arc<ServerConfig>) -> Infallible {
+    struct Unseated(TlsAcceptor);
     impl server::Front for Unseated {
         type Peer = ();
         type Body = Full<Bytes>;
 
-        async fn admit(&self, _: &TcpStream, _: SocketAddr) -> Option<((), Option<TlsAcceptor>)> {
-            Some(((), None))
+        async fn admit(&self, stream: &TcpStream, _: SocketAddr) -> Option<((), Option<TlsAcceptor>)> {
+            Some(((), begins_tls(stream).await?.then(|| self.0.clone())))
         }
 
-        async fn respond(&self, _: Request<Incoming>, (): &(), _: &Requests) -> Reply {
-            problem(StatusCode::SERVICE_UNAVAILABLE, "it is no member yet").reply()
+        async fn respond(&self, _: Request<Incoming>, (): &(), _: &Requests) -> Response<Self::Body> {
+            problem(StatusCode::SERVICE_UNAVAILABLE, "it is no member yet").reply().map(Full::new)
         }
     }
-    Server::new(Unseated, Limits { connections: 16, ..LIMITS }).accept(listener).await
+    Server::new(Unseated(tls.into()), Limits { connections: 16, ..LIMITS }).accept(listener).await
+}
+
+/// `None` if the client stays silent.
+async fn begins_tls(stream: &TcpStream) -> Option<bool> {
+    let mut first = [0];
+    timeout(HEAD_TIME, stream.peek(&mut first)).await.ok()?.ok().map(|_| first == [HANDSHAKE])
 }
 
 impl server::Front for Front {
@@ -113,34 +130,68 @@ impl server::Front for Front {
     type Body = Full<Bytes>;
 
     async fn admit(&self, stream: &TcpStream, from: SocketAddr) -> Option<(Self::Peer, Option<TlsAcceptor>)> {
-        let (stranger, mut first) = (stranger(from.ip()), [0]);
+        let stranger = stranger(from.ip());
         let Some(place) = self.places.take(stranger, 1) else {
             count("connection", StatusCode::TOO_MANY_REQUESTS);
             return None;
         };
-        timeout(HEAD_TIME, stream.peek(&mut first)).await.ok()?.ok()?;
-        let tls = (first == [HANDSHAKE]).then(|| self.tls.clone());
+        let tls = begins_tls(stream).await?.then(|| self.tls.clone());
         // A handshake costs a signature.
         (tls.is_none() || self.rate.admits(stranger)).then_some(((stranger, place), tls))
     }
 
-    async fn respond(&self, request: Request<Incoming>, (stranger, _): &Self::Peer, _: &Requests) -> Reply {
-        self.answer(request, *stranger).await
+    async fn respond(
+        &self,
+        request: Request<Incoming>,
+        (stranger, _): &Self::Peer,
+        _: &Requests,
+    ) -> Response<Self::Body> {
+        self.answer(request, *stranger).await.map(Full::new)
     }
 }
 
 impl Front {
     async fn answer(&self, request: Request<Incoming>, stranger: IpAddr) -> Reply {
-        const ROUTES: [&str; 6] = ["/v1/calls", "/v1/group", "/v1/log", "/v1/member", "/readyz", "/metrics"];
-        let route = ROUTES.into_iter().find(|route| *route == request.uri().path()).unwrap_or("other");
-        let answer = match (request.method(), route) {
+        let (request, body) = request.into_parts();
+        let route = ROUTES.into_iter().find(|route| *route == request.uri.path()).unwrap_or("other");
+        let room = |bytes| {
+            let held = self.responses.take(stranger, bytes);
+            held.ok_or_else(|| {
+                problem(StatusCode::TOO_MANY_REQUESTS, "too many unread responses for this address")
+            })
+        };
+        let answer = match (&request.method, route) {
             _ if !self.rate.admits(stranger) => {
                 Err(problem(StatusCode::TOO_MANY_REQUESTS, "too many requests from this address"))
             }
-            (&Method::POST, "/v1/calls") => self.call(request.into_body(), stranger).await,
-            (&Method::POST, "/v1/group") => self.meet(request.into_body(), stranger).await,
+            (&Method::GET, "/v1/log" | "/v1/state") => {
+                self.reading.page(&request, route == "/v1/state", room).await
+            }
+            _ => self.respond_to((&request, body), route, stranger).await.and_then(|reply| {
+                match reply.body().len() {
+                    ..=SHORT_BYTES_MAX => Ok(reply),
+                    length => room(length as u64).map(|held| reply.map(|body| held.with(body))),
+                }
+            }),
+        };
+        let answer = answer.unwrap_or_else(Problem::reply);
+        count(route, answer.status());
+        answer
+    }
+
+    /// The routes for which the size of a response is known only when it is made.
+    async fn respond_to(
+        &self,
+        (request, body): (&Parts, Incoming),
+        route: &str,
+        stranger: IpAddr,
+    ) -> Result<Reply, Problem> {
+        match (&request.method, route) {
+            (&Method::POST, "/v1/calls") => self.call(body, stranger).await,
+            (&Method::POST, "/v1/group") => self.meet(body, stranger).await,
             (&Method::GET, "/v1/group") => Ok(json(&self.member.client.directory().listing())),
-            (&Method::GET, "/v1/log") => self.log(&request).await,
+            (&Method::GET, "/v1/entry") => self.reading.entry(request, (&self.rate, stranger)).await,
+            (&Method::GET, "/v1/outcome") => self.reading.outcome(request, (&self.rate, stranger)).await,
             (&Method::GET, "/v1/member") => Ok(json(&self.member.report())),
             (&Method::GET, "/readyz") => {
                 self.member.ready().map(|()| reply(StatusCode::OK, "text/plain", "ready\n"))
@@ -159,10 +210,7 @@ impl Front {
             _ => {
                 Err(problem(StatusCode::METHOD_NOT_ALLOWED, "/v1/calls takes POST, and the other routes GET"))
             }
-        };
-        let answer = answer.unwrap_or_else(Problem::reply);
-        count(route, answer.status());
-        answer
+        }
     }
 
     /// A body, with the room that it takes.
@@ -216,59 +264,15 @@ impl Front {
         let (body, _room) = self.read(body, CARD_BYTES_MAX, stranger).await?;
         self.rate.charge(stranger, REQUESTS_PER_CARD);
         // A later version may have other cards, and still needs the directory.
-        if let Ok(card) = serde_json::from_slice(&body) {
+        if let Ok(card) = serde_json::from_slice::<Card>(&body) {
             self.member.client.learn(|directory| directory.add_card(&card));
+            let directory = self.member.client.directory();
+            if directory.members().any(|(_, known)| *known == card)
+                && directory.debuts(&card.replica).next().is_none()
+            {
+                self.member.unacquainted.notify_one();
+            }
         }
         Ok(json(&self.member.client.directory().listing()))
-    }
-
-    fn may_read(&self, request: &Request<Incoming>) -> bool {
-        let ticket = request
-            .headers()
-            .get(header::AUTHORIZATION)
-            .and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
-        let group = self.member.client.file().fingerprint();
-        let ticket = ticket.and_then(|ticket| Call::verify(Bytes::copy_from_slice(ticket), group).ok());
-        let now_s = now_ms() / 1000;
-        // A call from a receipt or from the log is no ticket.
-        let is_valid = |ticket: &Call| {
-            ticket.request.function == LOG
-                && ticket.request.is_read
-                && (now_s..=now_s + WINDOW_S).contains(&ticket.expires)
-        };
-        ticket.filter(is_valid).is_some_and(|Call { key, .. }| {
-            self.readers.contains(&key)
-                || self.member.has_seat(|card| card.reader == key || card.voter == key)
-        })
-    }
-
-    async fn log(&self, request: &Request<Incoming>) -> Result<Reply, Problem> {
-        if !self.is_log_public && !self.may_read(request) {
-            return Err(problem(
-                StatusCode::FORBIDDEN,
-                "the log is for members, voters and the keys in --reader",
-            ));
-        }
-        let number = |name: &str| {
-            let mut pairs = request.uri().query()?.split('&');
-            pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')?.parse::<u64>().ok())
-        };
-        let range = number("from").zip(number("before")).filter(|(from, before)| from < before);
-        let (from, before) =
-            range.ok_or_else(|| problem(StatusCode::BAD_REQUEST, "expected ?from=INDEX&before=INDEX"))?;
-        let mut archived = self.member.archived.subscribe();
-        if timeout(ARCHIVE_TIME, archived.wait_for(|head| head.length >= before)).await.is_err() {
-            return Err(problem(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "its archive does not have these entries yet",
-            ));
-        }
-        let member = Arc::clone(&self.member);
-        let page = tokio::task::spawn_blocking(move || member.archive.page(from, before)).await;
-        let page = page.expect("reading does not panic").map_err(|error| {
-            tracing::error!(%error, "can't read the archive");
-            problem(StatusCode::INTERNAL_SERVER_ERROR, "it can't read its archive")
-        })?;
-        Ok(reply(StatusCode::OK, "application/octet-stream", page))
     }
 }

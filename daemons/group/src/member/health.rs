@@ -12,26 +12,35 @@ use hyper::StatusCode;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use quorate_pbft::{Evidence, Readiness};
 use quorate_process::{build_info::BuildInfo, telemetry};
+use std::sync::atomic::Ordering::Relaxed;
 
 impl Member {
     /// The members in the state, or the founders until the replica has shown one.
-    pub(super) fn seats(&self) -> Seats {
+    fn seats(&self) -> Seats {
         let seats = self.observed.state().borrow().as_ref().map(rules::seats);
         seats.unwrap_or_else(|| self.client.file().seats.clone())
     }
 
-    pub(super) fn has_seat(&self, is_it: impl Fn(&Card) -> bool) -> bool {
-        self.seats().all.iter().any(|seat| is_it(&seat.card))
+    /// Whether one of the present members has such a card.
+    pub(super) async fn has_seat(&self, is_it: impl Fn(&Card) -> bool) -> Result<bool, Problem> {
+        let found = self.observed.finds(|state| rules::seats(state).all.iter().any(|seat| is_it(&seat.card)));
+        found.await.ok_or_else(|| {
+            problem(StatusCode::SERVICE_UNAVAILABLE, "it has not caught up with the group yet")
+        })
     }
 
-    /// Why the replica does not take part in its group. It notices a lost quorum itself only when a call has waited for long.
-    fn hindrance(&self) -> Option<&'static str> {
+    /// Why the member does not take part in its group. Its replica notices a lost quorum only when a call has waited for long.
+    fn hindrance(&self) -> Option<String> {
         let f = self.client.directory().chain().latest().f as usize;
-        match &*self.replica.borrow() {
-            replica if replica.replaced => Some("removed from the group"),
-            replica if replica.readiness != Readiness::Ready => Some(self.details.borrow().condition),
-            replica if replica.connected.len() < 2 * f => Some("connected to too few members"),
-            _ => None,
+        match (&*self.replica.borrow(), self.missing.load(Relaxed)) {
+            (replica, _) if replica.replaced => Some("removed from the group".into()),
+            (replica, _) if replica.readiness != Readiness::Ready => {
+                Some(self.details.borrow().condition.into())
+            }
+            (replica, _) if replica.connected.len() < 2 * f => Some("connected to too few members".into()),
+            _ if self.coverage.borrow().is_enough() => None,
+            (_, 0) => Some("checking its archive".into()),
+            (_, missing) => Some(format!("copying the log, {missing} entries left")),
         }
     }
 
@@ -55,11 +64,14 @@ impl Member {
         let primary = directory.replica(replica.configuration, replica.primary.index());
         let details = self.details.borrow().clone();
         let BuildInfo { version, commit, features, .. } = BuildInfo::current().clone();
+        let has_log = self.coverage.borrow().is_enough();
         Report {
             version,
             commit: Some(commit),
             features,
-            condition: self.hindrance().unwrap_or(details.condition).to_owned(),
+            condition: self.hindrance().unwrap_or_else(|| details.condition.to_owned()),
+            missing_entries: if has_log { 0 } else { self.missing.load(Relaxed) },
+            time_ahead_s: details.time_ahead_s,
             clock_ahead_s: details.clock_offsets_ms.get(&self.index).map_or(0, |ms| ms / 1000),
             configuration: replica.configuration,
             view: replica.view.0,
@@ -77,7 +89,9 @@ impl Member {
         gauge!("quorate_member_view").set(replica.view.0 as f64);
         gauge!("quorate_member_configuration").set(replica.configuration as f64);
         gauge!("quorate_member_log_entries").set(books.head.length as f64);
-        gauge!("quorate_member_archived_entries").set(self.archived.borrow().length as f64);
+        gauge!("quorate_member_archived_entries").set(self.history.length() as f64);
+        gauge!("quorate_member_pruned_entries").set(self.history.archive().first.length as f64);
+        gauge!("quorate_member_time_ahead_seconds").set(self.details.borrow().time_ahead_s as f64);
         gauge!("quorate_member_open_votes").set(votes.count() as f64);
         gauge!("quorate_member_proven_liars").set(self.client.directory().lies().count() as f64);
         gauge!("quorate_member_suspicions").set(self.report().suspects.len() as f64);
@@ -101,7 +115,12 @@ pub(super) fn describe_metrics() {
     describe_gauge!("quorate_member_view", "How many primaries the current members have replaced.");
     describe_gauge!("quorate_member_configuration", "The number of the replicas' configuration.");
     describe_gauge!("quorate_member_log_entries", "The entries in the group's log.");
-    describe_gauge!("quorate_member_archived_entries", "The entries in this member's archive.");
+    describe_gauge!("quorate_member_archived_entries", "The entries that this member has archived.");
+    describe_gauge!("quorate_member_pruned_entries", "Those of them that it has pruned.");
+    describe_gauge!(
+        "quorate_member_time_ahead_seconds",
+        "For how long the group's time stands still, because clocks were ahead."
+    );
     describe_gauge!(
         "quorate_member_open_votes",
         "The parties that have voted for a change that is not in effect."

@@ -1,6 +1,7 @@
 //! What strangers may take of a member's front. Keys cost nothing, so the limits are for network addresses.
 
 use crate::{call::WINDOW_S, rules::QUOTA_BYTES};
+use bytes::Bytes;
 use quorate_process::shares::Shares;
 use std::{
     collections::{HashMap, VecDeque},
@@ -49,13 +50,29 @@ impl Stock {
     }
 }
 
+impl Held {
+    /// The same bytes, which hold this until the last of them is sent. A server drops a body as soon as it has taken its bytes.
+    pub(super) fn with(self, bytes: Bytes) -> Bytes {
+        struct Owner {
+            bytes: Bytes,
+            _held: Held,
+        }
+        impl AsRef<[u8]> for Owner {
+            fn as_ref(&self) -> &[u8] {
+                &self.bytes
+            }
+        }
+        Bytes::from_owner(Owner { bytes, _held: self })
+    }
+}
+
 impl Drop for Held {
     fn drop(&mut self) {
         self.0.shares.lock().unwrap_or_else(PoisonError::into_inner).give_back(&self.1, self.2);
     }
 }
 
-/// Divides the member's quota of remembered calls, so that no stranger can make it busy for all others.
+/// Divides the member's quota of calls, so that no stranger can make it busy for all others.
 #[derive(Debug)]
 pub(super) struct Quota(Mutex<(Shares<IpAddr>, VecDeque<(Instant, HashMap<IpAddr, u64>)>)>);
 

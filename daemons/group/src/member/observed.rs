@@ -10,8 +10,15 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::timeout,
+};
+
+/// How long a request waits until the member sees what its replica has executed. Reports are more frequent.
+const CATCHING_UP: Duration = Duration::from_secs(2);
 
 /// The service of a member's replica. Clones share everything.
 #[derive(Clone)]
@@ -24,6 +31,8 @@ struct Shared {
     /// Wakes the member when the log has grown.
     news: Notify,
     length: AtomicU64,
+    /// The agreed time of the latest operation, in nanoseconds.
+    time: AtomicU64,
     /// The calls that the front has checked and is relaying, so that the replica need not check them again.
     checked: Mutex<HashMap<Bytes, Call>>,
     /// The other calls of the batch that the replica is executing, whose signatures were checked together.
@@ -43,6 +52,12 @@ impl Drop for Checked<'_> {
     }
 }
 
+/// The next state that the replica shows.
+pub(super) async fn next(states: &mut watch::Receiver<Option<State>>) -> State {
+    states.changed().await.expect("the member keeps the sender");
+    states.borrow_and_update().clone().expect("only the first value is none")
+}
+
 impl Observed {
     pub(super) fn new(rules: Rules) -> Self {
         Self(Arc::new(Shared {
@@ -50,6 +65,7 @@ impl Observed {
             state: watch::Sender::new(None),
             news: Notify::new(),
             length: 0.into(),
+            time: 0.into(),
             checked: Mutex::default(),
             prepared: Mutex::default(),
         }))
@@ -61,6 +77,25 @@ impl Observed {
 
     pub(super) fn state(&self) -> watch::Receiver<Option<State>> {
         self.0.state.subscribe()
+    }
+
+    /// Whether something holds in the state; `None` if the replica has shown none. The state that it has shown is up to a
+    /// second old, so before the answer is no, this waits for one with all that the replica has executed.
+    pub(super) async fn finds(&self, holds: impl Fn(&State) -> bool) -> Option<bool> {
+        let (mut states, length) = (self.state(), self.0.length.load(Relaxed));
+        if holds(states.borrow().as_ref()?) {
+            return Some(true);
+        }
+        let is_recent = |state: &Option<State>| {
+            state.as_ref().is_some_and(|state| Books::of(state).head.length >= length)
+        };
+        let _ = timeout(CATCHING_UP, states.wait_for(is_recent)).await;
+        states.borrow().as_ref().map(holds)
+    }
+
+    /// The group's time. The members' reports keep it from being more than some seconds old.
+    pub(super) fn time_s(&self) -> u64 {
+        self.0.time.load(Relaxed) / 1_000_000_000
     }
 
     pub(super) fn news(&self) -> &Notify {
@@ -108,6 +143,7 @@ impl Service for Observed {
             checked.or_else(|| Call::verify(signed, self.rules().file.fingerprint()).ok())
         };
         let result = self.rules().operate(context, operation, verify, state);
+        self.0.time.store(context.time, Relaxed);
         // Only duties have no result.
         if result.is_empty() {
             self.0.state.send_replace(Some(state.clone()));

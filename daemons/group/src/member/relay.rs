@@ -5,7 +5,7 @@ use super::{
     limits::Quota,
     reply::{Problem, problem},
 };
-use crate::{Answer, INPUT_BYTES_MAX, InvalidCall, call::APPROVE, rules::cost};
+use crate::{Answer, INPUT_BYTES_MAX, InvalidCall, Rules, receipt::Relayed, rules::cost};
 use bytes::Bytes;
 use hyper::StatusCode;
 use quorate_pbft::runtime::{self, ClientFailed};
@@ -33,19 +33,22 @@ impl Relay {
         Self { member, quota, departure: Instant::now().into() }
     }
 
-    pub(super) async fn call(&self, body: Bytes, stranger: IpAddr) -> Result<Answer, Problem> {
+    pub(super) async fn call(&self, body: Bytes, stranger: IpAddr) -> Result<Relayed, Problem> {
         let checked =
             self.member.observed.check(body.slice_ref(body.trim_ascii())).map_err(|error| match error {
                 InvalidCall::TooLarge(_) => problem(StatusCode::PAYLOAD_TOO_LARGE, error),
                 _ => problem(StatusCode::BAD_REQUEST, error),
             })?;
         let (call, request) = (&checked.1, &checked.1.request);
-        if request.input.len() > INPUT_BYTES_MAX as usize
-            && !self.member.has_seat(|card| card.voter == call.key)
-        {
+        let is_vote = request.is_vote() && self.member.has_seat(|card| card.voter == call.key).await?;
+        if request.input.len() > INPUT_BYTES_MAX as usize && !is_vote {
             return Err(problem(StatusCode::FORBIDDEN, "only a voter may send so much"));
         }
-        let is_charged = !request.is_read && request.function != APPROVE;
+        // This only saves work, since the replicas check again.
+        if self.member.observed.finds(|state| Rules::would_answer(call, state)).await == Some(false) {
+            return Err(problem(StatusCode::FORBIDDEN, call.not_admitted()));
+        }
+        let is_charged = !is_vote && !request.is_status();
         if is_charged && !self.quota.allows(stranger, Instant::now()) {
             return Err(problem(
                 StatusCode::TOO_MANY_REQUESTS,
@@ -61,7 +64,8 @@ impl Relay {
             let verdict = answer.as_ref().map_or(&[][..], |answer| &answer.verdict);
             self.quota.charge(stranger, cost(call, verdict), Instant::now());
         }
-        answer.map_err(|error| match error {
+        let directory = Some(self.member.client.directory().edition());
+        answer.map(|answer| Relayed { answer, directory }).map_err(|error| match error {
             ClientFailed::Ended => problem(StatusCode::SERVICE_UNAVAILABLE, "it is leaving the group"),
             error => problem(StatusCode::SERVICE_UNAVAILABLE, error),
         })

@@ -1,11 +1,10 @@
 //! What a member's front sends back.
 
 use bytes::Bytes;
-use http_body_util::Full;
 use hyper::{Response, StatusCode, header};
 use serde::Serialize;
 
-pub(super) type Reply = Response<Full<Bytes>>;
+pub(super) type Reply = Response<Bytes>;
 
 /// An error as in RFC 9457. No client believes it.
 pub(super) struct Problem(StatusCode, String);
@@ -24,7 +23,7 @@ pub(super) fn reply(status: StatusCode, kind: &'static str, body: impl Into<Byte
         .header(header::CONTENT_TYPE, kind)
         .header(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*")
         .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff");
-    reply.body(Full::new(body.into())).expect("the headers are valid")
+    reply.body(body.into()).expect("the headers are valid")
 }
 
 pub(super) fn json(value: &impl Serialize) -> Reply {

@@ -1,7 +1,7 @@
 //! Where a group keeps its members and the end of its log, in the pages behind those of the function.
 
 use super::Moment;
-use crate::{Card, Entry, Event, Head, Limits, Outcome, Seats, Status, text::sha256};
+use crate::{Card, Charter, Entry, Event, Head, Limits, Outcome, Seats, Status, text::sha256};
 use bytes::Bytes;
 use quorate_formats::{
     encoded,
@@ -17,6 +17,8 @@ const fn map(number: u64) -> SortedMap {
 
 /// The page with the [`Books`].
 const BOOKS: u64 = Bare::PAGES;
+/// The page with the [`needed_version`].
+const VERSION: u64 = BOOKS + 1;
 /// The [`Seats`] under [`CURRENT`], and the digest of each key that a replica or a relay has ever had.
 const MEMBERS: SortedMap = map(1);
 const CURRENT: &[u8] = b"seats";
@@ -24,6 +26,7 @@ const CURRENT: &[u8] = b"seats";
 const LOG: SortedMap = map(2);
 pub(super) const OUTCOMES: SortedMap = map(3);
 pub(super) const ACCOUNTS: SortedMap = map(4);
+pub(super) const CHARTER: SortedMap = map(5);
 
 /// The most entries, and the most outcomes, that one operation removes.
 pub(super) const REMOVALS_MAX: usize = 10_000;
@@ -52,7 +55,8 @@ impl Books {
     /// Appends an entry, and writes the books.
     pub(super) fn log(&mut self, now: Moment, event: Event, outcome: Outcome, state: &mut State) {
         let entry =
-            Entry { previous: self.head, time: now.time, version: now.version, event, outcome }.to_bytes();
+            Entry { previous: self.head, time: now.time, version: needed_version(state), event, outcome }
+                .to_bytes();
         LOG.insert(state, &self.head.length.to_be_bytes(), &entry);
         self.head = Head { length: self.head.length + 1, hash: sha256(&entry) };
         self.log_bytes += entry.len() as u64;
@@ -72,6 +76,18 @@ impl Books {
             LOG.remove(state, &index.to_be_bytes());
         }
         state.write(BOOKS, &self.to_bytes());
+    }
+}
+
+/// The oldest version of the rules that leads to the log so far. Entries name this one and not that of the replicas, so an
+/// auditor needs a later program only when a party has voted for something that its own does not know.
+fn needed_version(state: &State) -> u32 {
+    u32::from_slice(state.page(VERSION)).unwrap_or(0)
+}
+
+pub(super) fn need_version(version: u32, state: &mut State) {
+    if version > needed_version(state) {
+        state.write(VERSION, &version.to_bytes());
     }
 }
 
@@ -113,7 +129,7 @@ pub(super) fn module(state: &State) -> [u8; 32] {
     code(Bare::status(state).release).module
 }
 
-pub(crate) fn status(state: &State) -> Status {
+pub(super) fn status(charter: Charter, state: &State) -> Status {
     let function = Bare::status(state);
     let code = code(function.release);
     let limits = Limits { fuel: code.limits.fuel, memory: code.limits.memory };
@@ -123,5 +139,6 @@ pub(crate) fn status(state: &State) -> Status {
         limits,
         entries: function.entries,
         bytes: function.bytes,
+        charter: Some(charter),
     }
 }

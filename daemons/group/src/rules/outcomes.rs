@@ -65,13 +65,22 @@ pub(super) fn keep(call: &Call, account: Account, verdict: &Bytes, state: &mut S
     account.charge(account.charged(state) + cost, state);
 }
 
+/// A read has no verdict to keep, so the reads of one account and one minute share a record.
+pub(super) fn charge_read(account: Account, cost: u64, now_s: u64, state: &mut State) {
+    let key = (now_s.next_multiple_of(60), account).to_bytes();
+    let before =
+        OUTCOMES.get(state, &key).and_then(|kept| Kept::from_slice(&kept)).map_or(0, |kept| kept.cost);
+    OUTCOMES.insert(state, &key, &Kept { account, cost: before + cost, verdict: Bytes::new() }.to_bytes());
+    account.charge(account.charged(state) + cost, state);
+}
+
 /// Removes verdicts that nobody can ask for any more.
 pub(super) fn forget(now_s: u64, state: &mut State) {
     let end = now_s.saturating_sub(WINDOW_S).to_be_bytes();
     for _ in 0..REMOVALS_MAX {
         let Some(oldest) = OUTCOMES.range(state, ..&end[..]).next() else { break };
         let (key, kept) = (oldest.key().to_vec(), Kept::from_slice(&oldest.value()));
-        let Kept { account, cost, .. } = kept.expect("only `keep` writes here");
+        let Kept { account, cost, .. } = kept.expect("only this module writes here");
         OUTCOMES.remove(state, &key);
         account.charge(account.charged(state) - cost, state);
     }

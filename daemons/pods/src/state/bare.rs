@@ -75,6 +75,12 @@ impl Bare {
         Books::of(state).status()
     }
 
+    /// Whether the function has an entry with this key.
+    #[must_use]
+    pub fn has(key: &[u8], state: &State) -> bool {
+        Books::of(state).live.before(state).get(key).is_some()
+    }
+
     /// Makes a module the next version, after its `migrate`.
     ///
     /// # Errors
