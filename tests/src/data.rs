@@ -50,6 +50,14 @@ pub struct Output {
     pub stderr: String,
 }
 
+impl Output {
+    /// The standard output of a command that must have succeeded.
+    pub(crate) fn answer(self, arguments: &[&str]) -> String {
+        assert_eq!(self.code, Some(0), "quorate {arguments:?}: {self:?}");
+        self.stdout.trim_end().to_owned()
+    }
+}
+
 impl Data {
     /// An empty folder, as on a machine without any former platform.
     #[must_use]
@@ -169,9 +177,7 @@ impl Data {
 
     /// Runs a command that must succeed, and returns its standard output.
     pub async fn answer(&self, arguments: &[&str]) -> String {
-        let output = self.run(arguments).await;
-        assert_eq!(output.code, Some(0), "quorate {arguments:?}: {output:?}");
-        output.stdout.trim_end().to_owned()
+        self.run(arguments).await.answer(arguments)
     }
 
     /// Connections inside the platform on this data, with a certificate for this role and name.
@@ -226,7 +232,12 @@ impl Drop for Data {
     }
 }
 
-async fn finish(mut command: Command, arguments: &[&str], input: Option<&str>, patience: Duration) -> Output {
+pub(crate) async fn finish(
+    mut command: Command,
+    arguments: &[&str],
+    input: Option<&str>,
+    patience: Duration,
+) -> Output {
     let running = async {
         let mut child = command.spawn().expect("the binary was just built");
         if let (Some(input), Some(mut stdin)) = (input, child.stdin.take()) {

@@ -10,6 +10,7 @@
 mod binary;
 #[cfg(feature = "engines")]
 pub mod boto;
+mod clock;
 #[cfg(feature = "engines")]
 pub mod cloud;
 mod command;
@@ -32,6 +33,7 @@ mod random;
 pub mod servers;
 
 pub use binary::binary;
+pub use clock::Clock;
 pub use command::kubectl;
 pub use data::{Data, Output, keys};
 pub use fleet::Fleet;

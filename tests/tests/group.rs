@@ -1,5 +1,8 @@
 //! One function with several owners: members as real processes, and the commands of parties and users.
 
+mod daily;
+mod history;
+
 use quorate_tests::{Data, Http, NONE, PATIENCE, Parties, Platform, eventually, ledger::MODULE, process};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -12,23 +15,6 @@ use tokio::{
 
 const REGISTRY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/functions/state/registry.wasm");
 const THREE: [&str; 3] = ["acme", "bolt", "cora"];
-
-fn members(status: &Value) -> &[Value] {
-    status["members"].as_array().expect("it lists them")
-}
-
-/// Waits until so many members are ready in this configuration or a later one, and have archived the whole log.
-async fn settled(parties: &Parties, count: usize, configuration: u64) -> Value {
-    let is_settled = |status: &Value| {
-        let is_ready = |member: &&Value| {
-            member["report"]["condition"] == "ready"
-                && member["report"]["configuration"].as_u64() >= Some(configuration)
-                && member["archived"] == status["log_length"]
-        };
-        members(status).iter().filter(is_ready).count() == count
-    };
-    parties.status_when("the members have settled", is_settled).await
-}
 
 #[tokio::test]
 async fn a_user_claims_a_name_and_anybody_can_check_it() {
@@ -85,11 +71,9 @@ async fn a_call_of_the_light_client_has_a_receipt_that_the_program_accepts() {
 async fn a_member_that_has_lost_its_disk_is_replaced_by_vote() {
     let mut parties = Parties::up(MODULE, &[]).await;
     parties.answer("call", &["open", "ada 5", "--key", "ada.key", "--receipt", "early.json"]).await;
-    settled(&parties, 4, 0).await;
+    parties.settled(4, 0).await;
     parties.kill("dyn").await;
-    let home =
-        fs::read_dir(parties.path("dyn")).expect("it exists").flatten().find(|entry| entry.path().is_dir());
-    fs::remove_dir_all(home.expect("it has one for the group").path()).expect("removed");
+    fs::remove_dir_all(parties.home("dyn")).expect("removed");
     parties.start("dyn", &[]);
     let (code, log) = parties.ended("dyn").await;
     assert!(code == Some(2) && log.contains("could contradict its own votes"), "{log}");
@@ -109,7 +93,7 @@ async fn a_member_that_has_lost_its_disk_is_replaced_by_vote() {
     assert!(parties.answer("status", &[]).await.contains("2 of 3 votes: acme, bolt"));
     assert!(parties.approve(&["dyn"], &change).await.contains("has taken effect"));
     assert!(parties.approve(&["cora"], &change).await.contains("already"));
-    settled(&parties, 4, 1).await;
+    parties.settled(4, 1).await;
     // Now the group needs the newcomer, which has the whole history.
     parties.kill("acme").await;
     assert_eq!(parties.call("balance", "ada").await, "5");
@@ -153,7 +137,7 @@ async fn a_group_grows_to_seven_and_shrinks_again_while_it_is_called() {
     };
     parties.approve(&THREE, &["--add", "gus.card", "erg.card", "fox.card"]).await;
     deposit_until(&parties, 2).await;
-    assert_eq!(settled(&parties, 7, 2).await["votes_needed"], 5);
+    assert_eq!(parties.settled(7, 2).await["votes_needed"], 5);
     // A receipt also has the signatures that arrive while its client waits for the result.
     let verified = parties.data.answer(&["verify", "r.json", "--group", Parties::GROUP]).await;
     assert!((5..=7).any(|count| verified.starts_with(&format!("valid: {count} members"))), "{verified}");

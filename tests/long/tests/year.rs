@@ -37,10 +37,16 @@ fn setting(name: &str) -> Option<u64> {
     env::var(name).ok().map(|text| text.parse().unwrap_or_else(|error| panic!("{name}={text}: {error}")))
 }
 
+/// The seed in this variable, or else a random one. It is printed, so that a run can be repeated.
+pub(crate) fn seed(name: &str) -> u64 {
+    let seed = setting(name).unwrap_or_else(|| RandomState::new().hash_one(()) % 1_000_000);
+    println!("{name}={seed}");
+    seed
+}
+
 /// Lives a year on a platform that has no functions yet. It lasts until every kind of event has happened.
 pub(crate) async fn live(site: &impl Site) {
-    let seed = setting("YEAR_SEED").unwrap_or_else(|| RandomState::new().hash_one(()) % 1_000_000);
-    println!("YEAR_SEED={seed}");
+    let seed = seed("YEAR_SEED");
     let (began, least) = (Instant::now(), setting("YEAR_MONTHS").unwrap_or(12));
     let mut calendar = Calendar::new(Random::new(seed), site.machine().is_some());
     let operator = Operator::open_banks(site, seed).await;

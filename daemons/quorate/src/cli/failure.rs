@@ -158,11 +158,17 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Group(#[from] GroupError),
     /// The outcome of a group's call has not reached the user. `path` has the signed call.
-    #[error("{cause}. The call {fate}; {}", match path {
+    #[error("{cause}. The call {fate}. Its id is {id}; {}", match path {
         Some(path) => format!("to get its outcome without a second call, repeat the command with --signed {}", path.display()),
-        None => "the group's log has its outcome".to_owned(),
+        None => "`quorate group outcome` looks it up".to_owned(),
     })]
-    Undecided { cause: Box<Self>, fate: &'static str, path: Option<PathBuf> },
+    Undecided { cause: Box<Self>, fate: &'static str, id: String, path: Option<PathBuf> },
+    /// A group's log has no such call from the index `first` on.
+    #[error("until {date}, {}", match first {
+        0 => "the call was not executed. It can't be after it has expired, usually five minutes after it was signed".to_owned(),
+        _ => format!("the call is in no entry from index {first} on. The earlier ones are pruned; name their exports with --file"),
+    })]
+    NotLogged { first: u64, date: String },
     #[error(
         "interrupted. The vote may count; `quorate group status` shows that, and it is safe to vote again"
     )]
@@ -257,9 +263,14 @@ impl Failure {
             | Self::NothingToSet
             | Self::Request(_) => Exit::Usage,
             Self::Group(GroupError::Unproven(_) | GroupError::Expired { .. }) => Exit::Expression,
-            Self::Group(GroupError::File { .. } | GroupError::Invalid(_)) => Exit::Usage,
-            Self::Group(GroupError::TimedOut { .. } | GroupError::Untimely { .. })
+            Self::Group(GroupError::File { .. } | GroupError::Invalid(_) | GroupError::Pruned(_)) => {
+                Exit::Usage
+            }
+            Self::Group(
+                GroupError::TimedOut { .. } | GroupError::Untimely { .. } | GroupError::Executed(_),
+            )
             | Self::Undecided { .. }
+            | Self::NotLogged { .. }
             | Self::InterruptedVote => Exit::TimedOut,
             Self::Group(_) | Self::Stopped { .. } | Self::Incomplete { .. } | Self::Unverified { .. } => {
                 Exit::Unavailable
@@ -337,8 +348,10 @@ impl Failure {
             Self::Checks { .. } => "check-failed",
             Self::Group(GroupError::Unproven(_)) => "unproven",
             Self::Group(GroupError::Expired { .. }) => "expired",
+            Self::Group(GroupError::Pruned(_)) => "pruned",
             Self::Group(GroupError::Untimely { .. } | GroupError::TimedOut { call: Some(_), .. })
             | Self::Undecided { .. }
+            | Self::NotLogged { .. }
             | Self::InterruptedVote => ProblemKind::OutcomeUnknown.name(),
             Self::LargeFile { error, .. } => error.as_str(),
             Self::NotSwitched(_) => ProblemKind::NotDeployable.name(),
@@ -369,6 +382,9 @@ impl Failure {
                 if let Some(effects) = &problem.effects {
                     error["effects"] = serde_json::json!(effects);
                 }
+            }
+            if let Self::Undecided { id, .. } = self {
+                error["id"] = serde_json::json!(id);
             }
             if let Self::Undecided { path: Some(path), .. } = self {
                 error["signed"] = serde_json::json!(path.to_string_lossy());

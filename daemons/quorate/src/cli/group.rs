@@ -1,23 +1,32 @@
 //! `quorate group`: one function with several owners, as its users and its parties see it.
 
 mod approve;
+mod audit;
 mod call;
-mod history;
+mod exports;
+mod key;
+mod log;
+mod outcome;
+mod reader;
+mod receipts;
 mod status;
 mod trial;
 
-pub(super) use call::verify;
+pub(super) use receipts::verify;
 
 use super::{
     failure::Failure,
     input::{read_module, size, time},
     member::{FOLDER, described},
     options::GlobalOptions,
-    output::{print, print_json},
+    output::print,
 };
 use clap::{Args, Subcommand};
-use quorate_group::{Card, Client, Error, GroupFile, Key, Limits, member::Folder};
+use quorate_formats::{hex, text::bare};
+use quorate_group::{Card, Client, Error, GroupFile, Limits, member::Folder};
 use std::{
+    fs::File,
+    io::{BufWriter, Write},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -43,19 +52,23 @@ pub(crate) enum Group {
     /// Runs a module in a group of four members on this machine, until Ctrl-C.
     Try(trial::Try),
     /// Makes a key for a user, or for a party's votes, and prints its thumbprint.
-    Key(NewKey),
+    Key(key::NewKey),
     /// Prints the file of a new group, from a module and the parties' cards.
     Create(Create),
     /// Signs a call, checks the members' answer, and prints the output.
     Call(call::Call),
+    /// Looks up what became of a call, however long ago it was made.
+    Outcome(outcome::Outcome),
+    /// Proves that the log of the present members has the call of a receipt.
+    Prove(receipts::Prove),
     /// Shows the members, the open proposals, and the evidence against members.
     Status(status::Status),
-    /// Votes for another module or other members. 2f + 1 equal votes make the change.
+    /// Votes for other code, members, keys or callers, or to prune the log.
     Approve(approve::Approve),
     /// Prints the history as checked lines of JSON.
-    Log(history::Log),
+    Log(log::Log),
     /// Checks the whole history, and executes it again.
-    Audit(history::Audit),
+    Audit(audit::Audit),
 }
 
 impl Group {
@@ -65,6 +78,8 @@ impl Group {
             Self::Key(key) => key.run(global),
             Self::Create(create) => create.run(),
             Self::Call(call) => call.run(global).await,
+            Self::Outcome(outcome) => outcome.run(global).await,
+            Self::Prove(prove) => prove.run(global).await,
             Self::Status(status) => status.run(global).await,
             Self::Approve(approve) => approve.run(global).await,
             Self::Log(log) => log.run().await,
@@ -116,42 +131,24 @@ impl LimitOptions {
     }
 }
 
+/// Reads a hash or the id of a call.
+fn digest(text: &str) -> Result<[u8; 32], &'static str> {
+    let bytes = hex::decode(&bare(text).to_ascii_lowercase());
+    bytes.and_then(|bytes| bytes.try_into().ok()).ok_or("expected 64 hexadecimal digits")
+}
+
+/// Writes a file of any size, line by line.
+fn write_lines(path: &Path, lines: impl Iterator<Item = Result<String, Error>>) -> Result<(), Failure> {
+    let failed = |source| Failure::Write { path: path.to_owned(), source };
+    let mut out = BufWriter::new(File::create(path).map_err(failed)?);
+    for line in lines {
+        out.write_all(line?.as_bytes()).map_err(failed)?;
+    }
+    out.flush().map_err(failed)
+}
+
 fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<(), Failure> {
     std::fs::write(path, text).map_err(|source| Failure::Write { path: path.to_owned(), source })
-}
-
-#[derive(Args, Debug)]
-#[command(
-    after_help = "A function sees the thumbprint as its caller. Keys from `openssl genpkey`, for Ed25519 or P-256, work, too."
-)]
-pub(crate) struct NewKey {
-    /// The files are NAME.key, which is secret, and NAME.pub. A key that exists is kept.
-    name: PathBuf,
-}
-
-impl NewKey {
-    fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let is_file = self.name.extension().is_some_and(|extension| extension == "key");
-        let name = if is_file { self.name.with_extension("") } else { self.name };
-        let (private, public) = (name.with_added_extension("key"), name.with_added_extension("pub"));
-        if private.exists() {
-            eprintln!("{} exists, and is kept", private.display());
-        } else if public.exists() {
-            let (private, public) = (private.display(), public.display());
-            return Err(
-                Error::Invalid(format!("{public} exists without {private}; choose another name")).into()
-            );
-        } else {
-            Key::generate().write(&private)?;
-            eprintln!("wrote {}, which is secret, and {}", private.display(), public.display());
-        }
-        let key = Key::read(&private)?.public();
-        write(&public, key.to_json() + "\n")?;
-        if global.json {
-            return print_json(&serde_json::json!({ "thumbprint": key.thumbprint(), "jwk": key }));
-        }
-        print(&key.thumbprint())
-    }
 }
 
 #[derive(Args, Debug)]

@@ -54,9 +54,9 @@ pub(crate) struct Init {
     /// Where clients reach the member.
     #[arg(long, value_name = "HOST:PORT")]
     address: String,
-    /// The .pub file of the key that votes for the party. Keep its .key file off this machine.
+    /// The .pub file of the key that votes for the party. Keep its .key file off this machine. A move needs none.
     #[arg(long, value_name = "FILE")]
-    voter: PathBuf,
+    voter: Option<PathBuf>,
     /// Where the other members reach it, if not at the next port.
     #[arg(long, value_name = "HOST:PORT")]
     peer_address: Option<String>,
@@ -73,7 +73,17 @@ impl Init {
         let typed = |text: String| bare(&text).to_owned();
         let (peer_address, url) = (self.peer_address.map(typed), self.url.map(typed));
         let at = Whereabouts { address: typed(self.address), peer_address, url };
-        let card = Folder::at(&self.data).init(bare(&self.name), at, PublicKey::read(&self.voter)?)?;
+        let folder = Folder::at(&self.data);
+        let voter = match &self.voter {
+            Some(path) => PublicKey::read(path)?,
+            None => {
+                folder
+                    .card()
+                    .map_err(|error| Error::Invalid(format!("a new member needs --voter ({error})")))?
+                    .voter
+            }
+        };
+        let card = folder.init(bare(&self.name), at, voter)?;
         eprintln!(
             "the keys of {} are in {}; its card {} is public",
             card.name,
@@ -153,7 +163,9 @@ impl Run {
                     "{name} is no founder, and reaches no member of this group; if the founders have left, --via names another"
                 ),
                 Stage::Waiting => {
-                    eprintln!("{name} is no member yet, and waits until the parties approve its card")
+                    eprintln!(
+                        "{name} is no member yet, and waits until the parties approve its card and earlier newcomers are ready"
+                    )
                 }
                 Stage::Started => eprintln!("{name} listens at {}, and waits for a quorum", card.address),
                 _ => eprintln!("{name} is ready"),

@@ -5,7 +5,7 @@ use super::{
     site::{Door, Site},
 };
 use quorate_gateway::api::ProcessStatus;
-use quorate_tests::{Data, NONE, Output, PATIENCE, Platform, eventually, process};
+use quorate_tests::{Clock, Data, NONE, Output, PATIENCE, Platform, eventually, process};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     cell::RefCell,
@@ -15,7 +15,6 @@ use std::{
     rc::Rc,
     time::Duration,
 };
-use tempfile::TempDir;
 use tokio::sync::watch;
 
 /// Deadlines are short enough to pass during a repair.
@@ -32,8 +31,7 @@ pub(super) enum Harm {
 pub(crate) struct Machine {
     platform: RefCell<Option<Platform>>,
     data: RefCell<Rc<Data>>,
-    /// The folder of the file from which `libfaketime` reads the clock's offset.
-    clock: TempDir,
+    clock: Clock,
     door: watch::Sender<Door>,
     /// The folders of replicas that have come to harm.
     harmed: RefCell<Vec<PathBuf>>,
@@ -43,11 +41,6 @@ pub(crate) struct Machine {
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
-}
-
-fn faketime() -> PathBuf {
-    let mut libraries = entries("/usr/lib".as_ref()).map(|folder| folder.join("faketime/libfaketime.so.1"));
-    libraries.find(|path| path.exists()).expect("Debian's package `faketime` is installed")
 }
 
 fn damage(path: &Path) {
@@ -64,12 +57,11 @@ impl Machine {
         let machine = Self {
             platform: RefCell::default(),
             data: RefCell::new(Rc::new(Data::new())),
-            clock: tempfile::tempdir().expect("a folder"),
+            clock: Clock::default(),
             door: watch::Sender::default(),
             harmed: RefCell::default(),
             log: RefCell::default(),
         };
-        machine.set_clock("+0");
         machine.start().await;
         machine
     }
@@ -114,10 +106,7 @@ impl Machine {
         // The command is replaced, because the data outlives each platform.
         let platform = Platform::up_with("", |command| {
             *command = data.command(&["up", "--play", "--listen", "127.0.0.1:0", "--config", &config]);
-            command
-                .env("LD_PRELOAD", faketime())
-                .env("FAKETIME_TIMESTAMP_FILE", self.clock.path().join("now"));
-            command.env("FAKETIME_CACHE_DURATION", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+            self.clock.give(command);
         });
         platform.await
     }
@@ -151,9 +140,7 @@ impl Machine {
 
     /// Sets the clock of all processes to an offset such as `-10h`.
     pub(super) fn set_clock(&self, offset: &str) {
-        let draft = self.clock.path().join("next");
-        fs::write(&draft, offset).expect("the folder is ours");
-        fs::rename(draft, self.clock.path().join("now")).expect("the folder is ours");
+        self.clock.set(offset);
     }
 
     /// Harms the disk of a replica that is not running.

@@ -1,17 +1,22 @@
-//! `quorate group call`, and `quorate verify --group` for its receipt.
+//! `quorate group call`: signs a call, sends it, and prints its proven output.
 
-use super::{Target, write};
+use super::{
+    Target,
+    key::Passphrase,
+    outcome::{refusal, show, signed_in},
+    write,
+};
 use crate::cli::{
     failure::{Exit, Failure},
-    input::{piped_input, read_at_most, read_module},
+    input::{piped_input, read_module},
     options::GlobalOptions,
-    output::{check_writable, print, print_bytes, print_json},
+    output::{check_writable, print_bytes, print_json},
     platform::progress,
 };
 use bytes::Bytes;
 use clap::Args;
-use quorate_formats::{hex, text::utf8};
-use quorate_group::{Client, Error, GroupFile, INPUT_BYTES_MAX, Key, Receipt, Request};
+use quorate_formats::hex;
+use quorate_group::{Client, Error, INPUT_BYTES_MAX, Key, Receipt, Request};
 use quorate_process::shutdown::asked_to_end;
 use quorate_records::deployed::sha256;
 use quorate_transport::write_durably;
@@ -43,12 +48,20 @@ pub(crate) struct Call {
     /// Signs with this key, which `quorate group key` has made.
     #[arg(long, value_name = "FILE", required_unless_present = "read")]
     key: Option<PathBuf>,
+    #[command(flatten)]
+    passphrase: Passphrase,
     /// Only reads: the call fails if it would change the state, is not logged, and needs no key.
     #[arg(long)]
     read: bool,
     /// Writes a receipt of the members' signatures, also for a refusal.
     #[arg(long, value_name = "FILE")]
     receipt: Option<PathBuf>,
+    /// Leaves the changes of members out of the receipt. Its reader has to know the present members.
+    #[arg(long)]
+    short_receipt: bool,
+    /// Asks for the group's time first, and signs by that, in case this machine's clock is ahead.
+    #[arg(long)]
+    group_time: bool,
     /// Lets only this WebAssembly module execute the call.
     #[arg(long, value_name = "FILE")]
     module: Option<PathBuf>,
@@ -64,7 +77,8 @@ impl Call {
             self.signed.iter().chain(&self.module).chain([&self.target.group]),
         )?;
         let client = self.target.client()?;
-        let key = self.key.as_deref().map_or_else(|| Ok(Key::generate()), Key::read)?;
+        let key =
+            self.key.as_deref().map_or_else(|| Ok(Key::generate()), |path| self.passphrase.unlock(path))?;
         let mut request = Request::new(&self.function, self.input()?);
         request.is_read = self.read;
         if let Some(path) = &self.module {
@@ -76,13 +90,20 @@ impl Call {
         let (ended, is_repeated, mut sent) = (asked_to_end(), earlier.is_some(), None);
         let sending = async {
             let _progress = progress("calling");
-            match &self.signed {
-                Some(path) => {
-                    let call = earlier.map_or_else(|| keep(path, client.sign(&key, request)?), Ok)?;
-                    Ok(client.send(sent.insert(call)).await?)
-                }
-                None => Ok(client.request_noting(&key, request, |call| sent = Some(call.clone())).await?),
+            if let Some(call) = earlier {
+                return Ok(client.settle(&key, sent.insert(call)).await?);
             }
+            if self.group_time {
+                client.adopt_time().await?;
+            }
+            let Some(path) = &self.signed else {
+                return Ok(client.request_noting(&key, request, |call| sent = Some(call.clone())).await?);
+            };
+            match client.settle(&key, sent.insert(keep(path, client.sign(&key, request.clone())?)?)).await {
+                Err(Error::Expired { .. }) => client.adopt_time().await?,
+                outcome => return Ok(outcome?),
+            }
+            Ok(client.send(sent.insert(keep(path, client.sign(&key, request)?)?)).await?)
         };
         let receipt = tokio::select! {
             receipt = sending => receipt,
@@ -92,13 +113,24 @@ impl Call {
             Some(call) => Failure::Undecided {
                 cause: cause.into(),
                 fate,
+                id: hex::encode(&call.id),
                 path: self.signed.clone().or_else(|| saved(call).ok()),
             },
             None => cause,
         };
+        if let Err(Failure::Group(executed @ Error::Executed(logged))) = &receipt {
+            self.receipt
+                .iter()
+                .for_each(|path| eprintln!("warning: {} is not written: {executed}", path.display()));
+            return show(logged, global)
+                .map_err(|cause| if logged.output().is_ok() { open("was executed", cause) } else { cause });
+        }
+        let receipt = receipt.map(|receipt| if self.short_receipt { receipt.short() } else { receipt });
         let receipt = receipt.map_err(|cause| match cause.exit() {
             Exit::TimedOut => open("may have been executed, or may still be until it expires", cause),
-            Exit::Unavailable if is_repeated => open("may have been executed at an earlier attempt", cause),
+            Exit::Unavailable | Exit::Usage if is_repeated => {
+                open("may have been executed at an earlier attempt", cause)
+            }
             _ => cause,
         })?;
         self.deliver(&receipt, global).map_err(|cause| open("was executed", cause))?;
@@ -133,14 +165,10 @@ fn kept(
     if !path.symlink_metadata().is_ok_and(|about| about.len() > 0 || !about.is_file()) {
         return Ok(None);
     }
-    let text = read_at_most(path, 2 * u64::from(INPUT_BYTES_MAX))?;
-    let has = match quorate_group::Call::verify(
-        utf8(&text).trim_ascii().to_vec().into(),
-        client.file().fingerprint(),
-    ) {
-        Ok(call) if call.request == *request && call.key == key.public() => return Ok(Some(call)),
-        Ok(_) => "another call",
-        Err(_) => "no signed call for this group",
+    let has = match signed_in(path, client)? {
+        Some(call) if call.request == *request && call.key == key.public() => return Ok(Some(call)),
+        Some(_) => "another call",
+        None => "no signed call for this group",
     };
     Err(Error::Invalid(format!("{} has {has}; name a new file for a new call", path.display())).into())
 }
@@ -156,67 +184,4 @@ fn saved(call: &quorate_group::Call) -> io::Result<PathBuf> {
     let mut file = tempfile::Builder::new().prefix("quorate-").suffix(".call").tempfile()?;
     file.write_all(&call.signed)?;
     Ok(file.keep()?.1)
-}
-
-fn refusal(failure: &quorate_group::Failure) -> Failure {
-    let detail = match &*failure.kind {
-        _ if !failure.message.is_empty() => &failure.message,
-        "unknown-function" => "the module has no such function",
-        "wrong-operands" | "inexact-operand" => "the function takes other operands",
-        "out-of-fuel" => "the function has used up its fuel",
-        "out-of-memory" => "the function needs more memory than the group gives it",
-        "output-too-large" => "the output is over a group's limit",
-        "not-a-read" => "the call would change the state, so it needs --key in place of --read",
-        "other-module" => "the group runs another module than --module names",
-        _ => "the call has failed, and changed nothing",
-    };
-    let (kind, detail) = (failure.kind.clone(), quorate_config::excerpt::tame(detail).replace('\n', "\\n"));
-    Failure::Expression { kind, detail, span: None, text: String::new(), problem: None }
-}
-
-/// Verifies a receipt of a group: of a refusal if `is_refusal`, and otherwise of a result.
-pub(in crate::cli) fn verify(
-    (path, group): (&Path, &Path),
-    module: Option<&Path>,
-    is_refusal: bool,
-    global: &GlobalOptions,
-) -> Result<(), Failure> {
-    let file = GroupFile::read(group)?;
-    let receipt = Receipt::read(path, &file)?;
-    if receipt.output().is_err() != is_refusal {
-        return Err(Failure::OtherEnding {
-            refusal: receipt.output().err().map(|failure| refusal(failure).to_string()),
-        });
-    }
-    let (verdict, call) = (receipt.verdict(), receipt.call());
-    if let Some(sha256) = module.map(read_module).transpose()?.map(|module| sha256(&module))
-        && sha256 != hex::encode(&verdict.module)
-    {
-        return Err(Failure::OtherModule { sha256 });
-    }
-    if global.json {
-        return print_json(&receipt.file());
-    }
-    // Users' text stays on its line, so that it can't pose as another one.
-    let shown = |bytes: &[u8]| match str::from_utf8(bytes) {
-        Ok(text) if text.len() <= 200 => text.replace('\n', "\\n"),
-        _ => format!("{} bytes, which --json shows", bytes.len()),
-    };
-    let outcome = match receipt.output() {
-        Ok(output) => format!("output    {}", shown(output)),
-        Err(failure) => format!("refusal   {}", shown(refusal(failure).to_string().as_bytes())),
-    };
-    let place = if call.request.is_read { "a read after entry" } else { "entry" };
-    print(&format!(
-        "valid: {} members have signed it\ngroup     {}\ncaller    {}\nfunction  {}\ninput     {}\n{outcome}\nmodule    {}\n\
-         time      {}\nlog       {place} {}",
-        receipt.proof().signatures.len(),
-        hex::encode(file.fingerprint()),
-        call.key.thumbprint(),
-        shown(call.request.function.as_bytes()),
-        shown(&call.request.input),
-        hex::encode(&verdict.module),
-        verdict.date(),
-        verdict.head.length.saturating_sub(1),
-    ))
 }

@@ -11,7 +11,7 @@ use crate::cli::{
 use clap::Args;
 use futures::future::join_all;
 use quorate_formats::hex;
-use quorate_group::{Card, Change, Client, Lie, Limits, Report, Seat};
+use quorate_group::{Base, Callers, Card, Change, Client, Lie, Limits, Report, Seat};
 use serde::Serialize;
 use std::{fmt::Write, time::Duration};
 
@@ -37,7 +37,11 @@ struct Shown {
     fingerprint: String,
     #[serde(flatten)]
     agreed: Option<Agreed>,
+    /// For how many more seconds the group's time stands still, if f + 1 members say that it does.
+    time_ahead_s: Option<u64>,
     members: Vec<Member>,
+    /// The names of those who were voted out, but whose replicas the group still needs.
+    leaving: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -48,6 +52,10 @@ struct Agreed {
     state_entries: u64,
     state_bytes: u64,
     log_length: u64,
+    /// Where the log begins, if it is pruned.
+    base: Option<Base>,
+    /// `None` if anybody may call.
+    callers: Option<Callers>,
     changes: u64,
     votes_needed: usize,
     proposals: Vec<Proposal>,
@@ -65,7 +73,7 @@ struct Member {
     name: String,
     address: String,
     voter: String,
-    /// Whether it is a founder, or has reported that it has the state.
+    /// Whether it is a founder, or has reported that it has the state and the log.
     arrived: Option<bool>,
     archived: Option<u64>,
     report: Option<Report>,
@@ -86,6 +94,10 @@ impl Status {
             }
             Err(_) => directory.members().map(|(_, card)| (card, None)).collect(),
         };
+        let leaving = directory
+            .members()
+            .filter(|(_, card)| members.iter().all(|(seated, _)| seated.replica != card.replica));
+        let leaving = leaving.map(|(_, card)| card.name.clone()).collect();
         let members = join_all(members.into_iter().map(|(card, seat)| member(&client, card, seat))).await;
         drop(asking);
         let agreed = status.as_ref().ok().map(|(status, receipt)| Agreed {
@@ -95,11 +107,26 @@ impl Status {
             state_entries: status.entries,
             state_bytes: status.bytes,
             log_length: receipt.verdict().head.length,
+            base: status.base(),
+            callers: status.charter.as_ref().and_then(|charter| charter.callers.clone()),
             changes: status.seats.changes,
             votes_needed: status.seats.quorum(),
             proposals: proposals(&status.seats.all),
         });
-        let shown = Shown { fingerprint: hex::encode(client.file().fingerprint()), agreed, members };
+        let mut ahead: Vec<_> =
+            members.iter().filter_map(|member| Some(member.report.as_ref()?.time_ahead_s)).collect();
+        ahead.sort_unstable();
+        let time_ahead_s = ahead
+            .into_iter()
+            .nth_back(directory.chain().latest().f as usize)
+            .filter(|ahead_s| *ahead_s > CLOCK_ERROR_S_MAX);
+        let shown = Shown {
+            fingerprint: hex::encode(client.file().fingerprint()),
+            agreed,
+            time_ahead_s,
+            members,
+            leaving,
+        };
         if global.json { print_json(&shown) } else { print(&shown.text()) }?;
         Ok(status.map(drop)?)
     }
@@ -141,15 +168,27 @@ fn claimed(text: &str) -> String {
 impl Shown {
     fn text(&self) -> String {
         let mut text = format!("group    {}\n", self.fingerprint);
-        if let Some(Agreed { module, limits, state_entries, state_bytes, log_length, changes, .. }) =
-            &self.agreed
+        if let Some(Agreed {
+            module,
+            limits,
+            state_entries,
+            state_bytes,
+            log_length,
+            changes,
+            base,
+            callers,
+            time,
+            ..
+        }) = &self.agreed
         {
             let limits = limits_line(*limits);
             let _ = write!(
                 text,
                 "module   {module}\n{limits}\nstate    entries: {state_entries}, bytes: {state_bytes}\n\
-                 log      entries: {log_length}, changes by vote: {changes}\n"
+                 log      entries: {log_length}, changes by vote: {changes}\ntime     {time}\n"
             );
+            text.extend(base.map(|base| format!("pruned   the entries before index {}\n", base.log.length)));
+            text.extend(callers.as_ref().map(|callers| format!("callers  {callers}\n")));
         }
         let rows: Vec<_> = self.members.iter().map(Member::row).collect();
         let _ = write!(
@@ -160,12 +199,26 @@ impl Shown {
                 &rows
             )
         );
+        if !self.leaving.is_empty() {
+            let _ = writeln!(
+                text,
+                "\nvoted out, but needed until they end by themselves: {}",
+                self.leaving.join(", ")
+            );
+        }
         if let Some(Agreed { proposals, votes_needed, .. }) = &self.agreed {
             for Proposal { id, change, voters } in proposals {
                 let (votes, voters) = (voters.len(), voters.join(", "));
                 let _ =
                     writeln!(text, "\nproposal {id}: {change}\n  {votes} of {votes_needed} votes: {voters}");
             }
+        }
+        if let Some(ahead) = self.time_ahead_s.map(Duration::from_secs).map(humantime::format_duration) {
+            let _ = writeln!(
+                text,
+                "\nThe group's time is {ahead} ahead, because several members' clocks were. It never goes back, and stands still\n\
+                 until the clocks have caught up. Alarms wait meanwhile; `quorate group call` signs by the group's time."
+            );
         }
         let proven = self.members.iter().filter_map(|Member { name, lie, .. }| {
             lie.as_ref().map(|lie| format!("proven: {name} has lied ({}); --json has the proof", lie.kind))
@@ -192,8 +245,10 @@ impl Shown {
 impl Member {
     fn row(&self) -> [String; 8] {
         let state = match &self.report {
-            Some(_) if self.arrived == Some(false) => "joining".into(),
-            None if self.arrived == Some(false) => "not arrived, unreachable".into(),
+            Some(report) if self.arrived == Some(false) => format!("joining: {}", claimed(&report.condition)),
+            None if self.arrived == Some(false) => {
+                format!("not arrived: {}", claimed(self.unreachable.as_deref().unwrap_or_default()))
+            }
             None => "unreachable".into(),
             Some(report) if report.clock_ahead_s.unsigned_abs() > CLOCK_ERROR_S_MAX => {
                 format!("{}, clock {:+} s", claimed(&report.condition), report.clock_ahead_s)
@@ -207,7 +262,8 @@ impl Member {
         let features =
             self.report.as_ref().map(|report| &report.features).filter(|features| !features.is_empty());
         let features = features.map_or("-".into(), |features| claimed(&features.join(",")));
-        let voter = format!("{:.8}…", self.voter);
+        // Only a quorum knows whether the voter in a card has been replaced.
+        let voter = self.arrived.map_or("-".into(), |_| format!("{:.8}…", self.voter));
         [self.name.clone(), self.address.clone(), state, archived, version, voter, commit, features]
     }
 }
