@@ -157,9 +157,13 @@ describe("with correct members", PATIENCE, () => {
     for (const offsetS of [400, -2000]) {
       assert.ok((await (await withClock(offsetS)).call(null, "owner", freshName(), { read: true })).failure);
       const untimely = await withClock(offsetS);
-      await assert.rejects(untimely.call(ada, "claim", freshName()), { kind: "unknown" });
+      // The log rules out a call from the past. One from the future may still be executed.
+      if (offsetS > 0) await assert.rejects(untimely.call(ada, "claim", freshName()), { kind: "unknown" });
       assert.match((await untimely.call(ada, "claim", freshName())).text, /is yours/);
     }
+    const careful = await withClock(86_400);
+    await careful.adoptTime();
+    assert.match((await careful.call(ada, "claim", freshName())).text, /is yours/);
   });
 
   it("an invalid call is refused", async () => {
@@ -234,8 +238,8 @@ const members = {};
 async function init(name) {
   const ports = [await serve(), await serve()];
   const member = (members[name] = { ports, calls: [], routes: {}, kept: new Map() });
-  member.ask = async (route, body) => {
-    const response = await fetch(`http://${ports[0].address}${route}`, body ? { method: "POST", body } : {});
+  member.ask = async (route, body, authorization = "") => {
+    const response = await fetch(`http://${ports[0].address}${route}`, body ? { method: "POST", body } : { headers: { authorization } });
     if (!response.ok) throw new Error(await response.text());
     return response.json();
   };
@@ -244,8 +248,8 @@ async function init(name) {
     try {
       const body = String(await buffer(request));
       if (body) member.calls.push(body);
-      const answer = member.kept.get(body) ?? (await member.ask(request.url, body));
-      const changed = (member.routes[request.url] ?? ((same) => same))(structuredClone(answer), response, body);
+      const answer = member.kept.get(body) ?? (await member.ask(request.url, body, request.headers.authorization));
+      const changed = (member.routes[request.url.split("?")[0]] ?? ((same) => same))(structuredClone(answer), response, body);
       if (changed) response.end(JSON.stringify(changed));
     } catch {
       response.destroy();
@@ -437,6 +441,33 @@ describe("with members behind proxies that lie", PATIENCE, () => {
     assert.equal(await urlAfter({ ...later, voter: { ...later.voter, crv: "x".repeat(1 << 20) } }), first);
     assert.equal(await urlAfter(later), `http://${address}/member`);
     assert.equal(await urlAfter(card), `http://${address}/member`);
+
+    behave();
+    const steady = await open();
+    steady.prefer("acme");
+    await logLength(steady);
+    members.acme.routes["/v1/group"] = (listing) => ({ ...listing, cards: [later] });
+    members.acme.routes["/v1/calls"] = (answer) => ({ ...answer, directory: "another" });
+    await logLength(steady);
+    assert.equal(steady.members.find(({ name }) => name === "dyn").url, `http://${address}/member`, "it learns from its calls");
+  });
+
+  it("a caller looks up its own call, and one member's word is not enough", async () => {
+    behave();
+    const group = await open();
+    const { text, receipt } = await group.call(ada, "claim", freshName());
+    const path = `/v1/outcome?id=${receipt.id}&before=${receipt.log_length}`;
+    const parts = ["quorate testimony 1\n", Buffer.from(fingerprint, "hex"), [0, 0, 0, path.length], path, [0, 0]];
+    const statement = Buffer.concat(parts.map((part) => Buffer.from(part)));
+    const denial = (name) => () => ({ answer: "AAA", signature: sign("sha256", statement, read(`${name}/replica.key`)).toString("base64url") });
+    members.acme.routes["/v1/outcome"] = denial("acme");
+    const found = await group.lookUp(ada, receipt.id);
+    assert.deepEqual([found.text, found.index], [text, receipt.log_length - 1]);
+    await assert.rejects(group.lookUp(await generateKey(), receipt.id), { kind: "unknown" });
+    everybody("/v1/outcome", denial("acme"));
+    await assert.rejects(group.lookUp(ada, receipt.id), { kind: "unknown", message: /signature is invalid/ });
+    members.bolt.routes["/v1/outcome"] = denial("bolt");
+    assert.deepEqual(await group.lookUp(ada, receipt.call), { firstSearched: 0, isVoid: false }, "two members are enough");
   });
 
   it("Chromium turns to the next member after lies", async () => {
@@ -496,6 +527,13 @@ describe("with members behind proxies that lie", PATIENCE, () => {
     await t.test("a client that knows only the founders catches up", async () => {
       const answer = await (await open()).call(ada, "claim", freshName());
       assert.deepEqual(configurations(answer.receipt), configurations(listing));
+      await verify(FILE, answer);
+    });
+
+    await t.test("a short receipt is valid for a reader who knows the members", async () => {
+      const answer = await group.call(ada, "claim", freshName(), { shortReceipt: true });
+      await quorate("group", "status", FILE);
+      assert.deepEqual(answer.receipt.chain, []);
       await verify(FILE, answer);
     });
 

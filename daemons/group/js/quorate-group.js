@@ -8,8 +8,9 @@
 
 /**
  * @typedef {Uint8Array<ArrayBuffer>} Bytes
- * @typedef {{ read?: boolean, module?: string }} CallOptions With `read`, the call fails if it would change the state, and is
- *   not logged. `module` is the SHA-256, in hexadecimal, of the only module that may execute it.
+ * @typedef {{ read?: boolean, module?: string, shortReceipt?: boolean }} CallOptions With `read`, the call fails if it would change the state, and is
+ *   not logged. `module` is the SHA-256, in hexadecimal, of the only module that may execute it. `shortReceipt` leaves the
+ *   changes of members out of the receipt, whose reader then has to know the present members.
  *
  * @typedef {object} Answer What 2f + 1 members have signed. It has either an output or a failure.
  * @property {Bytes} [output]
@@ -29,11 +30,15 @@
 const [PATIENCE_MS, BRIEFLY_MS] = [1000, 3000];
 /** A call expires after five minutes, so this machine's clock may be that far off. */
 const LIFETIME_S = 300;
+/** A call may be executed so long before it expires, and a clock that is closer to the group's time counts as right. */
+const [WINDOW_MS, OFFSET_MS_MIN] = [600_000, 60_000];
+/** How often all members are asked who the members are, because the one that answers the calls could withhold that. */
+const REFRESH_MS = 3_600_000;
 const [CARD_BYTES_MAX, INPUT_BYTES_MAX, ANSWER_BYTES_MAX, DIRECTORY_BYTES_MAX] = [8 << 10, 256 << 10, 4 << 20, 32 << 20];
 /** The kinds of statements, as in `Kind` of the crate quorate-pbft. */
 const [CHECKPOINT, SEAL, OPERATION, OUTCOME, STATE, LEAF, BRANCH, ROOT] = [6, 7, 33, 34, 37, 38, 39, 40];
 /** Why a call was not executed, by its number in a verdict. */
-const NOT_EXECUTED = ["expired", "forgotten", "too early", "busy", "invalid"];
+const NOT_EXECUTED = ["expired", "forgotten", "too early", "busy", "invalid", "no voter", "no caller"];
 const ALGORITHMS = { Ed25519: { name: "Ed25519" }, "P-256": { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } };
 
 /** Why a call has no answer. A function's refusal is no error, but an answer with a `failure`. */
@@ -44,7 +49,7 @@ export class GroupError extends Error {
    *   `unreachable`: this attempt has sent the call to nobody.
    *   `unknown`: it may have been executed, or may still be. Send `signed` again; a new call would be executed, too.
    *   `expired`: the group has proven that it was not executed, and never will be.
-   *   `refused`: it is no valid call.
+   *   `refused`: it is no valid call, or the group does not admit its key. That says nothing about an earlier attempt.
    * @param {string} message
    * @param {string} signed The call.
    * @param {Date} [time] The group's time, if the call does not fit it.
@@ -104,6 +109,9 @@ export class Group {
   #preferred;
   /** By how much the group's time is known to be ahead of this machine's. */
   #offsetMs = 0;
+  /** The edition of the directory that the last answer has named. @type {unknown} */
+  #edition;
+  #refreshedMs = performance.now();
 
   /**
    * Checks a group file, without asking any member. Take the file from a source that you trust, or compare `fingerprint`.
@@ -162,14 +170,83 @@ export class Group {
    * @throws {GroupError}
    */
   async call(key, fn, input, options = {}) {
+    // The group's time may stand still until the clocks have caught up, so an offset does not last.
+    if (this.#offsetMs && !options.read) await this.adoptTime();
     try {
-      return await this.send(await this.sign(key, fn, input, options));
+      return await this.send(await this.sign(key, fn, input, options), options);
     } catch (error) {
       if (!(error instanceof GroupError && error.time)) throw error;
-      // Only the verdict on a new call tells the time. That on an older one may have been kept since.
-      this.#offsetMs = error.time.getTime() - Date.now();
-      if (error.kind !== "expired" && !options.read) throw error;
-      return this.send(await this.sign(key, fn, input, options));
+      this.#noteTime(error.time);
+      const isVoid = () => this.lookUp(key, error.signed).then((found) => found.isVoid, () => false);
+      if (error.kind !== "expired" && !options.read && !(this.#offsetMs > 0 && (await isVoid()))) throw error;
+      return this.send(await this.sign(key, fn, input, options), options);
+    }
+  }
+
+  /** Asks for the group's proven time, by which calls are signed from then on. @throws {GroupError} */
+  async adoptTime() {
+    return (await this.#ping()).time;
+  }
+
+  /** A short verdict with the time and the end of the log: a status for a module that no group has. */
+  async #ping() {
+    const { verdict } = await this.#race(await this.sign(null, "_status", "", { read: true, module: "0".repeat(64) }));
+    this.#noteTime(verdict.time);
+    return verdict;
+  }
+
+  /** Only the verdict on a new call tells the time. That on an older one may have been kept since. @param {Date} time */
+  #noteTime(time) {
+    const offsetMs = time.getTime() - Date.now();
+    this.#offsetMs = Math.abs(offsetMs) < OFFSET_MS_MIN ? 0 : offsetMs;
+  }
+
+  /**
+   * Looks for a call in the log, without sending it. f + 1 members have signed the result.
+   * @param {CryptoKeyPair | null} key It has signed the call, or may read the log.
+   * @param {string} call The call's id, or the signed call.
+   * @returns {Promise<Partial<Omit<Answer, "module" | "receipt">> & { index?: number, firstSearched?: number, isVoid: boolean }>}
+   *   If the log has the call, its `index` and outcome, and otherwise the first index that is not pruned. `isVoid` says that it
+   *   was not executed and never will be, which needs the signed call.
+   * @throws {GroupError}
+   */
+  async lookUp(key, call) {
+    call = call.trim();
+    const signed = /^[0-9a-f]{64}$/i.test(call) ? undefined : await readCall(call, this.#fingerprint);
+    const end = await this.#ping();
+    const path = `/v1/outcome?id=${signed?.fields.id ?? call.toLowerCase()}&before=${end.log.log_length}`;
+    const from = new Reader(await this.#poll(path, await this.sign(key, "_log", "", { read: true }), call));
+    if (from.number(1) === 1) {
+      const [, time, length] = [from.take(32), new Date(from.number(8)), from.number(8), from.take(32)];
+      const { output, failure } = readOutcome(from);
+      return { output, text: output && utf8(output), failure, time, index: length - 1, isVoid: false };
+    }
+    const [firstSearched, , prunedMs] = from.number(1) ? [from.number(8), from.take(32), from.number(8)] : [0, null, -Infinity];
+    const isVoid = Boolean(signed && (signed.exp + 1) * 1000 <= end.time.getTime() && signed.exp * 1000 > prunedMs + WINDOW_MS);
+    return { firstSearched, isVoid };
+  }
+
+  /** The answer that f + 1 members sign. @param {string} path @param {string} ticket @param {string} call */
+  async #poll(path, ticket, call) {
+    const [{ f, replicas }, stop, answers] = [this.#directory.latest, new AbortController(), /** @type {Bytes[]} */ ([])];
+    const group = (this.#fingerprint.match(/../g) ?? []).map((digits) => parseInt(digits, 16));
+    const hear = async (/** @type {Card} */ card) => {
+      const told = await ask(urlOf(card) + path, ANSWER_BYTES_MAX, { headers: { authorization: `Bearer ${ticket}` }, signal: stop.signal });
+      const answer = fromBase64(told.answer);
+      await checkSignature(card.replica, concat("quorate testimony 1\n", group, sized(path), answer), fromBase64(told.signature));
+      answers.push(answer);
+      expect(answers.filter((other) => equal(other, answer)).length > f, "too few members confirm an answer");
+      return answer;
+    };
+    const timer = setTimeout(() => stop.abort(), Math.min(this.#options.timeout, 2 ** 31 - 1));
+    try {
+      return await Promise.any(replicas.slice(0, 3 * f + 1).flatMap((replica) => this.#directory.cards.get(replica) ?? []).map(hear));
+    } catch (error) {
+      const why = new Set(/** @type {AggregateError} */ (error).errors.map(({ message }) => tame(message)));
+      throw new GroupError("unknown", `the members have not looked up the call (${[...why].join("; ")})`, call);
+    } finally {
+      clearTimeout(timer);
+      stop.abort();
     }
   }
 
@@ -198,10 +275,11 @@ export class Group {
   /**
    * Sends a signed call until a member has a proven verdict. However often it is sent, it is executed at most once.
    * @param {string} signed
+   * @param {Pick<CallOptions, "shortReceipt">} [options]
    * @returns {Promise<Answer>}
    * @throws {GroupError}
    */
-  async send(signed) {
+  async send(signed, { shortReceipt = false } = {}) {
     signed = signed.trim();
     const call = await readCall(signed, this.#fingerprint).catch((error) => {
       throw new GroupError("refused", `the call is invalid: ${error.message}`, signed);
@@ -213,9 +291,11 @@ export class Group {
       this.#preferred = members[(members.findIndex(({ url }) => url === this.#preferred) + 1) % members.length]?.url;
       this.#reached.delete(this.#preferred);
     }
-    const { verdict, evidence } = await this.#race(signed);
+    const [{ verdict, evidence }] = await Promise.all([this.#race(signed), this.#refreshIfDue()]);
+    if (shortReceipt) evidence.chain = [];
     const { time, module, log, output, failure, notExecuted } = verdict;
     if (notExecuted === "invalid") throw new GroupError("refused", "the group takes the call for invalid", signed);
+    if (notExecuted === "no caller") throw new GroupError("refused", "the key is not among the callers that the group admits", signed);
     if (notExecuted) {
       const message = `the call is ${notExecuted}: it has \`exp\` ${call.exp}, and the group's time is ${time.toISOString()}`;
       throw new GroupError(notExecuted === "expired" ? "expired" : "unknown", message, signed, time);
@@ -233,17 +313,20 @@ export class Group {
     const misses = new Map();
     /** @type {Awaited<ReturnType<Directory["check"]>> | undefined} */
     let answer;
-    let isSent = false;
+    const sentTo = new Set();
     const attempt = async (/** @type {string} */ url) => {
       running.add(url);
       if (!misses.has(url)) misses.set(url, new Error("no answer"));
       try {
         // A failed `fetch` does not say whether it has sent anything. So a member gets the call only after it has answered.
-        if (!this.#reached.has(url)) await this.#consult(url, signal);
-        isSent = true;
+        const wasReached = this.#reached.has(url);
+        if (!wasReached) await this.#consult(url, signal);
+        sentTo.add(url);
         const reply = await ask(`${url}/v1/calls`, ANSWER_BYTES_MAX, { method: "POST", body: signed, signal });
         const proof = readProof(fromBase64(reply.proof));
-        if (proof.configuration > this.#directory.latest.number) await this.#consult(url, signal);
+        const isNews = wasReached && reply.directory !== this.#edition;
+        if (isNews || proof.configuration > this.#directory.latest.number) await this.#consult(url, signal);
+        this.#edition = reply.directory;
         const checked = await this.#directory.check(signed, fromBase64(reply.verdict), proof);
         expect(checked.verdict.notExecuted !== "busy", "its quota is used up, or the archives are behind");
         [answer, this.#preferred] = [checked, url];
@@ -256,23 +339,30 @@ export class Group {
       running.delete(url);
     };
     const urls = () => [...new Set([...this.members.map(({ url }) => url), ...this.#options.via])];
-    // One of more than f members is correct, so the call is invalid.
-    const isRefused = () => this.members.length > this.#directory.latest.f && urls().every((url) => misses.get(url)?.isRefusal);
+    // One of more than f members is correct. A member that is down must not delay the refusal until the time is over.
+    const refusals = () => this.members.filter(({ url }) => misses.get(url)?.isRefusal).length;
+    const isRefused = () => refusals() > this.#directory.latest.f && !running.size && [...sentTo].every((url) => misses.get(url)?.isRefusal);
     const timer = setTimeout(() => stop.abort(), Math.min(this.#options.timeout, 2 ** 31 - 1));
     for (let pause = 50; !signal.aborted; pause = Math.min(2 * pause, PATIENCE_MS)) {
       const round = urls();
       for (const url of [...round.splice(Math.max(0, round.indexOf(this.#preferred))), ...round]) {
         if (!signal.aborted && !running.has(url)) await wait(PATIENCE_MS, signal, attempt(url));
       }
-      if (isRefused() || (!isSent && !running.size && performance.now() - began > BRIEFLY_MS)) stop.abort();
+      if (isRefused() || (!sentTo.size && !running.size && performance.now() - began > BRIEFLY_MS)) stop.abort();
       await wait(pause, signal);
     }
     clearTimeout(timer);
     if (answer) return answer;
-    const why = [...misses].map(([url, { message }]) => `${url}: ${message.replace(/[^ -~]/g, "").slice(0, 200)}`).join("; ");
-    if (!isSent) throw new GroupError("unreachable", `no member is reachable (${why})`, signed);
-    if (isRefused()) throw new GroupError("refused", `all members refuse (${why})`, signed);
+    const why = [...misses].map(([url, { message }]) => `${url}: ${tame(message)}`).join("; ");
+    if (!sentTo.size) throw new GroupError("unreachable", `no member is reachable (${why})`, signed);
+    if (isRefused()) throw new GroupError("refused", `the members refuse (${why})`, signed);
     throw new GroupError("unknown", `no member has given a valid answer in time (${why})`, signed);
+  }
+
+  async #refreshIfDue() {
+    if (performance.now() - this.#refreshedMs < REFRESH_MS) return;
+    this.#refreshedMs = performance.now();
+    await Promise.allSettled(this.members.map(({ url }) => this.#consult(url, AbortSignal.timeout(BRIEFLY_MS))));
   }
 
   /** Asks a member who the members are. @param {string} url @param {AbortSignal} signal */
@@ -426,12 +516,17 @@ function readVerdict(bytes) {
   const from = new Reader(bytes);
   const [time, module] = [new Date(from.number(8)), hex(from.take(32))];
   const log = { log_length: from.number(8), log_hash: hex(from.take(32)) };
+  return { time, module, log, ...readOutcome(from) };
+}
+
+/** @param {Reader} from */
+function readOutcome(from) {
   const variant = from.number(1);
   const output = variant === 0 ? from.sized() : undefined;
   const failure = variant === 1 ? { kind: utf8(from.sized()) ?? "", message: utf8(from.sized()) ?? "" } : undefined;
   const notExecuted = variant === 2 ? NOT_EXECUTED[from.number(1)] : undefined;
   expect((output || failure || notExecuted) && !from.left, "the verdict needs a later version of this client");
-  return { time, module, log, output, failure, notExecuted };
+  return { output, failure, notExecuted };
 }
 
 // Proofs and configurations, as in receipt.rs, history.rs, group.rs and membership.rs of the crate quorate-pbft.
@@ -577,6 +672,8 @@ function wait(ms, signal, work) {
   });
 }
 
+/** A member's own words, which must not steer a terminal. @param {string} text */
+const tame = (text) => text.replace(/[^ -~]/g, "").slice(0, 200);
 /** Without a query or a fragment, no member can make clients ask for a route of its choice. @param {string} url */
 const endpoint = (url) => url.replace(/[?#].*/, "").replace(/\/$/, "");
 /** @param {Pick<Card, "url" | "address">} card */
