@@ -2,6 +2,7 @@
 //! programs.
 
 mod compiled;
+mod decade;
 mod engine_faults;
 mod engines;
 mod examples;
