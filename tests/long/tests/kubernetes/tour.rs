@@ -122,7 +122,7 @@ impl Tour {
         fs::copy(ledger::MODULE, self.desk.place("account.wasm")).expect("is copied");
         self.run("deploy account.wasm", 0, "version 1").await;
         self.send("post /v1/functions/account.open?wait=60", "ada 70", 200).await;
-        for path in ["", "/account", "/account/logs", "/account/state", "/account/alarms"] {
+        for path in ["", "/account", "/account/logs", "/account/state", "/account/alarms", "/account/usage"] {
             self.json(&format!("get /v1/functions{path}"), "").await;
         }
         for command in
@@ -134,6 +134,8 @@ impl Tour {
         self.send("put /v1/functions/account/backup", saved, 200).await;
         self.send("post /v1/functions/account.deposit?wait=60", "ada 5", 200).await;
         self.run("functions restore account saved", 0, "1 entries").await;
+        self.send("post /v1/functions/account/state?wait=60", r#"{"key": "eve", "value": "5"}"#, 200).await;
+        self.run("state account --key eve --old 5 --delete", 0, "deleted the entry").await;
         self.run("state account", 0, "ada").await;
         self.send("get /v1/functions/account/undone", "", 501).await;
         self.run("functions undone account", 3, "only the embedded database").await;
