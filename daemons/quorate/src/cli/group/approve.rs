@@ -36,6 +36,7 @@ const CHANGES: [&str; 6] = ["module", "remove", "add", "voter", "prune", "withdr
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
+#[command(override_usage = "quorate group approve [OPTIONS] --key <FILE> <OPTIONS OF A CHANGE> <GROUP>")]
 #[command(group = ArgGroup::new("change").args(CHANGES).args(callers::OPTIONS).required(true).multiple(true))]
 #[command(group = ArgGroup::new("of_code").args(["module", "fuel", "memory"]).multiple(true))]
 #[command(group = ArgGroup::new("of_callers").args(callers::OPTIONS).multiple(true).conflicts_with_all(CHANGES).conflicts_with("of_code"))]
