@@ -346,7 +346,7 @@ describe("with members behind proxies that lie", PATIENCE, () => {
     behave();
     const group = await open();
     const signed = await group.sign(ada, "claim", freshName());
-    const truth = await members.acme.ask("/v1/calls", signed);
+    const { directory: _, ...truth } = await members.acme.ask("/v1/calls", signed);
     assert.ok(bytes(truth.proof)[PATH_AT] > 0, "the proof has a path");
     for (const name of FOUNDERS) members[name].kept.set(signed, truth);
     for (const part of ["verdict", "proof"]) {

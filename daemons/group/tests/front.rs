@@ -98,7 +98,10 @@ async fn the_log_is_for_members_voters_and_named_readers() {
         parties.start_as(party, setup, |service, _| service);
     }
     let client = parties.client();
-    let head = client.call(&ada(), "add", b"1").await.expect("it answers").verdict().head;
+    // A program can move a call to another thread.
+    let caller = parties.client();
+    let called = tokio::spawn(async move { caller.call(&ada(), "add", b"1").await }).await;
+    let head = called.expect("no panic").expect("it answers").verdict().head;
     for key in [&auditor, &voter(2)] {
         assert_eq!(client.log(key, 0, head, drop).await.expect("it may").count(), 2);
     }
