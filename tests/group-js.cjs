@@ -467,7 +467,7 @@ describe("with members behind proxies that lie", PATIENCE, () => {
     everybody("/v1/outcome", denial("acme"));
     await assert.rejects(group.lookUp(ada, receipt.id), { kind: "unknown", message: /signature is invalid/ });
     members.bolt.routes["/v1/outcome"] = denial("bolt");
-    assert.deepEqual(await group.lookUp(ada, receipt.call), { firstSearched: 0, isVoid: false }, "two members are enough");
+    assert.deepEqual(await group.lookUp(ada, receipt.call), { found: false, firstSearched: 0, isVoid: false }, "two members are enough");
   });
 
   it("Chromium turns to the next member after lies", async () => {

@@ -172,13 +172,17 @@ export class Group {
   async call(key, fn, input, options = {}) {
     // The group's time may stand still until the clocks have caught up, so an offset does not last.
     if (this.#offsetMs && !options.read) await this.adoptTime();
+    // The group needs over ten minutes to execute a call, forget it and prune it, so a younger one that the log lacks is void.
+    const began = Date.now();
+    const isYoung = () => Math.abs(Date.now() - began) < LIFETIME_S * 1000;
     try {
       return await this.send(await this.sign(key, fn, input, options), options);
     } catch (error) {
       if (!(error instanceof GroupError && error.time)) throw error;
       this.#noteTime(error.time);
-      const isVoid = () => this.lookUp(key, error.signed).then((found) => found.isVoid, () => false);
-      if (error.kind !== "expired" && !options.read && !(this.#offsetMs > 0 && (await isVoid()))) throw error;
+      const isVoid = () => this.lookUp(key, error.signed).then(({ found, isVoid }) => isVoid || (!found && isYoung()), () => false);
+      const isPast = (await readCall(error.signed, this.#fingerprint)).exp * 1000 < error.time.getTime();
+      if (error.kind !== "expired" && !options.read && !(isPast && (await isVoid()))) throw error;
       return this.send(await this.sign(key, fn, input, options), options);
     }
   }
@@ -205,25 +209,26 @@ export class Group {
    * Looks for a call in the log, without sending it. f + 1 members have signed the result.
    * @param {CryptoKeyPair | null} key It has signed the call, or may read the log.
    * @param {string} call The call's id, or the signed call.
-   * @returns {Promise<Partial<Omit<Answer, "module" | "receipt">> & { index?: number, firstSearched?: number, isVoid: boolean }>}
-   *   If the log has the call, its `index` and outcome, and otherwise the first index that is not pruned. `isVoid` says that it
+   * @returns {Promise<Partial<Omit<Answer, "module" | "receipt">> & { found: boolean, index?: number, firstSearched?: number, isVoid: boolean }>}
+   *   If the call is `found`, its `index` and outcome, and otherwise the first index that is not pruned. `isVoid` says that it
    *   was not executed and never will be, which needs the signed call.
    * @throws {GroupError}
    */
   async lookUp(key, call) {
     call = call.trim();
-    const signed = /^[0-9a-f]{64}$/i.test(call) ? undefined : await readCall(call, this.#fingerprint);
+    const malformed = () => Promise.reject(new GroupError("refused", "expected an id or a signed call of this group", call));
+    const signed = /^[0-9a-f]{64}$/i.test(call) ? undefined : await readCall(call, this.#fingerprint).catch(malformed);
     const end = await this.#ping();
     const path = `/v1/outcome?id=${signed?.fields.id ?? call.toLowerCase()}&before=${end.log.log_length}`;
     const from = new Reader(await this.#poll(path, await this.sign(key, "_log", "", { read: true }), call));
     if (from.number(1) === 1) {
       const [, time, length] = [from.take(32), new Date(from.number(8)), from.number(8), from.take(32)];
       const { output, failure } = readOutcome(from);
-      return { output, text: output && utf8(output), failure, time, index: length - 1, isVoid: false };
+      return { found: true, output, text: output && utf8(output), failure, time, index: length - 1, isVoid: false };
     }
     const [firstSearched, , prunedMs] = from.number(1) ? [from.number(8), from.take(32), from.number(8)] : [0, null, -Infinity];
     const isVoid = Boolean(signed && (signed.exp + 1) * 1000 <= end.time.getTime() && signed.exp * 1000 > prunedMs + WINDOW_MS);
-    return { firstSearched, isVoid };
+    return { found: false, firstSearched, isVoid };
   }
 
   /** The answer that f + 1 members sign. @param {string} path @param {string} ticket @param {string} call */

@@ -1,7 +1,7 @@
 //! Executes a group's history again, by the rules that its replicas follow.
 
 use crate::{
-    Archive, Base, Call, Entry, Error, Event, GroupFile, Head, Limits, Outcome, Receipt, Rules,
+    Archive, Base, Call, Callers, Entry, Error, Event, GroupFile, Head, Limits, Outcome, Receipt, Rules,
     rules::{Books, Moment, status},
     text::as_hex,
     vote::RULES_OF_CHARTER,
@@ -50,6 +50,8 @@ pub struct Audited {
     pub module: [u8; 32],
     /// The limits of each call at the end.
     pub limits: Limits,
+    /// Who may call at the end; `None` if anybody may.
+    pub callers: Option<Callers>,
     /// The names of the members at the end.
     pub members: Vec<String>,
 }
@@ -256,6 +258,7 @@ impl Audit {
             hash: head.hash,
             module: status.module,
             limits: status.limits,
+            callers: status.charter.and_then(|charter| charter.callers),
             members,
         })
     }

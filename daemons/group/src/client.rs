@@ -36,13 +36,15 @@ use std::{
 };
 use tokio::{
     sync::watch,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 /// How long a member has before the next one is asked, too. Large calls get a second more for each MiB.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a member has for its directory or its report.
 const BRIEFLY: Duration = Duration::from_secs(3);
+/// How long a client waits for members to switch to later rules. They don't while the primary lacks these.
+const SWITCHING: Duration = Duration::from_secs(15);
 /// How often a client asks all members who the members are, because the one that answers its calls could withhold that.
 const REFRESH: Duration = Duration::from_hours(1);
 /// A clock that is closer to the group's time counts as right.
@@ -350,27 +352,42 @@ impl Client {
         request: Request,
         mut note: impl FnMut(&Call),
     ) -> Result<Receipt, Error> {
+        let keep = |call: &Call| {
+            note(call);
+            Ok(())
+        };
+        self.request_keeping(key, request, keep).await
+    }
+
+    /// The same for a program that stores each call, which is sent only if `keep` succeeds.
+    ///
+    /// # Errors
+    /// As [`Client::send`], and those of `keep`.
+    pub async fn request_keeping<E: From<Error>>(
+        &self,
+        key: &Key,
+        request: Request,
+        mut keep: impl FnMut(&Call) -> Result<(), E>,
+    ) -> Result<Receipt, E> {
+        let mut sign = || {
+            let call = self.sign(key, request.clone())?;
+            keep(&call).map(|()| call)
+        };
         if request.is_read {
-            return self.read(key, request, note).await;
+            return self.read(sign).await;
         }
         // The group's time may stand still until the clocks have caught up, so an offset does not last.
         if self.offset_ms.load(Relaxed) != 0 {
             self.adopt_time().await?;
         }
-        let outcome = self.settle(key, &self.sign(key, request.clone()).inspect(&mut note)?).await;
-        if self.corrects_time(&outcome) && matches!(outcome, Err(Error::Expired { .. })) {
-            return self.send(&self.sign(key, request).inspect(note)?).await;
-        }
-        outcome
+        let outcome = self.send_or_look_up(key, &sign()?, true).await;
+        let is_void = self.corrects_time(&outcome) && matches!(outcome, Err(Error::Expired { .. }));
+        Ok(if is_void { self.send(&sign()?).await } else { outcome }?)
     }
 
-    async fn read(&self, key: &Key, request: Request, mut note: impl FnMut(&Call)) -> Result<Receipt, Error> {
-        let outcome = self.send(&self.sign(key, request.clone()).inspect(&mut note)?).await;
-        if self.corrects_time(&outcome) {
-            self.send(&self.sign(key, request).inspect(note)?).await
-        } else {
-            outcome
-        }
+    async fn read<E: From<Error>>(&self, mut sign: impl FnMut() -> Result<Call, E>) -> Result<Receipt, E> {
+        let outcome = self.send(&sign()?).await;
+        Ok(if self.corrects_time(&outcome) { self.send(&sign()?).await } else { outcome }?)
     }
 
     /// Notes the group's time if a new call did not fit it.
@@ -395,8 +412,27 @@ impl Client {
     /// # Errors
     /// As [`Client::send`].
     pub async fn status(&self) -> Result<(Status, Receipt), Error> {
-        let receipt = self.read(&Key::generate(), Request::new(STATUS, WITH_CHARTER).read(), |_| ()).await?;
+        let receipt =
+            self.read(|| self.sign(&Key::generate(), Request::new(STATUS, WITH_CHARTER).read())).await?;
         Ok((receipt.status().ok_or_else(|| Error::later("the group"))?, receipt))
+    }
+
+    /// The same under the second rules. Every group begins with the first ones, and switches soon after enough members can.
+    async fn status_with_charter(&self) -> Result<(Status, Receipt), Error> {
+        let end = Instant::now() + self.timeout.min(SWITCHING);
+        loop {
+            let (status, receipt) = self.status().await?;
+            if status.charter.is_some() {
+                return Ok((status, receipt));
+            }
+            let directory = self.directory();
+            let reports = join_all(directory.members().map(|(_, card)| self.report(card))).await;
+            let upgraded = reports.iter().flatten().filter(|report| report.commit.is_some()).count();
+            if upgraded < status.seats.quorum() || Instant::now() > end {
+                return Err(Error::first_rules());
+            }
+            sleep(PATIENCE / 5).await;
+        }
     }
 }
 

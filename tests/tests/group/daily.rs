@@ -83,6 +83,7 @@ async fn members_refuse_strangers_before_they_order_their_calls() {
     parties.approve(&THREE, &[&format!("--allow={bob}")]).await;
     parties.answer("call", &["release", "bob.example", "--key", "bob.key"]).await;
     parties.call("claim", "bob.example").await;
+    assert!(parties.answer("audit", &["--key", "acme.key"]).await.contains(&bob));
 }
 
 #[tokio::test]
@@ -111,5 +112,14 @@ async fn after_clocks_were_a_day_ahead_calls_go_on_and_earlier_outcomes_are_foun
     let id = receipt["id"].as_str().expect("it has one");
     assert_eq!(parties.answer("outcome", &[id, "--key", "ada.key"]).await, "sent.example is yours");
     parties.fails("outcome", &[id], 2, "for the key of its call").await;
-    assert_eq!(parties.answer("log", &["--key", "acme.key"]).await.lines().count(), 4);
+    let log = parties.answer("log", &["--key", "acme.key"]).await;
+    assert_eq!(log.lines().count(), 4);
+
+    // A pruned log can't rule out an old call, but a new one is still signed again.
+    parties.data.file("log.jsonl", &log);
+    parties.approve(&THREE, &["--prune", "4", "--file", "log.jsonl"]).await;
+    let have_pruned = || Parties::FOUNDERS.iter().all(|name| parties.archive(name).ends_with("from-4"));
+    eventually("all have pruned", async || have_pruned().then_some(())).await;
+    parties.fails("call", &sent, 4, "may have been executed").await;
+    parties.answer("call", &["claim", "last.example", "--key", "ada.key", "--signed", "last.call"]).await;
 }

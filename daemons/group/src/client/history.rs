@@ -9,6 +9,7 @@ use crate::{
     Base, Call, Card, Error, Head, Key, Logged, Receipt, Verdict,
     call::WINDOW_S,
     testimony::{Finding, Mark, Question},
+    text::now_ms,
 };
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -60,13 +61,28 @@ impl Client {
     /// # Errors
     /// As [`Client::send`], and [`Error::Executed`] if the log has the call.
     pub async fn settle(&self, key: &Key, call: &Call) -> Result<Receipt, Error> {
+        self.send_or_look_up(key, call, false).await
+    }
+
+    /// `is_new` says that this client has just signed the call. The group needs over ten minutes to execute a call,
+    /// forget it and prune it, so a younger one that the log lacks is void.
+    pub(super) async fn send_or_look_up(
+        &self,
+        key: &Key,
+        call: &Call,
+        is_new: bool,
+    ) -> Result<Receipt, Error> {
+        let began_ms = now_ms();
+        let is_young = || is_new && now_ms().abs_diff(began_ms) / 1000 < WINDOW_S / 2;
         match self.send(call).await {
             Err(untimely @ Error::Untimely { expires_ms, group_ms })
                 if expires_ms < group_ms && !call.request.is_read =>
             {
                 Err(match self.look_up(key, call.id).await {
                     Ok(Lookup { logged: Some(logged), .. }) => Error::Executed(logged.into()),
-                    Ok(lookup) if lookup.rules_out(call) => Error::Expired { expires_ms, group_ms },
+                    Ok(lookup) if lookup.rules_out(call) || is_young() => {
+                        Error::Expired { expires_ms, group_ms }
+                    }
                     _ => untimely,
                 })
             }
@@ -116,10 +132,10 @@ impl Client {
 
     /// Where the log begins and ends. The answer also shows that the members whom the client knows are the present ones.
     async fn extent(&self) -> Result<(Option<Base>, Verdict), Error> {
-        let (status, receipt) = self.status().await?;
+        let (status, receipt) = self.status_with_charter().await?;
         // The member that has answered may have withheld the cards of newcomers.
         self.learn(|directory| status.seats.all.iter().for_each(|seat| directory.add_card(&seat.card)));
-        Ok((status.charter.ok_or_else(Error::first_rules)?.base, receipt.verdict().clone()))
+        Ok((status.base(), receipt.verdict().clone()))
     }
 
     /// The answer that f + 1 members give.

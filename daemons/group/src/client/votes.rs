@@ -63,7 +63,7 @@ impl Client {
         module: Bytes,
     ) -> Result<Option<Tally>, Error> {
         if change.version() > 0 && status.charter.is_none() {
-            return Err(Error::first_rules());
+            self.status_with_charter().await?;
         }
         let was_made = self.was_made(status, &change);
         let voter = status.seats.of_voter(&key.public()).ok_or_else(|| {

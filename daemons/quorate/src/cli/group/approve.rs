@@ -182,7 +182,7 @@ impl Approve {
         }
         if is_done && tally.is_some() && removes {
             eprintln!(
-                "note: the members who leave have to keep running until they end by themselves, because the newcomers may need their state and their log"
+                "note: the members who leave have to keep running until they end by themselves, because the others may need their state and their log"
             );
         }
         print(&match tally {

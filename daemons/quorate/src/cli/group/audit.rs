@@ -151,8 +151,9 @@ impl Audit {
 }
 
 fn text(
-    Audited { entries, first, calls, alarms, changes, hash, module, limits, members, .. }: Audited,
+    Audited { entries, first, calls, alarms, changes, hash, module, limits, callers, members, .. }: Audited,
 ) -> String {
+    let callers = callers.map(|callers| format!("callers  {callers}\n")).unwrap_or_default();
     let (which, pruned) = match first {
         0 => Default::default(),
         _ => (
@@ -163,7 +164,7 @@ fn text(
     format!(
         "valid: each entry{which} has the same outcome when it is executed again\n\
          log      entries: {entries}, calls and votes: {calls}, alarms: {alarms}, changes: {changes}\n\
-         {pruned}hash     {}\nmodule   {}\n{}\nmembers  {}",
+         {pruned}hash     {}\nmodule   {}\n{}\n{callers}members  {}",
         hex::encode(&hash),
         hex::encode(&module),
         limits_line(limits),

@@ -96,14 +96,10 @@ impl Call {
             if self.group_time {
                 client.adopt_time().await?;
             }
-            let Some(path) = &self.signed else {
-                return Ok(client.request_noting(&key, request, |call| sent = Some(call.clone())).await?);
+            let note = |call: &quorate_group::Call| {
+                self.signed.iter().try_for_each(|path| keep(path, call)).map(|()| sent = Some(call.clone()))
             };
-            match client.settle(&key, sent.insert(keep(path, client.sign(&key, request.clone())?)?)).await {
-                Err(Error::Expired { .. }) => client.adopt_time().await?,
-                outcome => return Ok(outcome?),
-            }
-            Ok(client.send(sent.insert(keep(path, client.sign(&key, request)?)?)).await?)
+            client.request_keeping(&key, request, note).await
         };
         let receipt = tokio::select! {
             receipt = sending => receipt,
@@ -174,9 +170,8 @@ fn kept(
 }
 
 /// Writes a call to a file durably, before it is sent.
-fn keep(path: &Path, call: quorate_group::Call) -> Result<quorate_group::Call, Failure> {
-    let written = write_durably(path, &call.signed, true);
-    written.map(|()| call).map_err(|source| Failure::Write { path: path.to_owned(), source })
+fn keep(path: &Path, call: &quorate_group::Call) -> Result<(), Failure> {
+    write_durably(path, &call.signed, true).map_err(|source| Failure::Write { path: path.to_owned(), source })
 }
 
 /// Writes a call to a temporary file that stays.

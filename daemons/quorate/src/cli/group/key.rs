@@ -91,13 +91,10 @@ impl NewKey {
             ))
             .into());
         }
-        if self.encrypt
-            && exists
-            && self.passphrase.passphrase_file.is_some()
-            && let Err(error) = Key::read(&private)
+        if self.encrypt && exists && self.passphrase.passphrase_file.is_some() && Key::read(&private).is_err()
         {
             return Err(Error::Invalid(format!(
-                "{error}; to change one, use a terminal and no --passphrase-file"
+                "{shown} is no key without a passphrase; to change one, use a terminal and no --passphrase-file"
             ))
             .into());
         }

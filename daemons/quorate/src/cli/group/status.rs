@@ -17,7 +17,8 @@ use std::{fmt::Write, time::Duration};
 
 const AFTER_HELP: &str = "\
 The module, the members, the proposals and the lies are proven. A member's state and its suspicions
-are what it says itself. Without a quorum, the command shows only those, and fails.";
+are what it says itself. Without a quorum, the command shows only those, and fails. With --json,
+`voter` is then the key with which the member has joined, which may have been replaced.";
 
 /// A group that is slower than this has a problem, which people have come to look at.
 const PATIENCE: Duration = Duration::from_secs(10);
