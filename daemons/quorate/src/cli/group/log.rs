@@ -31,7 +31,7 @@ pub(crate) struct Log {
     /// Keeps printing new entries, also after the group was unreachable.
     #[arg(long, short)]
     follow: bool,
-    /// Begins with the entry that has this index; without it, with the first one that is not pruned.
+    /// Begins with the entry that has this index [default: 0]. After pruning, the default is the first one that is kept.
     #[arg(long, value_name = "INDEX")]
     from: Option<u64>,
     /// Fails unless the entry before --from has this hash, so that the log continues what a script has read before.
