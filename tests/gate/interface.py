@@ -1,7 +1,7 @@
 """Lists what scripts and clients rely on in a build of Quorate, and compares that with a release.
 
 Each line is one promise: a command, flag, setting, exit code, route, JSON field or metric. A later build may add lines,
-but has to keep all of them.
+but has to keep all of them, except that a command may require fewer arguments.
 """
 
 import argparse
@@ -12,6 +12,7 @@ import sys
 import tempfile
 import threading
 import tomllib
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -182,8 +183,18 @@ def features(source: Path) -> Iterator[str]:
         yield from (f"feature {folder} {name} is a default" for name in declared.get("default", []))
 
 
+def requires_no_more(promise: str, current: set[str]) -> bool:
+    """Whether a command requires only what it did. A schema has to go on requiring its fields, which readers expect."""
+    command, requires, before = promise.partition(" requires ")
+    if not requires or not command.startswith("quorate"):
+        return False
+    now = (line.removeprefix(command + requires) for line in current if line.startswith(command + requires))
+    return any(words == "nothing" or Counter(words.split()) <= Counter(before.split()) for words in now)
+
+
 def broken(released: Iterable[str], current: Iterable[str]) -> list[str]:
-    return sorted(set(released) - set(current))
+    kept = set(current)
+    return sorted(promise for promise in set(released) - kept if not requires_no_more(promise, kept))
 
 
 def main() -> int:

@@ -28,6 +28,13 @@ class Help(unittest.TestCase):
         self.check("Options:\n", "Options:\n      --quiet  Prints nothing\n", [])
         self.check("<FUNCTION>", "<NAME>", [])
 
+    def test_only_a_command_may_require_less_and_nothing_else_in_its_place(self) -> None:
+        released = ["quorate init requires --voter ARGUMENT"]
+        self.assertEqual(broken(released, ["quorate init requires ARGUMENT"]), [])
+        for now in ["init requires --key ARGUMENT", "init requires ARGUMENT ARGUMENT", "run requires nothing"]:
+            self.assertEqual(broken(released, [f"quorate {now}"]), released)
+        self.assertEqual(broken(["schema A requires x y"], ["schema A requires x"]), ["schema A requires x y"])
+
 
 class OpenApi(unittest.TestCase):
     def setUp(self) -> None:
