@@ -2,7 +2,7 @@
 
 use super::{Member, history::blocking, observed::next};
 use crate::{
-    Audit, Base, Error,
+    Audit, Base, Entries, Error, Head,
     archive::PAGE_BYTES,
     client::Wanted,
     rules::{self, Books, charter},
@@ -82,7 +82,7 @@ async fn copy(member: &Arc<Member>, wanted: Wanted) -> Result<bool, Error> {
             tracing::warn!(missing, "not ready until it has copied the entries of the log");
         }
     };
-    let fetched = member.client.fetch(&member.reader, wanted, &member.history.home, progress).await;
+    let fetched = unless_pruned(member, wanted, progress).await;
     let Ok(mut entries) = fetched.inspect_err(|error| tracing::warn!(%error, "can't copy the log yet"))
     else {
         return Ok(false);
@@ -91,6 +91,24 @@ async fn copy(member: &Arc<Member>, wanted: Wanted) -> Result<bool, Error> {
         append(member, page?).await?;
     }
     Ok(true)
+}
+
+/// Fetches entries, but gives up when a later base shows that the others drop them.
+async fn unless_pruned(member: &Member, wanted: Wanted, progress: impl Fn(u64)) -> Result<Entries, Error> {
+    let (Wanted::Log(from, _) | Wanted::State(Base { log: Head { length: from, .. }, .. })) = wanted;
+    let later = async {
+        let mut states = member.observed.state();
+        states.mark_changed();
+        loop {
+            if let Some(base) = charter(&next(&mut states).await).base.filter(|base| base.log.length > from) {
+                return base;
+            }
+        }
+    };
+    tokio::select! {
+        fetched = member.client.fetch(&member.reader, wanted, &member.history.home, progress) => fetched,
+        base = later => Err(Error::Pruned(base)),
+    }
 }
 
 /// The state's next entries for the archive.
@@ -155,7 +173,7 @@ async fn work_out(member: &Arc<Member>, base: Base) -> Result<(), Error> {
 
 /// Takes the state at the base from the others.
 async fn fetch(member: &Arc<Member>, base: Base) -> Result<(), Error> {
-    let pages = member.client.fetch(&member.reader, Wanted::State(base), &member.history.home, drop).await?;
+    let pages = unless_pruned(member, Wanted::State(base), drop).await?;
     let writer = Arc::clone(member);
     blocking(move || writer.history.prune(base, pages)).await
 }
