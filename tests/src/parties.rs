@@ -1,6 +1,6 @@
 //! A group whose members are real processes, set up with the commands that its parties would type.
 
-use crate::{Clock, Data, Output, PATIENCE, binary, data::finish, process};
+use crate::{Clock, Data, Output, PATIENCE, binary, data::finish, platform::SHOWN, process};
 use serde_json::Value;
 use std::{
     collections::BTreeMap,
@@ -8,7 +8,10 @@ use std::{
     net::Ipv4Addr,
     os::unix::fs::FileExt,
     path::PathBuf,
-    sync::atomic::{AtomicU8, Ordering},
+    sync::{
+        Mutex,
+        atomic::{AtomicU8, Ordering},
+    },
     time::{Duration, SystemTime},
 };
 use tokio::process::{Child, Command};
@@ -26,6 +29,24 @@ pub struct Parties {
     port: u16,
     /// The members by their folders, with their options.
     running: BTreeMap<String, (Child, Vec<String>)>,
+    /// What `group status` has last printed, for the report of a failure.
+    last_status: Mutex<String>,
+}
+
+impl Drop for Parties {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            return;
+        }
+        eprintln!("the last status: {}", self.last_status.get_mut().map_or("", |text| text));
+        for folder in self.running.keys() {
+            let log = fs::read_to_string(self.path(&format!("{folder}.log"))).unwrap_or_default();
+            eprintln!("the last words of {folder}:");
+            log.lines()
+                .skip(log.lines().count().saturating_sub(SHOWN))
+                .for_each(|line| eprintln!("    {line}"));
+        }
+    }
 }
 
 impl Parties {
@@ -44,8 +65,15 @@ impl Parties {
         static GROUPS: AtomicU8 = AtomicU8::new(1);
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let host = Ipv4Addr::new(127, GROUPS.fetch_add(1, Ordering::Relaxed), high, low);
-        let mut parties =
-            Self { data: Data::empty(), program, clock: None, host, port: 7500, running: BTreeMap::new() };
+        let mut parties = Self {
+            data: Data::empty(),
+            program,
+            clock: None,
+            host,
+            port: 7500,
+            running: BTreeMap::new(),
+            last_status: Mutex::default(),
+        };
         fs::copy(module, parties.path("first.wasm")).expect("the module exists");
         for name in Self::FOUNDERS {
             parties.init(name, name).await;
@@ -234,6 +262,8 @@ impl Parties {
     pub async fn status_when(&self, what: &str, is_it: impl Fn(&Value) -> bool) -> Value {
         crate::eventually(what, || async {
             let output = self.run("status", &["--json"]).await;
+            *self.last_status.lock().expect("no holder panics") =
+                format!("{}{}", output.stdout, output.stderr);
             serde_json::from_str(&output.stdout).ok().filter(|status| output.code == Some(0) && is_it(status))
         })
         .await

@@ -22,7 +22,7 @@ use tokio::{
 const END: Duration = Duration::from_secs(10);
 
 /// The number of log lines that a failed test prints.
-const SHOWN: usize = 200;
+pub(crate) const SHOWN: usize = 200;
 
 /// A running platform.
 #[derive(Debug)]
