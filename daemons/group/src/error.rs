@@ -56,7 +56,7 @@ pub enum Error {
         "the call expires at {}, but the group's time is {}, so {}",
         date(*expires_ms), date(*group_ms),
         if expires_ms < group_ms {
-            "only the log has its outcome, which `quorate group outcome` looks up; sign new calls with --group-time"
+            "only the log has its outcome, or the parties' exports if the log is pruned; sign new calls with --group-time"
         } else {
             "it can't tell what becomes of the call; check this machine's clock, or sign new calls with --group-time"
         }

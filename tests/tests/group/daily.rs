@@ -87,6 +87,15 @@ async fn members_refuse_strangers_before_they_order_their_calls() {
 }
 
 #[tokio::test]
+async fn commands_that_share_a_new_file_make_one_call() {
+    let parties = Parties::up(REGISTRY, &[]).await;
+    let call = ["claim", "example.org", "--key", "ada.key", "--signed", "one.call", "--group-time"];
+    let outputs = futures::future::join_all((0..4).map(|_| parties.answer("call", &call))).await;
+    assert_eq!(outputs, ["example.org is yours"; 4]);
+    assert_eq!(parties.status().await["log_length"], 2);
+}
+
+#[tokio::test]
 async fn after_clocks_were_a_day_ahead_calls_go_on_and_earlier_outcomes_are_found() {
     let mut parties = Parties::found(REGISTRY, &[]).await;
     parties.set_clock(0);
@@ -120,6 +129,6 @@ async fn after_clocks_were_a_day_ahead_calls_go_on_and_earlier_outcomes_are_foun
     parties.approve(&THREE, &["--prune", "4", "--file", "log.jsonl"]).await;
     let have_pruned = || Parties::FOUNDERS.iter().all(|name| parties.archive(name).ends_with("from-4"));
     eventually("all have pruned", async || have_pruned().then_some(())).await;
-    parties.fails("call", &sent, 4, "may have been executed").await;
+    parties.fails("call", &sent, 4, "may have been executed before it expired").await;
     parties.answer("call", &["claim", "last.example", "--key", "ada.key", "--signed", "last.call"]).await;
 }

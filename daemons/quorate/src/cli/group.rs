@@ -9,6 +9,7 @@ mod log;
 mod outcome;
 mod reader;
 mod receipts;
+mod signed;
 mod status;
 mod trial;
 

@@ -3,7 +3,8 @@
 use super::{
     Target,
     key::Passphrase,
-    outcome::{refusal, show, signed_in},
+    outcome::{refusal, show},
+    signed::SignedFile,
     write,
 };
 use crate::cli::{
@@ -16,13 +17,12 @@ use crate::cli::{
 use bytes::Bytes;
 use clap::Args;
 use quorate_formats::hex;
-use quorate_group::{Client, Error, INPUT_BYTES_MAX, Key, Receipt, Request};
+use quorate_group::{Error, INPUT_BYTES_MAX, Key, Receipt, Request};
 use quorate_process::shutdown::asked_to_end;
 use quorate_records::deployed::sha256;
-use quorate_transport::write_durably;
 use std::{
     io::{self, Write},
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 const AFTER_HELP: &str = "\
@@ -85,8 +85,8 @@ impl Call {
             request.module =
                 hex::decode(&sha256(&read_module(path)?)).and_then(|digest| digest.try_into().ok());
         }
-        let earlier =
-            self.signed.as_deref().map(|path| kept(path, &client, &key, &request)).transpose()?.flatten();
+        let mut signed = self.signed.as_deref().map(SignedFile::open).transpose()?;
+        let earlier = signed.as_ref().map(|file| file.kept(&client, &key, &request)).transpose()?.flatten();
         let (ended, is_repeated, mut sent) = (asked_to_end(), earlier.is_some(), None);
         let sending = async {
             let _progress = progress("calling");
@@ -97,7 +97,7 @@ impl Call {
                 client.adopt_time().await?;
             }
             let note = |call: &quorate_group::Call| {
-                self.signed.iter().try_for_each(|path| keep(path, call)).map(|()| sent = Some(call.clone()))
+                signed.iter_mut().try_for_each(|file| file.keep(call)).map(|()| sent = Some(call.clone()))
             };
             client.request_keeping(&key, request, note).await
         };
@@ -123,6 +123,14 @@ impl Call {
         }
         let receipt = receipt.map(|receipt| if self.short_receipt { receipt.short() } else { receipt });
         let receipt = receipt.map_err(|cause| match cause.exit() {
+            // The command has already tried the log, so it does not advise another attempt.
+            _ if let (Failure::Group(Error::Untimely { expires_ms, group_ms }), Some(call), true) =
+                (&cause, &sent, is_repeated)
+                && expires_ms < group_ms =>
+            {
+                let fate = "may have been executed before it expired";
+                Failure::Undecided { cause: cause.into(), fate, id: hex::encode(&call.id), path: None }
+            }
             Exit::TimedOut => open("may have been executed, or may still be until it expires", cause),
             Exit::Unavailable | Exit::Usage if is_repeated => {
                 open("may have been executed at an earlier attempt", cause)
@@ -148,30 +156,6 @@ impl Call {
             words => words.join(" ").into(),
         })
     }
-}
-
-/// The call that an earlier attempt has left in a file; `None` if the file is missing or empty.
-fn kept(
-    path: &Path,
-    client: &Client,
-    key: &Key,
-    request: &Request,
-) -> Result<Option<quorate_group::Call>, Failure> {
-    // A new call replaces the file, which must not happen to a link or a device.
-    if !path.symlink_metadata().is_ok_and(|about| about.len() > 0 || !about.is_file()) {
-        return Ok(None);
-    }
-    let has = match signed_in(path, client)? {
-        Some(call) if call.request == *request && call.key == key.public() => return Ok(Some(call)),
-        Some(_) => "another call",
-        None => "no signed call for this group",
-    };
-    Err(Error::Invalid(format!("{} has {has}; name a new file for a new call", path.display())).into())
-}
-
-/// Writes a call to a file durably, before it is sent.
-fn keep(path: &Path, call: &quorate_group::Call) -> Result<(), Failure> {
-    write_durably(path, &call.signed, true).map_err(|source| Failure::Write { path: path.to_owned(), source })
 }
 
 /// Writes a call to a temporary file that stays.
