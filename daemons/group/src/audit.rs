@@ -112,8 +112,13 @@ impl Audit {
     pub fn of_archive(file: GroupFile, archive: &Archive) -> Result<Self, Error> {
         let Some(base) = archive.base() else { return Ok(Self::new(file)) };
         let state = archive.state(false)?;
-        let pages = (0..base.state.length).map_while(|index| state.entry(index).ok()).map(Ok);
-        Self::resume(file, &base, pages).map_err(|error| archive.damaged(error))
+        let pages = (0..base.state.length).map(|index| state.entry(index));
+        // Damage is reported once, with the advice for the whole archive.
+        let pages = pages.take_while(|page| !matches!(page, Err(Error::Unproven(_))));
+        Self::resume(file, &base, pages).map_err(|error| match error {
+            Error::File { .. } => error,
+            _ => archive.damaged(error),
+        })
     }
 
     /// The base after the entries so far, for a vote to prune them. Every audit of the same log arrives at the same one.

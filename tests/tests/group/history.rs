@@ -1,7 +1,8 @@
 //! The history belongs to the group: it outlasts members, former ones can't add to it, and a vote prunes it.
 
 use super::{REGISTRY, THREE};
-use quorate_tests::{PATIENCE, Parties, eventually};
+use quorate_tests::{PATIENCE, Parties, eventually, process};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::{fs, process::Command};
 use tokio::{
@@ -166,6 +167,33 @@ async fn a_follower_waits_for_the_only_member_that_serves_it() {
 }
 
 #[tokio::test]
+async fn a_member_stops_copying_entries_that_the_group_prunes() {
+    let mut parties = Parties::up(REGISTRY, &[]).await;
+    for name in ["first.example", "second.example"] {
+        parties.call("claim", name).await;
+    }
+    parties.settled(4, 0).await;
+    parties.data.file("log.jsonl", &parties.answer("log", &["--key", "acme.key"]).await);
+    parties.kill("dyn").await;
+    // Nobody can copy the log until this is undone.
+    THREE.iter().for_each(|name| parties.flip_archive(name));
+    replace(&mut parties, "dyn", "erg", &THREE).await;
+    let is_copying = |status: &Value| status["members"][3]["report"]["missing_entries"].as_u64() > Some(2);
+    parties.status_when("it asks for the whole log", is_copying).await;
+
+    process::signal(parties.pid("erg"), Signal::STOP);
+    THREE.iter().for_each(|name| parties.flip_archive(name));
+    parties.approve(&THREE, &["--prune", "2", "--file", "log.jsonl"]).await;
+    let have_pruned =
+        async || THREE.iter().all(|name| parties.archive(name).ends_with("from-2")).then_some(());
+    eventually("the others have pruned", have_pruned).await;
+    process::signal(parties.pid("erg"), Signal::CONT);
+    parties.settled(4, 1).await;
+    let log = fs::read_to_string(parties.path("erg.log")).expect("it has a log");
+    assert!(!log.contains("no member has given a valid answer"), "it has waited for its time limit: {log}");
+}
+
+#[tokio::test]
 async fn a_pruned_log_is_audited_from_its_base_and_older_entries_are_proven_from_exports() {
     let mut parties = Parties::up(REGISTRY, &[]).await;
     let export = async |parties: &Parties, name: &str| {
@@ -225,6 +253,10 @@ async fn a_pruned_log_is_audited_from_its_base_and_older_entries_are_proven_from
     parties.answer("audit", &[&last[..], &both, &["--export", "whole.jsonl"]].concat()).await;
     shell(&parties, "cmp online.jsonl whole.jsonl; grep -q first.example online.jsonl");
     parties.fails("audit", &last, 1, "--base").await;
+    let of_call = ["--file", "three.jsonl", "--receipt", "third.json", "--base", "base.jsonl"];
+    parties.fails("audit", &of_call, 2, "not that of a call").await;
+    let late = parties.run("approve", &["--prune", "7", "--file", "cut.jsonl", "--key", "dyn.key"]).await;
+    assert!(late.code == Some(0) && late.stderr.contains("not audited"), "{late:?}");
     parties.fails("audit", &[&last[..], &both[2..]].concat(), 1, "gap").await;
     parties
         .fails("log", &["--key", "acme.key", "--from", "6"], 2, "has pruned the entries before index 7")

@@ -101,7 +101,12 @@ impl Approve {
         let (first, length) =
             (status.base().map_or(0, |base| base.log.length), receipt.verdict().head.length);
         match status.base() {
-            Some(base) if index == first => return Ok(base),
+            Some(base) if index == first => {
+                eprintln!(
+                    "note: the log is pruned already, so your export was not audited; `quorate group audit --file` does that"
+                );
+                return Ok(base);
+            }
             _ if (first + 1..=length).contains(&index) => {}
             _ => {
                 return Err(Error::Invalid(format!(

@@ -143,6 +143,9 @@ impl Audit {
         let (group, base) = (*file.fingerprint(), receipt.and_then(|receipt| receipt.status()?.base()));
         let mut audit = match self.base.as_ref().zip(base) {
             Some((path, base)) => Replay::resume(file.clone(), &base, exports::lines(path, group)?)?,
+            None if self.base.is_some() && receipt.and_then(Receipt::status).is_none() => {
+                return Err(Error::Invalid("--base needs the receipt that `quorate group log` has written with it, not that of a call".into()));
+            }
             None => Replay::new(file.clone()),
         };
         let end = receipt.map_or(0, |receipt| receipt.verdict().head.length);
