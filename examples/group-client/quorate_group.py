@@ -386,7 +386,6 @@ class Group:
 
     def __init__(self, path: str | Path, *, timeout_s: float = 60, patience_s: float = 1) -> None:
         self.timeout_s, self.patience_s = timeout_s, patience_s
-        self._clock_offset_s = 0.0
         self._preferred_url = ""
         self._directories: dict[str, object] = {}  # by URL, so that no member can hide another's news
         self._memory = Path(f"{path}.known")
@@ -403,20 +402,22 @@ class Group:
             raise ValueError(f"{path} is not a valid group file: {error}") from error
         self._load()
 
-    def sign(self, key: Key, function: str, data: bytes = b"", *, read: bool = False) -> str:
+    def sign(self, key: Key, function: str, data: bytes = b"", *, read: bool = False, now_s: float = 0) -> str:
         """Returns a call that the group executes at most once, however often it is sent."""
         require(len(data) <= MAX_INPUT, f"the input has {len(data)} bytes; the limit is {MAX_INPUT}")
-        expiry, nonce = int(time.time() + self._clock_offset_s) + CALL_LIFETIME_S, secrets.token_urlsafe(16)
+        expiry, nonce = int(now_s or time.time()) + CALL_LIFETIME_S, secrets.token_urlsafe(16)
         fields = {"typ": "quorate-call", "aud": self.fingerprint, "fn": function, "exp": expiry, "jti": nonce}
         return sign_jws(key, {**fields, "read": True} if read else fields, data)
+
+    def time_s(self) -> float:
+        """Returns the group's proven time. Ask again for each call, because that time can stand still."""
+        return self._ask_members(self.sign(ed25519.Ed25519PrivateKey.generate(), "_status", read=True)).time_ms / 1000
 
     def send(self, call: str) -> Answer:
         """Returns a proven output or failure, or raises RefusedError or UnknownOutcomeError."""
         answer = self._ask_members(call.strip())  # Members prove a call without its final newline.
         if not isinstance(answer.outcome, str):
             return answer
-        if answer.outcome in ("expired", "forgotten", "too early"):
-            self._clock_offset_s = answer.time_ms / 1000 - time.time()
         if answer.outcome in ("expired", "invalid", "no voter", "no caller"):
             raise RefusedError(call, answer.outcome)
         raise UnknownOutcomeError(call, answer.outcome)
