@@ -16,10 +16,10 @@ use std::path::PathBuf;
 const AFTER_HELP: &str = "\
 The backup is a consistent copy of the requests with their results and receipts, the queues, the
 replicas' keys, the access tokens, and the state that functions keep, with the proof that their
-replicas held it. The platform can keep running meanwhile, and has to if functions keep state. Data
-in SQS, DynamoDB or etcd is not included. Calls that change state wait for a moment, so that all
-states and the requests are of the same time. An incomplete backup keeps what it could save, names
-what it lacks, and exits with code 3.
+replicas held it. The platform can keep running meanwhile, and has to if a stateful function is
+awake. Data in SQS, DynamoDB or etcd is not included. Calls that change state wait for a moment, so
+that all states and the requests are of the same time. An incomplete backup keeps what it could
+save, names what it lacks, and exits with code 3.
 
 Examples:
   quorate backup /backups/monday

@@ -44,9 +44,9 @@ The module exports functions of numbers or of bytes. A new version serves reques
 from then on; `quorate functions roll-back` makes an earlier one current again. A module that keeps
 state is deployed with all of its functions, and a new version continues the state.
 
-The settings are those in function.toml and in the options, which override it. The command names each
-one that differs from the former version. `quorate set` changes some, and keeps all others. A limit
-that is not set is that of the platform's configuration.
+The settings are those in function.toml and in the options, which override it. The command names
+each one that differs from the former version. `quorate set` changes some, and keeps all others. A
+limit that is not set is that of the platform's configuration.
 
 In the folder of a project.toml, the command builds all of its functions, and deploys them in their
 order. Each gets those of the given variables that its function.toml names.

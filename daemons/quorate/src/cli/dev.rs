@@ -46,8 +46,8 @@ Examples:
   quorate call shop.open ada        in another terminal
   quorate dev --play                lets you kill replicas on the page
 
-The command starts a platform, builds the project of this folder, deploys the function and prints its
-log. It builds and deploys again whenever you save a file. Other commands find this platform by
+The command starts a platform, builds the project of this folder, deploys the function and prints
+its log. It builds and deploys again whenever you save a file. Other commands find this platform by
 themselves. The variables in .env are set, too. The state is in .quorate/; to begin again, end the
 command and delete that folder.
 

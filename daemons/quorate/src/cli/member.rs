@@ -101,7 +101,8 @@ Examples:
   quorate member run registry.group --reader auditor.pub
 
 Compare the fingerprint that it prints with the other parties. A founder needs the module beside the
-group file for its first start. A newcomer needs only the group file, and waits until it is voted in.
+group file for its first start. A newcomer needs only the group file, and waits until it is
+voted in.
 
 Never restore the folder from a backup, because the member could vote twice. If it is lost, make a
 new member, and let the parties approve that one in place of the old.")]

@@ -27,7 +27,7 @@ Examples:
   quorate new bank --language python
   quorate new hook --template webhook --language go
 
-The project has a test, and needs nothing but the compiler of its language. `quorate dev` in its
+The project has a test, and its README.md names the tools that it needs. `quorate dev` in its
 folder builds and runs it.";
 
 #[derive(Args, Debug)]

@@ -99,7 +99,8 @@ impl Outbox {
         }
         let rows: Vec<_> = outbox.lanes.iter().map(|lane| lane_row(lane, outbox.lane_bytes_max)).collect();
         let lanes = if rows.is_empty() {
-            format!("{} has no messages, and its version lists no such receiver in `send_to`\n", self.name)
+            let receiver = if self.to.is_some() { "such receiver" } else { "receiver" };
+            format!("{} has no messages, and its version lists no {receiver} in `send_to`\n", self.name)
         } else {
             table(["TO", "WAITING", "OLDEST", "DELAYED", "DEAD", "SIZE", "STATE"], &rows)
         };

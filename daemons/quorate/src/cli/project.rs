@@ -161,8 +161,8 @@ impl Project {
         let project: Self = from_toml(&text)?;
         if !is_free_name(&project.name) {
             return Err(format!(
-                "`{:.80}` can't name a function: use up to {NAME_MAX} small letters, digits and `_`, and not the name of a \
-                 built-in function",
+                "`{:.80}` can't name a function: use up to {NAME_MAX} small letters, digits and `_`, beginning with a letter \
+                 and not ending with `_`, and not the name of a built-in function",
                 project.name
             ));
         }

@@ -35,9 +35,9 @@ public programs, its page, its health checks and /openapi.json.";
 pub(crate) struct Make {
     /// Name of the token, for example its user's: letters, digits, `-`, `_` and `.`
     name: String,
-    /// Permission: submit (submit expressions and read their results), read (read results, status, queues,
-    /// faults and metrics), deploy (deploy and remove functions) or admin (everything). Can be given several
-    /// times.
+    /// Permission: submit (send expressions and calls, and read their results), read (read results, status, metrics, and
+    /// the state, logs and events of functions), deploy (deploy and remove functions, operate their outboxes, and read their
+    /// state, logs and events) or admin (everything). Can be given several times.
     #[arg(long = "scope", value_enum, required = true, hide_possible_values = true)]
     #[arg(value_name = "submit|read|deploy|admin")]
     scopes: Vec<Scope>,

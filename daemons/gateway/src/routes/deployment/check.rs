@@ -148,8 +148,8 @@ pub(super) fn check(
     if !is_free_name(&name) {
         return Err(ProblemKind::NotDeployable.with(format!(
             "`{name:.80}` can't name a function: use up to {NAME_MAX} small letters, digits and `_` (letters \
-             outside a-z count more), and neither `{ALL_FUNCTIONS}` nor the name of a built-in function; `name` \
-             (`--name`) gives it another one"
+             outside a-z count more), beginning with a letter and not ending with `_`, and neither `{ALL_FUNCTIONS}` \
+             nor the name of a built-in function; `name` (`--name`) gives it another one"
         )));
     }
     let limits = limits(&how, config.call_limits(&name));

@@ -19,7 +19,8 @@ Examples:
   quorate group outcome registry.group claim.call --key ada.key    written by `call --signed`
 
 The command never sends the call. It prints the output and exits as `quorate group call` would have.
-If the log lacks the call, the exit code is 4; with the file of a call that has expired, it is 1.";
+If the log lacks the call, the exit code is 4; with the file of a call that has expired, it is 1,
+unless the call could be among pruned entries that no --file has.";
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
