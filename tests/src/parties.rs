@@ -39,9 +39,10 @@ impl Drop for Parties {
             return;
         }
         eprintln!("the last status: {}", self.last_status.get_mut().map_or("", |text| text));
-        for folder in self.running.keys() {
+        for (folder, (mut child, _)) in std::mem::take(&mut self.running) {
             let log = fs::read_to_string(self.path(&format!("{folder}.log"))).unwrap_or_default();
-            eprintln!("the last words of {folder}:");
+            let end = child.try_wait().ok().flatten().map_or("running".into(), |status| status.to_string());
+            eprintln!("the last words of {folder} ({end}):");
             log.lines()
                 .skip(log.lines().count().saturating_sub(SHOWN))
                 .for_each(|line| eprintln!("    {line}"));
