@@ -4,17 +4,20 @@
 //! `cargo +nightly fuzz run TARGET` searches for such inputs. On a stable compiler, the tests run every file
 //! in `corpus/`, and `cargo run -p quorate-fuzz --bin TARGET FILE...` runs the given files.
 
+pub mod cgi_response;
 pub mod dag_parse;
 pub mod dag_print;
 pub mod dag_run;
 pub mod group_call;
 pub mod group_files;
+pub mod link_component;
 pub mod message_target;
 pub mod pbft_decode;
 pub mod pbft_evidence;
 pub mod pbft_journal;
 pub mod pbft_receipt;
 pub mod pbft_replica;
+pub mod state_formats;
 pub mod wasm_engines;
 pub mod wasm_module;
 
@@ -76,17 +79,20 @@ mod tests {
     }
 
     corpora! {
+        cgi_response,
         dag_parse,
         dag_print,
         dag_run,
         group_call,
         group_files,
+        link_component,
         message_target,
         pbft_decode,
         pbft_evidence,
         pbft_journal,
         pbft_receipt,
         pbft_replica,
+        state_formats,
         wasm_engines,
         wasm_module,
     }
