@@ -93,6 +93,14 @@ async fn commands_that_share_a_new_file_make_one_call() {
     let outputs = futures::future::join_all((0..4).map(|_| parties.answer("call", &call))).await;
     assert_eq!(outputs, ["example.org is yours"; 4]);
     assert_eq!(parties.status().await["log_length"], 2);
+
+    // The wait for a turn has a limit.
+    let held = fs::File::create(parties.path("held.call")).expect("created");
+    held.lock().expect("it is free");
+    let call = ["claim", "example.com", "--key", "ada.key", "--signed", "held.call"];
+    parties.fails("call", &[&call[..], &["--timeout", "100ms"]].concat(), 4, "is still sending").await;
+    held.unlock().expect("it was locked");
+    assert_eq!(parties.answer("call", &call).await, "example.com is yours");
 }
 
 #[tokio::test]

@@ -23,6 +23,7 @@ use quorate_records::deployed::sha256;
 use std::{
     io::{self, Write},
     path::PathBuf,
+    time::Duration,
 };
 
 const AFTER_HELP: &str = "\
@@ -34,6 +35,9 @@ Examples:
 
 The command prints only what 2f + 1 members have signed, and sends the same call to the next member
 if one is silent or lies. To repeat a call safely after a time-out or a crash, use --signed.";
+
+/// How long a command without --timeout waits for its turn with the file of --signed.
+const TURN: Duration = Duration::from_secs(60);
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
@@ -85,7 +89,10 @@ impl Call {
             request.module =
                 hex::decode(&sha256(&read_module(path)?)).and_then(|digest| digest.try_into().ok());
         }
-        let mut signed = self.signed.as_deref().map(SignedFile::open).transpose()?;
+        let mut signed = match &self.signed {
+            Some(path) => Some(SignedFile::open(path.clone(), self.target.timeout.unwrap_or(TURN)).await?),
+            None => None,
+        };
         let earlier = signed.as_ref().map(|file| file.kept(&client, &key, &request)).transpose()?.flatten();
         let (ended, is_repeated, mut sent) = (asked_to_end(), earlier.is_some(), None);
         let sending = async {
