@@ -1,0 +1,91 @@
+"""Builds the files that users download: the archive with the program, the Helm chart, and the npm packages."""
+
+import hashlib
+import json
+import shutil
+import tempfile
+from pathlib import Path
+
+from sources import ReleaseError, Sources
+
+LICENCES = ["LICENSE-APACHE", "LICENSE-MIT"]
+PROGRAM = ["--locked", "--package=quorate", "--features=compiler"]
+# Where each shell looks below a prefix such as /usr/local.
+COMPLETIONS = {
+    "bash": "share/bash-completion/completions/quorate",
+    "fish": "share/fish/vendor_completions.d/quorate.fish",
+    "zsh": "share/zsh/site-functions/_quorate",
+}
+# The folder of each npm package, and the files that it gets from elsewhere.
+NPM_PACKAGES = {
+    "daemons/group/js": [*LICENCES, "daemons/group/README.md"],
+    "daemons/quorate/templates/shared/quorate-js": [],
+}
+
+
+def check_tools(kinds: list[str]) -> None:
+    for kind, tool in {"chart": "helm", "npm": "npm"}.items():
+        if kind in kinds and not shutil.which(tool):
+            raise ReleaseError(f"`{tool}` is not installed; install it, or choose other files with --only")
+
+
+def archive(sources: Sources, folder: Path) -> None:
+    build = ["cargo", "build", *PROGRAM, "--profile", sources.profile, "--message-format=json-render-diagnostics"]
+    messages = [json.loads(line) for line in sources.run(*build).splitlines()]
+    (program,) = [message["executable"] for message in messages if message.get("executable")]
+    crates = {Path(message["manifest_path"]).parent for message in messages if "manifest_path" in message}
+    name = f"quorate-{sources.version}-{sources.run('rustc', '--print=host-tuple').strip()}"
+
+    texts = {path: sources.run(program, "completions", shell) for shell, path in COMPLETIONS.items()}
+    texts["share/doc/quorate/THIRD-PARTY"] = notices([it for it in crates if not it.is_relative_to(sources.folder)])
+    for path in [*LICENCES, "CHANGELOG.md", "daemons/quorate/README.md"]:
+        texts[f"share/doc/quorate/{Path(path).name}"] = (sources.folder / path).read_text()
+
+    with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
+        prefix = Path(scratch, name)
+        for path, text in texts.items():
+            (prefix / path).parent.mkdir(parents=True, exist_ok=True)
+            (prefix / path).write_text(text)
+        sources.run("install", "-D", program, prefix / "bin/quorate")
+        sources.run(program, "man", "--to", prefix / "share/man/man1")
+        neutral = ["--sort=name", "--owner=0", "--group=0", "--mode=u+w,go=rX"]
+        draft = Path(scratch, f"{name}.tar.gz")
+        sources.run("tar", "--create", "--gzip", *neutral, "--file", draft, "--directory", scratch, name)
+        draft.replace(folder / draft.name)
+
+
+def notices(crates: list[Path]) -> str:
+    """The licence files of the dependencies, which ask to accompany a binary."""
+    users: dict[str, list[str]] = {}
+    for crate in sorted(crates):
+        files = [it for it in sorted(crate.iterdir()) if it.name.upper().startswith(("LICEN", "COPY", "NOTICE"))]
+        texts = [file.read_text(errors="replace") for file in files if file.is_file()]
+        manifest = (crate / "Cargo.toml").read_text().splitlines()
+        for text in texts or [line for line in manifest if line.startswith("license")]:
+            users.setdefault(text.strip(), []).append(crate.name)
+    return "".join(f"==== {', '.join(names)}\n\n{text}\n\n" for text, names in users.items())
+
+
+def chart(sources: Sources, folder: Path) -> None:
+    versions = [f"--version={sources.version}", f"--app-version={sources.version}"]
+    sources.run("helm", "package", "daemons/deploy", *versions, "--destination", folder)
+
+
+def npm_packages(sources: Sources, folder: Path) -> None:
+    fields = [f"version={sources.version}", *([f"repository={sources.repository}"] if sources.repository else [])]
+    (folder / "npm").mkdir(exist_ok=True)
+    for package, files in NPM_PACKAGES.items():
+        # The crates contain these folders, which therefore have to stay as they are.
+        with tempfile.TemporaryDirectory() as copy:
+            shutil.copytree(sources.folder / package, copy, dirs_exist_ok=True)
+            for file in files:
+                shutil.copy(sources.folder / file, copy)
+            sources.run("npm", "pkg", "set", *fields, inside=copy)
+            sources.run("npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", inside=copy)
+            sources.run("npm", "pack", "--loglevel=warn", "--pack-destination", folder / "npm", inside=copy)
+
+
+def write_checksums(folder: Path) -> None:
+    digests = {file: hashlib.sha256(file.read_bytes()).hexdigest() for file in sorted(folder.rglob("*gz"))}
+    lines = [f"{digest}  {file.relative_to(folder)}\n" for file, digest in digests.items()]
+    (folder / "SHA256SUMS").write_text("".join(lines))
