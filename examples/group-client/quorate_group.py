@@ -386,6 +386,7 @@ class Group:
 
     def __init__(self, path: str | Path, *, timeout_s: float = 60, patience_s: float = 1) -> None:
         self.timeout_s, self.patience_s = timeout_s, patience_s
+        self._doubts_clock = False
         self._preferred_url = ""
         self._directories: dict[str, object] = {}  # by URL, so that no member can hide another's news
         self._memory = Path(f"{path}.known")
@@ -418,15 +419,23 @@ class Group:
         answer = self._ask_members(call.strip())  # Members prove a call without its final newline.
         if not isinstance(answer.outcome, str):
             return answer
+        self._doubts_clock |= answer.outcome in ("expired", "forgotten", "too early")
         if answer.outcome in ("expired", "invalid", "no voter", "no caller"):
             raise RefusedError(call, answer.outcome)
         raise UnknownOutcomeError(call, answer.outcome)
 
     def call(self, key: Key, function: str, data: bytes = b"") -> Answer:
-        return self.send(self.sign(key, function, data))
+        return self.send(self.sign(key, function, data, now_s=self._now_s()))
 
     def read(self, function: str, data: bytes = b"", key: Key | None = None) -> Answer:
-        return self.send(self.sign(key or ed25519.Ed25519PrivateKey.generate(), function, data, read=True))
+        key = key or ed25519.Ed25519PrivateKey.generate()
+        return self.send(self.sign(key, function, data, read=True, now_s=self._now_s()))
+
+    def _now_s(self) -> float:
+        try:
+            return self.time_s() if self._doubts_clock else time.time()
+        except UnknownOutcomeError:
+            return time.time()  # A caller who retries has to get its own call in the error.
 
     def refresh(self) -> None:
         """Asks all members for changes. Call it once an hour, because one member could withhold a move."""

@@ -292,13 +292,10 @@ class FourMembers(WithMembers):
                 self.assertIn(output, stderr if code else stdout)
                 self.members.quorate("verify", receipt, "--group", self.path, *(["--refusal"] if code else []))
 
-    def test_wrong_clock_can_sign_by_the_time_of_the_group(self) -> None:
-        for offset in (-86_400, 86_400):
-            name = f"{offset}.org".encode().replace(b"-", b"minus")
-            with self.subTest(offset), mock.patch("time.time", return_value=time.time() + offset):
-                self.assertRaises(client.UnknownOutcomeError, self.group.call, ADA, "claim", name)
-                call = self.group.sign(ADA, "claim", name, now_s=self.group.time_s())
-                self.assertEqual(self.group.send(call).outcome, name + b" is yours")
+    def test_client_keeps_no_offset_from_the_time_of_the_group(self) -> None:
+        with mock.patch("time.time", return_value=time.time() - 3600):
+            self.assertRaises(client.UnknownOutcomeError, self.group.call, ADA, "claim", self.name)
+        self.assertEqual(self.group.call(ADA, "claim", self.name).outcome, self.name + b" is yours")
 
     def test_command_exits_with_2_for_a_wrong_key(self) -> None:
         self.assertEqual(self.command("claim", "d.org", "--key", "acme.pub")[0], 2)
