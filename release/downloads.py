@@ -78,6 +78,9 @@ def npm_packages(sources: Sources, folder: Path) -> None:
         # The crates contain these folders, which therefore have to stay as they are.
         with tempfile.TemporaryDirectory() as copy:
             shutil.copytree(sources.folder / package, copy, dirs_exist_ok=True)
+            # As `quorate new` does. Cargo would leave a folder with its own manifest out of the program's crate.
+            for manifest in list(Path(copy).rglob("Cargo.*.in")):
+                manifest.rename(manifest.with_suffix(""))
             for file in files:
                 shutil.copy(sources.folder / file, copy)
             sources.run("npm", "pkg", "set", *fields, inside=copy)
