@@ -189,6 +189,7 @@ pub trait Service {
 }
 
 /// A service that a replica shares with the threads that run its [tasks](crate::Task).
+#[warn(clippy::missing_trait_methods, reason = "a default would hide the method of the wrapped service")]
 impl<S: Service + ?Sized> Service for Arc<S> {
     fn versions(&self) -> RangeInclusive<u32> {
         S::versions(self)

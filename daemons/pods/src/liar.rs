@@ -49,6 +49,7 @@ impl<S> Liar<S> {
     }
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a default would hide the method of the wrapped service")]
 impl<S: Service> Service for Liar<S> {
     fn versions(&self) -> RangeInclusive<u32> {
         self.service.versions()
@@ -91,6 +92,10 @@ impl<S: Service> Service for Liar<S> {
 
     fn is_quick(&self, operation: &[u8]) -> bool {
         self.service.is_quick(operation)
+    }
+
+    fn prepare(&self, operations: &[&[u8]]) {
+        self.service.prepare(operations);
     }
 
     fn wants_checkpoint(&self, operation: &[u8]) -> bool {

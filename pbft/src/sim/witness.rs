@@ -35,6 +35,7 @@ pub(super) struct Witness<S> {
 /// A page that only incorrect executions write.
 const STRAY_PAGE: u64 = (1 << 30) - 1;
 
+#[warn(clippy::missing_trait_methods, reason = "a default would hide the method of the wrapped service")]
 impl<S: Service> Service for Witness<S> {
     fn versions(&self) -> RangeInclusive<u32> {
         self.versions.clone()
@@ -64,6 +65,10 @@ impl<S: Service> Service for Witness<S> {
         (result, remark)
     }
 
+    fn read(&self, context: &Context, operation: &[u8], state: &State) -> Result<Bytes, NotReadOnly> {
+        self.service.read(context, operation, state)
+    }
+
     fn read_with_remark(
         &self,
         context: &Context,
@@ -85,5 +90,13 @@ impl<S: Service> Service for Witness<S> {
 
     fn is_quick(&self, operation: &[u8]) -> bool {
         self.service.is_quick(operation)
+    }
+
+    fn prepare(&self, operations: &[&[u8]]) {
+        self.service.prepare(operations);
+    }
+
+    fn wants_checkpoint(&self, operation: &[u8]) -> bool {
+        self.service.wants_checkpoint(operation)
     }
 }
