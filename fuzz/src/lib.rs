@@ -18,6 +18,8 @@ pub mod pbft_journal;
 pub mod pbft_receipt;
 pub mod pbft_replica;
 pub mod state_formats;
+pub mod toleration;
+pub mod trigger_message;
 pub mod wasm_engines;
 pub mod wasm_module;
 
@@ -93,6 +95,8 @@ mod tests {
         pbft_receipt,
         pbft_replica,
         state_formats,
+        toleration,
+        trigger_message,
         wasm_engines,
         wasm_module,
     }

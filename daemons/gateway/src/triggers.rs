@@ -1,13 +1,12 @@
 //! Triggers: turns the messages of an application's queues into requests.
 //!
-//! Each gateway receives from each queue. `message` reads what a sender has written, `attempts` executes it at most once,
+//! Each gateway receives from each queue. `attempts` executes a message at most once,
 //! and `delivery` sees it through to its reply and deletion. `dead_letters` recognises it after a redrive, and `status`
 //! tells operators and the autoscaler how the trigger is doing.
 
 mod attempts;
 mod dead_letters;
 mod delivery;
-mod message;
 mod status;
 
 use crate::{gateway::Gateway, grant::Grant, routes::requests::meant};

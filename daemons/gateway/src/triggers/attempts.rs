@@ -8,7 +8,7 @@
 //! back. So an attempt with an effect ends a *round*, and each delivery looks at the end of every round. The next restore
 //! may come before the new attempt runs, so that names the epochs in which the earlier ones were undone.
 
-use super::{Trigger, message::Work};
+use super::Trigger;
 use crate::{
     api::{Answer, Problem},
     grant::Grant,
@@ -22,6 +22,7 @@ use crate::{
 use axum::http::HeaderMap;
 use quorate_dag::normal_name;
 use quorate_engines::records::Lookup;
+use quorate_formats::trigger::Work;
 use quorate_records::deployed::module_of;
 use quorate_request::{Outcome, ProblemKind, Record, Request};
 use std::collections::BTreeMap;

@@ -3,16 +3,13 @@
 //! A failed message returns to its queue, whose redrive policy counts the deliveries. Trouble of the platform must not
 //! use those up, so each step is repeated while the message is held.
 
-use super::{
-    Queues, Trigger,
-    dead_letters::Claim,
-    message::{Message, reply},
-};
+use super::{Queues, Trigger, dead_letters::Claim};
 use crate::{
     api::{Answer, Problem},
     problem::WithDetail,
 };
 use quorate_engines::{clock::millis, queue::external::Delivery, registry::Failure};
+use quorate_formats::trigger::{Message, reply};
 use quorate_records::triggers::REFRESH;
 use quorate_request::{Consequence, ProblemKind};
 use serde_json::{Value, json};
@@ -39,7 +36,8 @@ fn of_sqs(error: Failure) -> Problem {
 
 impl Trigger {
     pub(super) async fn deliver(self: Arc<Self>, queues: Queues, delivery: Delivery) {
-        let message = Message::read(&delivery, self.config.function.as_deref());
+        let Delivery { id, body, attributes, .. } = &delivery;
+        let message = Message::read(id, body, attributes, self.config.function.as_deref());
         let held = Held { trigger: &self, queues, delivery, message, claim: OnceLock::new() };
         if let Err(problem) = held.deliver().await {
             tracing::warn!(
@@ -129,7 +127,8 @@ impl Held<'_> {
     }
 
     async fn execute(&self, key: &str) -> Result<Answer, Problem> {
-        let (trigger, work) = (self.trigger, self.message.work.as_ref().map_err(Problem::clone)?);
+        let trigger = self.trigger;
+        let work = self.message.work.as_ref().map_err(|why| ProblemKind::MalformedBody.with(why.clone()))?;
         loop {
             let attempt = trigger.insist(|| trigger.attempt(key)).await?;
             if let Some(answer) = trigger.insist(|| trigger.execute(&attempt, work)).await? {
@@ -143,7 +142,7 @@ impl Held<'_> {
     async fn reply(&self, answer: Value) -> Result<(), Problem> {
         let Some(replies) = &self.queues.replies else { return Ok(()) };
         let correlation_id = &self.message.correlation_id;
-        let body = reply(answer, &self.delivery, correlation_id, replies.description.bytes_max);
+        let body = reply(answer, &self.delivery.id, correlation_id, replies.description.bytes_max);
         self.trigger
             .insist(|| async {
                 replies.sqs.reply(&self.delivery, correlation_id, &body).await.map_err(of_sqs)

@@ -1,11 +1,9 @@
 //! The keys of the configuration, with their meanings and valid values.
 
 use super::{
-    Config, ConfigErrorKind, FunctionConfig, FunctionLimits, Replication, Toleration, TriggerConfig,
+    Config, ConfigErrorKind, FunctionConfig, FunctionLimits, Replication, TriggerConfig,
     choice::{Choice, listed},
-    outbound,
-    pods::is_key,
-    triggers,
+    outbound, triggers,
 };
 use quorate_dag::BuiltIn;
 use quorate_engines::{
@@ -14,6 +12,7 @@ use quorate_engines::{
     registry::{self, Part, TextRule},
 };
 use quorate_formats::function::{ALL_FUNCTIONS, is_free_name};
+use quorate_formats::toleration::{Toleration, is_key};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},

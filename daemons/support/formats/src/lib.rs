@@ -15,3 +15,5 @@ pub mod hex;
 pub mod state;
 pub mod target;
 pub mod text;
+pub mod toleration;
+pub mod trigger;

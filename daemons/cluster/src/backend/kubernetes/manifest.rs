@@ -14,8 +14,9 @@ use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service},
     apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
-use quorate_config::{Durability, Kubernetes, Spread, Toleration};
+use quorate_config::{Durability, Kubernetes, Spread};
 use quorate_formats::function::is_of_state;
+use quorate_formats::toleration::Toleration;
 use quorate_records::{deployed::sha256, set::life};
 use quorate_transport::{
     pod::{ModuleFile, PodSpec},

@@ -3,8 +3,9 @@
 use crate::check::Report;
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::Node, storage::v1::StorageClass};
 use kube::{Api, Client, ResourceExt, api::ListParams};
-use quorate_config::{Kubernetes, Spread, Toleration};
+use quorate_config::{Kubernetes, Spread};
 use quorate_engines::registry::Failure;
+use quorate_formats::toleration::Toleration;
 
 /// The smallest number of replicas.
 const REPLICAS: usize = 4;

@@ -1,9 +1,7 @@
-//! Reads a message as an application, SNS, S3 or EventBridge has written it.
+//! The messages in the queue of a trigger, as an application, SNS, S3 or EventBridge has written them, and their replies.
 
-use crate::{api::Problem, problem::WithDetail};
-use quorate_engines::queue::external::Delivery;
-use quorate_records::deployed::sha256;
-use quorate_request::ProblemKind;
+use crate::hex;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 use std::collections::BTreeMap;
@@ -13,18 +11,25 @@ const CORRELATION_BYTES_MAX: usize = 1024;
 
 /// The meaning of a message.
 #[derive(Debug)]
-pub(super) struct Message {
+pub struct Message {
     /// What its duplicates have, too, if the sender has provided anything.
-    pub(super) key: Option<String>,
-    pub(super) correlation_id: String,
-    pub(super) work: Result<Work, Problem>,
+    pub key: Option<String>,
+    /// What the sender recognises the reply by.
+    pub correlation_id: String,
+    /// What it asks for, or why it is malformed.
+    pub work: Result<Work, String>,
 }
 
+/// What a message asks for.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Work {
+pub enum Work {
+    /// A call of a deployed function.
     Call {
+        /// Its name.
         function: String,
+        /// Its input.
         input: String,
+        /// Whether the replicas sign the result.
         receipt: bool,
     },
     /// A body for `POST /v1/expressions`.
@@ -88,18 +93,22 @@ impl Envelope {
         // Such an event has no id, but the sequencer of its object makes its text unique.
         let is_of_s3 =
             records[0]["eventSource"] == "aws:s3" && records[0]["s3"]["object"]["sequencer"].is_string();
-        Self { event: is_of_s3.then(|| sha256(body.as_bytes())), ..Self::default() }
+        Self {
+            event: is_of_s3.then(|| hex::encode(digest(&SHA256, body.as_bytes()).as_ref())),
+            ..Self::default()
+        }
     }
 }
 
 impl Message {
     /// With a `function`, the body is its input. Otherwise, the body or the content of its envelope is a request.
-    pub(super) fn read(delivery: &Delivery, function: Option<&str>) -> Self {
-        let envelope = Envelope::of(&delivery.body);
-        let content = envelope.content.as_deref().unwrap_or(&delivery.body).trim_start_matches('\u{feff}');
+    #[must_use]
+    pub fn read(id: &str, body: &str, attributes: &BTreeMap<String, String>, function: Option<&str>) -> Self {
+        let envelope = Envelope::of(body);
+        let content = envelope.content.as_deref().unwrap_or(body).trim_start_matches('\u{feff}');
         let fields = if function.is_none() { members(content) } else { BTreeMap::new() };
         let named = |wanted: &str| {
-            let mut all = delivery.attributes.iter().chain(&envelope.attributes).chain(&fields);
+            let mut all = attributes.iter().chain(&envelope.attributes).chain(&fields);
             all.find(|(name, value)| {
                 name.replace(['-', '_'], "").eq_ignore_ascii_case(wanted) && !value.is_empty()
             })
@@ -110,23 +119,19 @@ impl Message {
             .or_else(|| Some(format!("event {}", envelope.event.as_ref()?)));
         let correlation_id = named("CorrelationId")
             .or(fields.get("id").filter(|id| !id.is_empty()))
-            .unwrap_or(&delivery.id)
-            .clone();
+            .map_or(id, String::as_str)
+            .to_owned();
         if correlation_id.len() > CORRELATION_BYTES_MAX
             || correlation_id.contains(|it: char| it.is_control() || NOT_IN_SQS.contains(&it))
         {
             let detail = format!(
                 "a correlation id has at most {CORRELATION_BYTES_MAX} bytes, and no control characters"
             );
-            return Self {
-                key,
-                correlation_id: delivery.id.clone(),
-                work: Err(ProblemKind::MalformedBody.with(detail)),
-            };
+            return Self { key, correlation_id: id.into(), work: Err(detail) };
         }
         let work = match function {
             Some(function) => {
-                Ok(Work::Call { function: function.into(), input: delivery.body.clone(), receipt: false })
+                Ok(Work::Call { function: function.into(), input: body.into(), receipt: false })
             }
             None => request(content),
         };
@@ -134,9 +139,9 @@ impl Message {
     }
 }
 
-fn request(json: &str) -> Result<Work, Problem> {
+fn request(json: &str) -> Result<Work, String> {
     const FORMS: &str = r#"{"expression": "(3+5)*2"} or {"function": "shop.order", "input": "…"}"#;
-    let malformed = |why: &str| ProblemKind::MalformedBody.with(format!("{why:.300}; expected {FORMS}"));
+    let malformed = |why: &str| format!("{why:.300}; expected {FORMS}");
     if !json.trim_start().starts_with('{') {
         return Err(malformed("the message is no JSON object"));
     }
@@ -162,15 +167,11 @@ fn request(json: &str) -> Result<Work, Problem> {
 const NOT_IN_SQS: [char; 2] = ['\u{fffe}', '\u{ffff}'];
 
 /// The body of a reply. If the queue has no room for the result or the explanation, they stay at the request's URL.
-pub(super) fn reply(
-    mut answer: Value,
-    delivery: &Delivery,
-    correlation_id: &str,
-    bytes_max: usize,
-) -> String {
+#[must_use]
+pub fn reply(mut answer: Value, message_id: &str, correlation_id: &str, bytes_max: usize) -> String {
     /// What SQS counts for the name and the type of the attribute.
     const ATTRIBUTE_BYTES: usize = 32;
-    (answer["message_id"], answer["correlation_id"]) = (json!(delivery.id), json!(correlation_id));
+    (answer["message_id"], answer["correlation_id"]) = (json!(message_id), json!(correlation_id));
     let body = NOT_IN_SQS
         .iter()
         .fold(answer.to_string(), |body, it| body.replace(*it, &format!("\\u{:x}", u32::from(*it))));
@@ -180,7 +181,7 @@ pub(super) fn reply(
     json!({
         "id": answer["id"],
         "status": answer["status"],
-        "message_id": delivery.id,
+        "message_id": message_id,
         "correlation_id": correlation_id,
         "truncated": true,
     })
@@ -190,25 +191,15 @@ pub(super) fn reply(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_engines::queue::Handle;
 
-    fn delivery(body: &str) -> Delivery {
-        Delivery {
-            id: "m".into(),
-            body: body.into(),
-            attributes: BTreeMap::new(),
-            group: None,
-            receives: 1,
-            handle: Handle("h".into()),
-        }
+    fn read(body: &str, function: Option<&str>) -> Message {
+        Message::read("m", body, &BTreeMap::new(), function)
     }
 
     #[test]
     fn a_request_keeps_its_digits_and_its_id() {
-        let message = Message::read(
-            &delivery(
-                "\u{feff} {\"id\": 7, \"expression\": \"a\", \"parameters\": {\"a\": 0.10000000000000000001}}",
-            ),
+        let message = read(
+            "\u{feff} {\"id\": 7, \"expression\": \"a\", \"parameters\": {\"a\": 0.10000000000000000001}}",
             None,
         );
         assert_eq!((message.key, &*message.correlation_id), (None, "7"));
@@ -225,17 +216,17 @@ mod tests {
             r#""input": 1"#,
             r#""function": "f", "function": "g""#,
         ] {
-            let message = Message::read(&delivery(&format!(r#"{{"id": "a", {fields}}}"#)), None);
+            let message = read(&format!(r#"{{"id": "a", {fields}}}"#), None);
             assert!(message.correlation_id == "a" && message.work.is_err(), "{message:?}");
         }
-        let message = Message::read(&delivery(r#"{"id": "\u0000", "expression": "1"}"#), None);
+        let message = read(r#"{"id": "\u0000", "expression": "1"}"#, None);
         assert!(message.correlation_id == "m" && message.work.is_err());
     }
 
     #[test]
     fn the_fields_of_a_function_s_input_mean_nothing_to_the_platform() {
         let body = r#"{"id": "a", "idempotency_key": "b"}"#;
-        let Message { key, correlation_id, work } = Message::read(&delivery(body), Some("f"));
+        let Message { key, correlation_id, work } = read(body, Some("f"));
         assert_eq!((key, &*correlation_id), (None, "m"));
         assert_eq!(work, Ok(Work::Call { function: "f".into(), input: body.into(), receipt: false }));
     }
@@ -246,7 +237,7 @@ mod tests {
             let event = json!({
                 "Records": [{ "eventSource": "aws:s3", "s3": { "object": { "key": "a", "sequencer": sequencer } } }],
             });
-            Message::read(&delivery(&event.to_string()), Some("f")).key
+            read(&event.to_string(), Some("f")).key
         };
         assert!(
             key(json!("01")) == key(json!("01"))
@@ -257,9 +248,8 @@ mod tests {
 
     #[test]
     fn every_reply_suits_sqs() {
-        let sent = |result: String| {
-            reply(json!({ "id": "r", "status": "done", "result": result }), &delivery(""), "c", 1024)
-        };
+        let sent =
+            |result: String| reply(json!({ "id": "r", "status": "done", "result": result }), "m", "c", 1024);
         assert!(sent("\u{ffff}".into()).contains(r#""result":"\uffff""#));
         let long = sent("x".repeat(1024));
         assert!(long.len() < 200 && long.contains(r#""truncated":true"#));
