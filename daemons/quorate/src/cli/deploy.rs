@@ -9,6 +9,7 @@ use super::{
     platform::{Platform, progress},
     project::{Project, resolve_receivers},
     project_error::{FILE, LIST, ProjectError},
+    table::entries,
     variables::{Variables, warn_unless_read},
 };
 use clap::Args;
@@ -306,7 +307,7 @@ fn report(deployed: &DeployedFunction, is_dry: bool, global: &GlobalOptions) -> 
     }
     let size = deployed
         .would_keep
-        .map(|size| format!(", and keep {} entries with {} bytes", size.count, size.bytes));
+        .map(|size| format!(", and keep {} with {} bytes", entries(size.count), size.bytes));
     print(&format!("{} would be deployed{}; nothing was changed", deployed.name, size.unwrap_or_default()))
 }
 

@@ -5,7 +5,7 @@ use super::{
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::{Platform, progress},
-    table::size_of,
+    table::{entries, size_of},
 };
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -328,9 +328,9 @@ fn tell(name: &str, source: &str, restored: &Restored, global: &GlobalOptions) -
         });
         super::outbox::losses(outbox) + &paused.unwrap_or_default()
     });
-    let (count, bytes) = (restored.size.count, size_of(restored.size.bytes));
+    let (count, bytes) = (entries(restored.size.count), size_of(restored.size.bytes));
     print(&format!(
-        "{name} has the state from {source}: {count} entries, {bytes}{}{}{}",
+        "{name} has the state from {source}: {count}, {bytes}{}{}{}",
         lost.unwrap_or_default(),
         aside.unwrap_or_default(),
         messages.unwrap_or_default()

@@ -33,6 +33,10 @@ pub(super) fn columns<'a>(header: &[&str], rows: impl Iterator<Item = &'a [Strin
     text
 }
 
+pub(super) fn entries(count: u64) -> String {
+    format!("{count} {}", if count == 1 { "entry" } else { "entries" })
+}
+
 /// The size of a state in a unit that suits it.
 pub(super) fn size_of(bytes: u64) -> String {
     match bytes {

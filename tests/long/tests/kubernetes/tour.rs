@@ -133,7 +133,7 @@ impl Tour {
         let saved = self.send("get /v1/functions/account/backup", "", 200).await;
         self.send("put /v1/functions/account/backup", saved, 200).await;
         self.send("post /v1/functions/account.deposit?wait=60", "ada 5", 200).await;
-        self.run("functions restore account saved", 0, "1 entries").await;
+        self.run("functions restore account saved", 0, "1 entry,").await;
         self.send("post /v1/functions/account/state?wait=60", r#"{"key": "eve", "value": "5"}"#, 200).await;
         self.run("state account --key eve --old 5 --delete", 0, "deleted the entry").await;
         self.run("state account", 0, "ada").await;
