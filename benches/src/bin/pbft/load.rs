@@ -53,6 +53,7 @@ pub(crate) struct Measured {
     seconds: f64,
     pub(crate) p50_us: u64,
     pub(crate) p99_us: u64,
+    max_us: u64,
     gap_us: u64,
 }
 
@@ -67,6 +68,7 @@ impl Measured {
             ops_per_s: self.operations as f64 / self.seconds,
             p50_us: self.p50_us,
             p99_us: self.p99_us,
+            max_ms: Some(self.max_us as f64 / 1e3),
             gap_ms: Some(self.gap_us as f64 / 1e3),
             ..Row::default()
         }
@@ -108,6 +110,7 @@ impl Meter {
             seconds: (self.end - self.begin).as_secs_f64(),
             p50_us: self.latencies.value_at_quantile(0.5),
             p99_us: self.latencies.value_at_quantile(0.99),
+            max_us: self.latencies.max(),
             gap_us: u64::try_from(gap.as_micros()).unwrap_or(u64::MAX),
         }
     }

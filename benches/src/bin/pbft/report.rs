@@ -17,6 +17,9 @@ pub(crate) struct Row {
     pub(crate) cpu_us_per_op: Option<f64>,
     pub(crate) p50_us: u64,
     pub(crate) p99_us: u64,
+    /// The longest latency. During a failover, it can exceed the gap, which any late answer ends.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) max_ms: Option<f64>,
     /// The longest time without an answer to any client.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) gap_ms: Option<f64>,
@@ -74,7 +77,7 @@ impl Report {
         }
         if !std::mem::replace(&mut self.begun, true) {
             println!(
-                "{:<46}{:>8}{:>13}{:>7}{:>11}{:>11}{:>9}{:>9}{:>8}{:>11}{:>7}{:>12}",
+                "{:<46}{:>8}{:>13}{:>7}{:>11}{:>11}{:>9}{:>9}{:>8}{:>8}{:>11}{:>7}{:>12}",
                 "",
                 "clients",
                 "outstanding",
@@ -83,6 +86,7 @@ impl Report {
                 "CPU µs/op",
                 "p50 µs",
                 "p99 µs",
+                "max ms",
                 "gap ms",
                 "set-up ms",
                 "share",
@@ -93,7 +97,7 @@ impl Report {
             |value: Option<f64>, digits: usize| value.map_or("-".into(), |it| format!("{it:.digits$}"));
         let percent = |part: Option<f64>| part.map_or("-".into(), |part| format!("{:.0} %", 100.0 * part));
         println!(
-            "{:<46}{:>8}{:>13}{:>7}{:>11.0}{:>11}{:>9}{:>9}{:>8}{:>11}{:>7}{:>12}",
+            "{:<46}{:>8}{:>13}{:>7}{:>11.0}{:>11}{:>9}{:>9}{:>8}{:>8}{:>11}{:>7}{:>12}",
             row.name,
             row.clients,
             row.outstanding.map_or("open".into(), |it| it.to_string()),
@@ -102,6 +106,7 @@ impl Report {
             number(row.cpu_us_per_op, 1),
             row.p50_us,
             row.p99_us,
+            number(row.max_ms, 0),
             number(row.gap_ms, 0),
             number(row.setup_ms, 0),
             percent(row.share),
