@@ -27,7 +27,9 @@ class Sources:
         if changes := git(root, "status", "--short", "--untracked-files=no"):
             raise ReleaseError(f"a release is made from a commit, so commit these changes first:\n{changes}")
         # Cargo tells sources apart only by the times of their files, so no other checkout may share these builds.
-        self.folder, self.target, self.profile = dist / "sources", dist / "build", profile
+        # It also unpacks a version only once for each folder of packages, so each commit needs its own.
+        self.target = dist / "build" / git(root, "rev-parse", "HEAD")
+        self.folder, self.profile = dist / "sources", profile
         self.environment = {**os.environ, "CARGO_TARGET_DIR": str(self.target)}
         self._check_out(root)
 
@@ -48,7 +50,7 @@ class Sources:
         self._lock.close()
 
     def _check_out(self, root: Path) -> None:
-        """Builds are kept only for the same commit, because cargo assumes that a packaged version never changes."""
+        """Also deletes the builds of other commits."""
         self.folder.mkdir(parents=True, exist_ok=True)
         self._lock = self.folder.with_suffix(".lock").open("w")
         try:
@@ -57,8 +59,8 @@ class Sources:
             raise ReleaseError(f"another release is running in {self.folder}") from None
         git(self.folder, "init", "--quiet")
         git(self.folder, "fetch", "--quiet", "--depth=1", root, "HEAD")
-        if git(self.folder, "rev-parse", "--branches") != git(self.folder, "rev-parse", "FETCH_HEAD"):
-            shutil.rmtree(self.target, ignore_errors=True)
+        if not self.target.exists():
+            shutil.rmtree(self.target.parent, ignore_errors=True)
         git(self.folder, "reset", "--quiet", "--hard", "FETCH_HEAD")
         git(self.folder, "clean", "--quiet", "--force", "-dx")
 
