@@ -3,6 +3,6 @@
 apiVersion: v2
 name: quorate
 description: A Byzantine fault-tolerant serverless platform for WebAssembly, on Amazon EKS
-version: 0.1.4
-appVersion: 0.1.4
+version: 0.1.5
+appVersion: 0.1.5
 kubeVersion: ">=1.31.0-0"

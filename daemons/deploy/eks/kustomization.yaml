@@ -13,7 +13,7 @@ resources:
 images:
   - name: quorate
     newName: 111122223333.dkr.ecr.eu-central-1.amazonaws.com/quorate
-    newTag: 0.1.4
+    newTag: 0.1.5
 patches:
   - path: daemon.yaml
     target:
