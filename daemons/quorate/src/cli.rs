@@ -84,7 +84,7 @@ Exit codes:
 
 Results go to standard output, everything else to standard error. With --json, both are JSON.";
 
-/// Runs functions on replicas that agree on every result, even if one of them lies, and can prove it.
+/// Runs serverless functions on Byzantine fault-tolerant replicas, and can prove every result.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version = VERSION.as_str(), after_help = AFTER_HELP, max_term_width = 100)]
 #[command(disable_help_subcommand = true, propagate_version = true, arg_required_else_help = true)]
@@ -125,11 +125,11 @@ enum Command {
     Status(status::Status),
     /// Shows a platform live: scaling of each function, worker sets, queues and faults.
     Top(top::Top),
-    /// Lists processes that failed or lied, with the evidence and the repair.
+    /// Lists failed and Byzantine processes, with the evidence and the repair.
     Faults(faults::Faults),
     /// Makes a worker or replica fail; needs `quorate up --play`.
     Inject(inject::Inject),
-    /// Verifies a receipt, or the proof that a replica lied; needs no platform.
+    /// Verifies a receipt, or the proof of a Byzantine fault; needs no platform.
     Verify(verify::Verify),
     /// Compares two receipts, and names replicas that signed contradictory histories.
     Audit(audit::AuditCommand),
@@ -171,7 +171,7 @@ enum Command {
     Functions(functions::Functions),
     /// Shows what a deployed function writes to its log.
     Logs(logs::Logs),
-    /// Shows the state that a deployed function keeps.
+    /// Shows the state of a stateful function.
     State(state::State),
     /// Shows the messages of a function that wait, and pauses, retries or drops them.
     Outbox(outbox::Outbox),

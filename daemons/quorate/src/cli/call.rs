@@ -28,7 +28,7 @@ The command repeats its request if a connection breaks, and the function still r
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Call {
-    /// The function, such as price, or shop.open in a module with state.
+    /// The function, such as price, or shop.open in a stateful module.
     function: String,
     /// Its input, or its operands. Without any, the input is standard input, unless that is a terminal.
     #[arg(allow_negative_numbers = true)]

@@ -62,7 +62,7 @@ pub(crate) struct Deploy {
     /// The WebAssembly module, or the folder of a project; without it, the project of this folder.
     file: Option<PathBuf>,
     /// The name of the function in expressions; by default, the name of the export, or that of the file for programs and
-    /// modules that keep state.
+    /// stateful modules.
     #[arg(long)]
     name: Option<String>,
     /// The export to deploy, if the module has several.

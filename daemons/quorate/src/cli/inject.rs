@@ -39,7 +39,7 @@ enum How {
     Kill,
     /// Its process stops working, without ending.
     Stop,
-    /// It returns wrong results.
+    /// It becomes Byzantine, and returns wrong results.
     Lie,
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct New {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Template {
-    /// Accounts and transfers: functions that remember
+    /// Accounts and transfers: stateful functions
     Ledger,
     /// A program that answers browsers
     Http,

@@ -13,7 +13,7 @@ use quorate_gateway::api::ScalingStatus;
 
 #[derive(Args, Debug)]
 pub(crate) struct Scale {
-    /// The function, built in or deployed. One that keeps state always has one set.
+    /// The function, built in or deployed. A stateful one always has one set.
     function: String,
     /// Number of worker sets, between sets_min and sets_max. The autoscaler may change it again; see the
     /// setting functions.NAME.scaling. Without a number, the command prints the decisions of the last hour.
