@@ -18,6 +18,7 @@ const EXIT = Symbol("the program has ended with status 0");
  */
 export function call(module, method, { pathname, host }, input) {
   const variables = [`REQUEST_METHOD=${method}`, "SERVER_PROTOCOL=HTTP/1.1", `HTTP_HOST=${host}`, `REQUEST_URI=${pathname}`];
+  variables.push(`PATH_INFO=${pathname}`);
   /** @type {string[]} */
   let environment = [];
   /** @type {Uint8Array[]} */

@@ -16,7 +16,7 @@ pub(crate) enum Case {
 pub(crate) const CASES: [Case; 5] =
     [Case::Rust("markdown"), Case::Rust("redact"), Case::Rust("thumbnail"), Case::Go, Case::JavaScript];
 
-/// A module that `tests/functions` has built.
+/// A module that `tests/parts/functions/run` has built.
 pub(crate) fn built(path: &str) -> PathBuf {
     format!("{TARGET}/functions/{path}.wasm").into()
 }
@@ -40,7 +40,7 @@ impl Case {
         match self {
             Self::Rust(name) => built(&format!("wasm32-wasip1/release/{name}")),
             Self::Go => built("go/hello"),
-            Self::JavaScript => built("wasm32-wasip1/release/greet"),
+            Self::JavaScript => built("javascript/hello"),
         }
     }
 
@@ -53,8 +53,7 @@ impl Case {
     pub(crate) fn input(self) -> Vec<u8> {
         match self {
             Self::Rust(name) => native("input", name),
-            Self::Go => Vec::new(),
-            Self::JavaScript => br#"{"name": "Ada"}"#.to_vec(),
+            Self::Go | Self::JavaScript => Vec::new(),
         }
     }
 }

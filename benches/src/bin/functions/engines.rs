@@ -4,11 +4,14 @@ use crate::cases::{CASES, Case, built, medians, micros, own_cpu};
 use quorate_wasm::{Call, CallLimits, Input, Module, Rule, Surroundings, World};
 use std::fs;
 
-const REQUEST: &[u8] = b"REQUEST_METHOD=GET\nSERVER_PROTOCOL=HTTP/1.1\nHTTP_HOST=localhost\nREQUEST_URI=/Ada";
+const REQUEST: &str = "REQUEST_METHOD=GET\nSERVER_PROTOCOL=HTTP/1.1\nHTTP_HOST=localhost";
 
 fn call(module: &Module, body: &[u8]) -> Call {
-    let (world, input) =
-        (World { time: 1 << 60, seed: [7; 32] }, Input::Request { variables: REQUEST, body });
+    request(module, format!("{REQUEST}\nREQUEST_URI=/Ada\nPATH_INFO=/Ada").as_bytes(), body)
+}
+
+fn request(module: &Module, variables: &[u8], body: &[u8]) -> Call {
+    let (world, input) = (World { time: 1 << 60, seed: [7; 32] }, Input::Request { variables, body });
     module.call_within(&world, "_start", input, &CallLimits::default(), Surroundings::default())
 }
 
@@ -51,16 +54,13 @@ pub(crate) fn measure(turns: usize) {
     println!("\nA loop in JavaScript has {} rounds within the default fuel.\n", rounds());
 }
 
-/// Replaces the script in the module of JavaScript by a loop, and finds its fuel for a round.
+/// Finds the fuel for a round of the loop in the module of JavaScript.
 fn rounds() -> u64 {
-    let script = include_str!("../../../../examples/functions/javascript/src/greet.js");
-    let looping =
-        "function main(n) { n = +n; let s = 0; for (let i = 0; i < n; i++) s += i % 7; return `${s}` }";
-    let mut bytes = fs::read(Case::JavaScript.module()).expect("it was built");
-    let at =
-        bytes.windows(script.len()).position(|part| part == script.as_bytes()).expect("it has its script");
-    bytes[at..][..script.len()].copy_from_slice(format!("{looping:0$}", script.len()).as_bytes());
+    let bytes = fs::read(Case::JavaScript.module()).expect("it was built");
     let module = Module::new(&bytes).expect("it is accepted");
-    let [none, many] = ["0", "10000"].map(|rounds| call(&module, rounds.as_bytes()).fuel);
+    let [none, many] = [0, 10_000].map(|rounds| {
+        let variables = format!("{REQUEST}\nREQUEST_URI=/sum/{rounds}\nPATH_INFO=/sum/{rounds}");
+        request(&module, variables.as_bytes(), &[]).fuel
+    });
     (CallLimits::default().fuel - none) * 10_000 / (many - none)
 }

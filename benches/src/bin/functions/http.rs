@@ -93,7 +93,7 @@ pub(crate) async fn measure(turns: usize) {
     for case in CASES {
         let (platform, input) = (Platform::up_logging(CONFIG, "warn,quorate_wasm=info").await, case.input());
         platform.data.answer(&["deploy", &case.module().to_string_lossy(), "--name", "f"]).await;
-        let path = if case == Case::Go { "/f/f/Ada" } else { "/v1/functions/f?wait=45" };
+        let path = if matches!(case, Case::Rust(_)) { "/v1/functions/f?wait=45" } else { "/f/f/Ada" };
         let (http, ours) = (&platform.http, format!("{}{path}", platform.url));
         assert!(call(http, &ours, &input).await);
         let folder = tempfile::tempdir().expect("there is room");
