@@ -9,7 +9,7 @@ from pathlib import Path
 from sources import ReleaseError, Sources
 
 LICENCES = ["LICENSE-APACHE", "LICENSE-MIT"]
-PROGRAM = ["--locked", "--package=quorate", "--features=compiler"]
+PROGRAM = ["--locked", "--package=quorate", "--features=compiler,engines"]
 # Where each shell looks below a prefix such as /usr/local.
 COMPLETIONS = {
     "bash": "share/bash-completion/completions/quorate",
@@ -24,7 +24,7 @@ NPM_PACKAGES = {
 
 
 def check_tools(kinds: list[str]) -> None:
-    for kind, tool in {"chart": "helm", "npm": "npm"}.items():
+    for kind, tool in {"archive": "protoc", "chart": "helm", "npm": "npm"}.items():
         if kind in kinds and not shutil.which(tool):
             raise ReleaseError(f"`{tool}` is not installed; install it, or choose other files with --only")
 
