@@ -186,11 +186,13 @@ fn bear_each(f: u32) {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn four_replicas_tolerate_each_adversary() {
     bear_each(1);
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn seven_replicas_tolerate_each_adversary() {
     bear_each(2);
 }
@@ -209,26 +211,31 @@ fn bear_pairs(part: usize) {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn seven_replicas_tolerate_each_pair_of_adversaries_1() {
     bear_pairs(0);
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn seven_replicas_tolerate_each_pair_of_adversaries_2() {
     bear_pairs(1);
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn seven_replicas_tolerate_each_pair_of_adversaries_3() {
     bear_pairs(2);
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn seven_replicas_tolerate_each_pair_of_adversaries_4() {
     bear_pairs(3);
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn equal_seeds_have_equal_hashes_with_each_adversary() {
     for kind in Adversary::ALL {
         let hash = || {
@@ -241,6 +248,7 @@ fn equal_seeds_have_equal_hashes_with_each_adversary() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_primary_just_below_the_timeout_is_replaced_after_some_seconds() {
     let mut cluster = suffer(1, &[(0, Adversary::Slowness)], 10);
     assert_eq!(cluster.take_outcomes().len(), 10);
@@ -249,6 +257,7 @@ fn a_primary_just_below_the_timeout_is_replaced_after_some_seconds() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn adversaries_have_different_names() {
     let names: BTreeSet<_> = Adversary::ALL.iter().map(|kind| kind.name()).collect();
     assert_eq!(names.len(), Adversary::ALL.len());
@@ -277,6 +286,7 @@ fn violation(cluster: &Cluster<Ledger>) -> &Violation {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn f_plus_1_equivocations_break_agreement() {
     use Adversary::{Equivocation, VotesForAll};
     let four = suffer(1, &[(0, Equivocation), (1, Equivocation)], 1);
@@ -289,6 +299,7 @@ fn f_plus_1_equivocations_break_agreement() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn f_plus_1_faulty_replicas_can_execute_a_forged_request() {
     use Adversary::{StuffedBatches, VotesForAll};
     let cluster = suffer(1, &[(0, StuffedBatches), (1, VotesForAll)], 20);
@@ -297,6 +308,7 @@ fn f_plus_1_faulty_replicas_can_execute_a_forged_request() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_wrong_result_of_2f_plus_1_replicas_is_detected() {
     let liars = [0, 1, 2].map(|id| (id, Adversary::WrongResults));
     let cluster = suffer(1, &liars, 1);
@@ -304,11 +316,13 @@ fn a_wrong_result_of_2f_plus_1_replicas_is_detected() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn f_plus_1_equal_results_are_not_accepted() {
     assert_eq!(suffer(1, &[0, 1].map(|id| (id, Adversary::WrongResults)), 4).violation(), None);
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_result_with_a_wrong_batch_is_detected() {
     // The result of the second operation is correct, but the operation is not in the specified batch.
     let liars = [0, 1, 2].map(|id| (id, Adversary::WrongResults));
@@ -324,6 +338,7 @@ fn a_result_with_a_wrong_batch_is_detected() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_repeated_vote_is_not_a_contradiction() {
     let mut setup = Setup::new(1, 1);
     setup.weather.duplication = 500;
@@ -335,6 +350,7 @@ fn a_repeated_vote_is_not_a_contradiction() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_wrong_page_is_not_accepted() {
     let mut setup = Setup::new(1, 1);
     setup.configuration.limits.checkpoint_period = 2;
@@ -355,6 +371,7 @@ fn a_wrong_page_is_not_accepted() {
 
 /// Recorded messages are useless after the keys were refreshed.
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn messages_with_tags_of_an_old_epoch_are_ignored() {
     let mut cluster = Cluster::new(Setup::new(1, 1).with_real_keys(), Ledger);
     cluster.corrupt(ReplicaId(3));
@@ -374,6 +391,7 @@ fn messages_with_tags_of_an_old_epoch_are_ignored() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn f_plus_1_silent_replicas_stop_the_group() {
     let mut run = Run::new(1, &[Adversary::Silence, Adversary::Silence], 0);
     let error = run.whole().expect_err("two of four cannot do without the others");
@@ -383,6 +401,7 @@ fn f_plus_1_silent_replicas_stop_the_group() {
 /// The requests have a new incarnation each, so that none replaces another one. The group can't order them,
 /// because two of four replicas are down.
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_client_that_floods_the_group_only_fills_its_own_queue() {
     let mut setup = Setup::new(1, 1);
     setup.settings.queue_requests_max = 16;
@@ -407,6 +426,7 @@ fn a_client_that_floods_the_group_only_fills_its_own_queue() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn backups_relay_only_some_requests_of_a_client_that_floods_all_of_them() {
     const REQUESTS: u64 = 500;
     let setup = Setup::new(1, 1);
@@ -430,6 +450,7 @@ fn backups_relay_only_some_requests_of_a_client_that_floods_all_of_them() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn messages_of_a_flooding_replica_are_limited() {
     let cluster = suffer(1, &[(3, Adversary::Flood)], 10);
     assert_eq!(cluster.violation(), None);
@@ -439,6 +460,7 @@ fn messages_of_a_flooding_replica_are_limited() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_replaced_checkpoint_vote_is_removed_with_its_signature() {
     // Replica 3 votes for the second checkpoint, then for many later ones, and then for the first, for which
     // there is no room. If the signature of another vote were removed instead, the second checkpoint would
@@ -463,6 +485,7 @@ fn a_replaced_checkpoint_vote_is_removed_with_its_signature() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_replica_that_left_the_view_does_not_store_too_large_batches() {
     let mut setup = Setup::new(1, 1);
     let limits = &mut setup.configuration.limits;

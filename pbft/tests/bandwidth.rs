@@ -220,6 +220,7 @@ fn large_reads_and_results_cross_each_link_at_most_twice() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_burst_of_smaller_operations_crosses_each_link_at_most_twice() {
     for (count, size, rate) in [(1000, 1000, SLOW), (1000, 1000, FAST), (100, 40_000, SLOW)] {
         let mut group = Group::new(SLOW);

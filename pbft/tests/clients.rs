@@ -146,6 +146,7 @@ fn completed(fault: Option<Adversary>, seed: u64, weather: Weather) -> (u64, u64
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_faulty_backup_costs_clients_less_than_a_tenth_of_their_time() {
     use Adversary::{HalfTruths, Silence, Slowness, WrongResults};
     let (correct, _) = completed(None, 0, Weather::calm());
@@ -191,6 +192,7 @@ fn completed_with_sly_primary(delay: Duration) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_primary_that_hurries_only_observed_requests_keeps_half_of_the_speed() {
     let [correct, slightly, much] =
         [0, 4, 100].map(|ms| completed_with_sly_primary(Duration::from_millis(ms)));

@@ -98,6 +98,7 @@ impl Group {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn operations_are_answered_whatever_the_clocks_show() {
     for (count, runs) in (1..=4).flat_map(|count| [(count, true), (count, false)]) {
         for ahead in [-365 * DAY, -40 * SECOND, 40 * SECOND, 365 * DAY] {
@@ -117,6 +118,7 @@ fn operations_are_answered_whatever_the_clocks_show() {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_primary_that_gives_its_batches_wrong_times_is_replaced() {
     for seed in 0..8 {
         let mut group = Group::new(seed);

@@ -135,6 +135,7 @@ fn goes_on_after_a_bad_network(seed: u64) -> bool {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn the_group_continues_after_a_network_fault() {
     let stuck: Vec<_> = (0..40).filter(|seed| !goes_on_after_a_bad_network(*seed)).collect();
     assert!(stuck.is_empty(), "the group stands still after seeds {stuck:?}");

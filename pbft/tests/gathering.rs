@@ -81,6 +81,7 @@ fn repeated_and_long_answers_are_wasted_and_none_is_passed_on_without_the_primar
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn many_clients_lose_nothing_to_any_adversary() {
     for (seed, adversary) in seeds(0..4).flat_map(|seed| Adversary::ALL.iter().map(move |one| (seed, *one))) {
         let mut group = crowd(32, seed);

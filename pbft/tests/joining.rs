@@ -59,6 +59,7 @@ impl Loaded {
 
 /// The group moves by more than its window while the laggard writes a state.
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_replica_is_ready_only_when_it_keeps_up() {
     for seed in 0..4 {
         let mut loaded = Loaded::new(seed, Duration::from_millis(400));
@@ -77,6 +78,7 @@ fn a_replica_is_ready_only_when_it_keeps_up() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_crash_between_the_page_store_and_the_journal_loses_nothing() {
     for seed in 0..4 {
         let mut loaded = Loaded::new(seed, Duration::from_millis(10));

@@ -62,11 +62,13 @@ fn check_readiness(interval: Duration) {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_learner_becomes_and_stays_ready_under_steady_load() {
     check_readiness(SECOND / 2000);
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_learner_becomes_and_stays_ready_under_light_load() {
     check_readiness(SECOND / 10);
 }

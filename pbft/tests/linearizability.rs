@@ -28,11 +28,13 @@ fn are_linearizable(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn histories_of_the_store_are_linearizable_1() {
     are_linearizable(seeds(0..150));
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn histories_of_the_store_are_linearizable_2() {
     are_linearizable(150..300);
 }

@@ -28,7 +28,7 @@
 //! messages (no message is lost forever), and liveness.
 //!
 //! The default run takes seconds. `PBFT_STATES=n cargo test --release -p quorate-pbft --features sim --test
-//! all large_scopes -- --nocapture` explores up to n transitions of each large scope.
+//! all large_scopes -- --ignored --nocapture` explores up to n transitions of each large scope.
 #![cfg(feature = "sim")]
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -506,22 +506,26 @@ fn holds(scope: Scope, transitions_max: usize) {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn an_equivocating_primary_cannot_violate_agreement() {
     holds(ONE_VIEW, USUAL);
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_replica_restored_from_its_journal_does_not_contradict_itself() {
     holds(ONE_CRASH, USUAL);
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_prepared_batch_is_kept_after_the_primary_fails() {
     holds(TWO_VIEWS, USUAL);
 }
 
 /// Explores only the beginning of each scope by default.
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn large_scopes() {
     let given = std::env::var("PBFT_STATES").ok().and_then(|given| given.parse().ok());
     let transitions_max = given.unwrap_or(2_000);

@@ -28,6 +28,7 @@ fn work_long(group: &mut Busy) -> usize {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_primary_that_delays_its_batches_is_replaced() {
     let delay = [5000, 10_000];
     let mut group = busy(delay, |_| {});
@@ -42,6 +43,7 @@ fn a_primary_that_delays_its_batches_is_replaced() {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_primary_in_a_slow_network_is_kept() {
     for delay in [[10_000, 20_000], [50_000, 100_000], [100, 20_000]] {
         let mut group = busy(delay, |_| {});
@@ -52,6 +54,7 @@ fn a_primary_in_a_slow_network_is_kept() {
 
 /// Then the reason is the network, and another primary would not help.
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn views_change_less_and_less_often_if_every_primary_is_slow() {
     let mut net = Net::new(Setup::new(1, 1), [Ledger; 4], None);
     net.fate = Box::new(|_, _, message| match message {
@@ -69,6 +72,7 @@ fn views_change_less_and_less_often_if_every_primary_is_slow() {
 
 /// Most of its requests are late, but the primary has as many unfinished batches as it may while they wait.
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_primary_is_kept_when_a_burst_follows_a_quiet_time() {
     let mut setup = Setup::new(1, 1);
     setup.settings.batches_in_flight = 1;
@@ -89,6 +93,7 @@ fn a_primary_is_kept_when_a_burst_follows_a_quiet_time() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_group_with_slow_disks_learns_how_long_agreements_take() {
     for (milliseconds, views) in [(100, 1), (200, 2)] {
         let sync = (Duration::from_millis(milliseconds / 2), Duration::from_millis(milliseconds));
@@ -113,6 +118,7 @@ fn patience(adversary: Option<Adversary>, seed: u64) -> Duration {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_slow_primary_teaches_nobody_patience() {
     let usual = patience(None, 0);
     for seed in 0..8 {

@@ -50,6 +50,7 @@ fn votes_after(pause: Duration, stop: impl FnOnce(&mut Cluster<Ledger>), id: Rep
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn replicas_vote_again_after_a_pause() {
     for (id, pause) in [(0, 260), (1, 2_000), (2, 20), (3, 1_000)] {
         let (id, pause) = (ReplicaId(id), Duration::from_millis(pause));
@@ -58,6 +59,7 @@ fn replicas_vote_again_after_a_pause() {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn replicas_vote_again_after_their_machine_was_suspended() {
     for id in [0, 3].map(ReplicaId) {
         let night = Duration::from_secs(12); // longer than `time_ahead_max`
@@ -66,6 +68,7 @@ fn replicas_vote_again_after_their_machine_was_suspended() {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn all_replicas_vote_again_after_a_pause_of_any_length() {
     for id in (0..4).map(ReplicaId) {
         for pause in [20, 200, 260, 400, 1_000, 2_000, 9_000, 30_000].map(Duration::from_millis) {
@@ -75,6 +78,7 @@ fn all_replicas_vote_again_after_a_pause_of_any_length() {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn replicas_vote_again_after_they_were_paused_in_turn() {
     let mut group = loaded();
     for round in 0..12 {

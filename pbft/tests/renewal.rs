@@ -40,6 +40,7 @@ fn fetched_pages(cluster: &mut Cluster<Ledger>) -> usize {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_renewed_replica_fetches_only_the_pages_that_differ() {
     let fetched = |start: fn(&mut Cluster<Ledger>, ReplicaId) -> bool| {
         let mut cluster = cluster(1);
@@ -58,6 +59,7 @@ fn a_renewed_replica_fetches_only_the_pages_that_differ() {
 
 /// The pages of a former group have other digests, as forged ones might. With these, none would seem right.
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_cache_is_hashed_again() {
     let mut former = Setup::new(1, 1);
     former.configuration.group.0[0] ^= 1;
@@ -105,6 +107,7 @@ impl Thief {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_thief_who_moves_on_for_ever_deceives_nobody_if_replicas_are_renewed() {
     for (seed, kind) in (0..).zip(Adversary::ALL) {
         let (mut cluster, mut thief) = (cluster(seed), Thief::default());
@@ -126,6 +129,7 @@ fn a_thief_who_moves_on_for_ever_deceives_nobody_if_replicas_are_renewed() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn without_renewal_that_thief_deceives_a_client_with_its_third_key() {
     let (mut cluster, mut thief) = (cluster(0), Thief::default());
     let deceived = [0, 1, 2].map(|window| {

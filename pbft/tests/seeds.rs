@@ -65,27 +65,32 @@ fn agree_and_lose_nothing_under_faults(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn clusters_under_faults_agree_and_lose_nothing_1() {
     agree_and_lose_nothing_under_faults(seeds(0..500));
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn clusters_under_faults_agree_and_lose_nothing_2() {
     agree_and_lose_nothing_under_faults(500..1000);
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn clusters_under_faults_agree_and_lose_nothing_3() {
     agree_and_lose_nothing_under_faults(1000..1500);
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn clusters_under_faults_agree_and_lose_nothing_4() {
     agree_and_lose_nothing_under_faults(1500..2000);
 }
 
 /// Uses fewer and longer runs, so that windows advance many times and journals are truncated.
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn long_runs_agree_and_lose_nothing() {
     agree_and_lose_nothing(Scheme::Faults, 10_000..10_010, 1000);
     // A client loses a response, and is then cut off.
@@ -95,6 +100,7 @@ fn long_runs_agree_and_lose_nothing() {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn fuzzed_runs_agree_and_lose_nothing() {
     let sum = agree_and_lose_nothing(Scheme::ByzzFuzz, 0..500, 25);
     let fuzzed =
@@ -171,6 +177,7 @@ fn transferred_states_do_not_pile_up() {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn members_can_be_replaced_with_real_keys() {
     succeeds(
         "group seed=1 f=1 clients=2 keys=real wire=yes primaries=seeded history=yes k=2 l=4 batch=8 in-flight=2 \

@@ -25,6 +25,7 @@ fn first_failure(operations: u64) -> (Schedule, Shortened) {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_failing_schedule_is_shortened_to_a_few_steps_that_still_fail() {
     let (whole, short) = first_failure(50);
     println!("{short}");
@@ -44,6 +45,7 @@ fn a_failing_schedule_is_shortened_to_a_few_steps_that_still_fail() {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_failure_is_always_shortened_to_the_same_schedule() {
     assert_eq!(first_failure(25), first_failure(25));
 }

@@ -60,6 +60,7 @@ fn executed(cluster: &Cluster<Ledger>, id: u32) -> Sequence {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn seven_tolerate_a_liar_and_a_crash_and_become_four_again() {
     for kind in Adversary::ALL {
         let (mut cluster, _) = with_learners();

@@ -64,6 +64,7 @@ impl Group {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn batches_are_ordered_while_an_operation_runs() {
     let mut group = Group::new(20 * SECOND, [1; 4]);
     for is_quick in [false].into_iter().chain([true; 9]) {
@@ -80,6 +81,7 @@ fn batches_are_ordered_while_an_operation_runs() {
 
 /// With 40 batches, the window is full long before the first one has ended.
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn no_primary_is_deposed_because_operations_take_long() {
     for slowness in [[1, 1, 1, 1], [2, 1, 1, 1], [1, 2, 2, 1], [3, 1, 1, 1]] {
         for (took, batches) in [(SECOND, 4), (SECOND, 40), (30 * SECOND, 40)] {
@@ -95,6 +97,7 @@ fn no_primary_is_deposed_because_operations_take_long() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_group_that_always_executes_keeps_its_primary() {
     let mut setup = Setup::new(1, 8);
     (setup.configuration.limits.checkpoint_period, setup.configuration.limits.window) = (2, 4);
@@ -105,6 +108,7 @@ fn a_group_that_always_executes_keeps_its_primary() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_primary_that_falls_silent_is_replaced_while_an_operation_runs() {
     let mut group = Group::new(20 * SECOND, [1; 4]);
     group.submit(0, false, Options::default());
@@ -117,6 +121,7 @@ fn a_primary_that_falls_silent_is_replaced_while_an_operation_runs() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_primary_that_pretends_to_wait_for_its_window_is_replaced() {
     let mut group = Group::new(SECOND, [1; 4]);
     for batch in 0..16 {
@@ -130,6 +135,7 @@ fn a_primary_that_pretends_to_wait_for_its_window_is_replaced() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_replica_with_all_batches_executes_them_in_place_of_fetching_the_state() {
     let mut group = Group::new(SECOND, [1, 1, 1, 3]);
     for batch in 0..9 {
@@ -142,6 +148,7 @@ fn a_replica_with_all_batches_executes_them_in_place_of_fetching_the_state() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_backup_whose_window_opens_late_asks_at_once_for_what_it_has_ignored() {
     let mut group = Group::new(SECOND, [1, 1, 1, 3]);
     for batch in 0..21 {
@@ -157,6 +164,7 @@ fn a_backup_whose_window_opens_late_asks_at_once_for_what_it_has_ignored() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_slow_read_is_sent_once_and_holds_up_nothing() {
     let mut group = Group::new(5 * SECOND, [1, 2, 1, 3]);
     group.submit(0, false, READ);
@@ -175,6 +183,7 @@ fn a_slow_read_is_sent_once_and_holds_up_nothing() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_slow_read_that_replicas_begin_in_different_states_is_not_ordered() {
     let mut group = Group::new(5 * SECOND, [1; 4]);
     (0..4).for_each(|id| group.cluster.slow(CLIENT, replica(id), id * 10 * MILLISECOND));
@@ -190,6 +199,7 @@ fn a_slow_read_that_replicas_begin_in_different_states_is_not_ordered() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_replica_that_is_ahead_reads_the_pinned_state_in_place_of_one_that_is_lost() {
     let mut group = Group::new(SECOND, [1; 4]);
     // After a slow read, replicas keep their states for a while.
@@ -207,6 +217,7 @@ fn a_replica_that_is_ahead_reads_the_pinned_state_in_place_of_one_that_is_lost()
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn one_replica_that_reads_for_ever_does_not_keep_a_client_waiting() {
     let mut group = Group::new(100 * MILLISECOND, [1, 1, 1, 100_000]);
     group.cluster.cut(CLIENT, replica(2));
@@ -216,6 +227,7 @@ fn one_replica_that_reads_for_ever_does_not_keep_a_client_waiting() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn each_of_many_operations_in_flight_has_its_remark() {
     let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
     let say = |name| ([&operation(name)[..], b"say"].concat().into(), Options::default());
@@ -228,6 +240,7 @@ fn each_of_many_operations_in_flight_has_its_remark() {
 
 /// The client sends it again many times meanwhile, and the replica that sends the whole result may be the last to answer.
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_slow_operation_is_answered_with_its_result() {
     for last in 0..4 {
         let mut group = Group::new(20 * SECOND, std::array::from_fn(|index| 1 + u32::from(index == last)));

@@ -8,6 +8,7 @@ use quorate_pbft::sim::twins::{Report, Scenario};
 const STRIDE: usize = 101;
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_group_with_twins_agrees_and_responds() {
     let mut sum = Report::default();
     for scenario in Scenario::all(1).step_by(STRIDE) {
@@ -22,6 +23,7 @@ fn a_group_with_twins_agrees_and_responds() {
 
 /// With f+1 pairs, agreement can be violated, which is detected.
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn two_pairs_of_twins_violate_agreement() {
     let broken = Scenario::all(2).take(200).filter(|scenario| scenario.run().is_err()).count();
     assert!(broken > 0, "200 scenarios with f+1 faulty replicas do not break agreement");

@@ -122,6 +122,7 @@ fn a_journal_with_a_vote_for_a_version_needs_that_version() {
 
 /// The checkpoints become stable late, so the next copy may have a state from before the switch.
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn journals_soon_need_only_the_current_version() {
     for late in 0..24 {
         let mut setup = setup();

@@ -180,6 +180,7 @@ impl Run {
 /// After a crash of the whole group, no client is marked in the current view, because tags from before the
 /// crash are always invalid.
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn a_faulty_client_causes_at_most_one_view_change() {
     let (mut views, mut refused) = (0, 0);
     for seed in seeds(0..100) {
@@ -200,6 +201,7 @@ fn a_faulty_client_causes_at_most_one_view_change() {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn faulty_clients_and_a_faulty_replica_cannot_stop_others() {
     for seed in seeds(1000..1060) {
         Run::new(seed, true).whole(&mut Report::default());

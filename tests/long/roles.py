@@ -116,7 +116,7 @@ stacks.create_stack(
 )
 (stack,) = stacks.describe_stacks(StackName="quorate")["Stacks"]
 # moto ignores some properties of a stack: the table's time to live, and the managed policy of a role, which
-# `tests/manifests` checks.
+# `tests/parts/manifests/run` checks.
 tables.update_time_to_live(
     TableName="quorate-records", TimeToLiveSpecification={"AttributeName": "ttl", "Enabled": True}
 )

@@ -37,20 +37,18 @@ fn build() -> PathBuf {
     }
     let profile = if folder == "debug" { "dev" } else { &folder };
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| env!("CARGO").into()));
+    // The optimised program is the one that people install.
+    let has_compiler = cfg!(feature = "compiler") || folder == "release";
+    let features = [("compiler", has_compiler), ("engines", cfg!(feature = "engines"))];
+    let features = Vec::from_iter(features.into_iter().filter_map(|(name, is_on)| is_on.then_some(name)));
     cargo
-        .args(["build", "--quiet", "--package", "quorate", "--profile", profile])
-        .args(if cfg!(feature = "engines") { &["--features", "engines"][..] } else { &[] })
-        // The optimised program is the one that people install.
-        .args(if cfg!(feature = "compiler") || folder == "release" {
-            &["--features", "compiler"][..]
-        } else {
-            &[]
-        })
-        .arg("--target-dir")
+        .args(["build", "--quiet", "--bin", "quorate", "--profile", profile, "--target-dir"])
         .arg(&target)
-        // Only this package is built, as users do. Otherwise, cargo would add features that the tests enable
-        // in shared dependencies.
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+    // Without a package, this is the build of `cargo run`, which `cargo test` shares.
+    if !features.is_empty() {
+        cargo.args(["--package", "quorate", "--features", &features.join(",")]);
+    }
     for (name, _) in env::vars_os() {
         // Variables that cargo has set for this process must not reach the other build. They would cause
         // build scripts to run again, and their dependants to be rebuilt.

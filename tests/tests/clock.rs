@@ -7,10 +7,11 @@ use std::{fs, path::PathBuf};
 fn library() -> PathBuf {
     let folders = fs::read_dir("/usr/lib").expect("Linux has it").filter_map(Result::ok);
     let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketime.so.1"));
-    libraries.find(|path| path.exists()).expect("`tests/check` installs Debian's package `faketime`")
+    libraries.find(|path| path.exists()).expect("`tests/all slow` installs Debian's package `faketime`")
 }
 
 #[tokio::test]
+#[ignore = "needs faketime: tests/all slow"]
 async fn setting_the_clock_changes_no_answer() {
     let folder = tempfile::tempdir().expect("a folder");
     let clock = folder.path().join("clock");
@@ -36,6 +37,7 @@ async fn setting_the_clock_changes_no_answer() {
 }
 
 #[tokio::test]
+#[ignore = "needs faketime: tests/all slow"]
 async fn the_status_tells_that_a_function_s_time_stands_still() {
     let tomorrow = Platform::up_with(BYZANTINE, |command| {
         command.env("LD_PRELOAD", library()).env("FAKETIME", "+1d").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");

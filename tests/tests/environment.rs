@@ -58,6 +58,7 @@ pub(crate) fn files_with(folder: &Path, text: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn the_variables_of_a_version_last_and_only_its_calls_see_them() {
     for replication in [NONE, BYZANTINE] {
         let platform = Platform::up(replication).await;

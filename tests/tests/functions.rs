@@ -537,6 +537,7 @@ async fn replicas_agree_on_a_long_text_and_sign_it() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn replicas_agree_on_the_largest_inputs_and_outputs() {
     /// The largest limit.
     const BYTES: u32 = 4 << 20;

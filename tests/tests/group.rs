@@ -56,6 +56,7 @@ async fn a_user_claims_a_name_and_anybody_can_check_it() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_call_of_the_light_client_has_a_receipt_that_the_program_accepts() {
     let parties = Parties::up(MODULE, &[]).await;
     parties.call("open", "ada 5").await;
@@ -68,6 +69,7 @@ async fn a_call_of_the_light_client_has_a_receipt_that_the_program_accepts() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_member_that_has_lost_its_disk_is_replaced_by_vote() {
     let mut parties = Parties::up(MODULE, &[]).await;
     parties.answer("call", &["open", "ada 5", "--key", "ada.key", "--receipt", "early.json"]).await;
@@ -117,6 +119,7 @@ async fn a_member_that_has_lost_its_disk_is_replaced_by_vote() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_group_grows_to_seven_and_shrinks_again_while_it_is_called() {
     let (mut parties, newcomers) = (Parties::up(MODULE, &[]).await, ["erg", "fox", "gus"]);
     parties.call("open", "ada 0").await;
@@ -152,6 +155,7 @@ async fn a_group_grows_to_seven_and_shrinks_again_while_it_is_called() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_call_without_an_answer_is_sent_again_and_outlives_a_crash_of_all_members() {
     let mut parties = Parties::up(MODULE, &[]).await;
     parties.call("open", "ada 0").await;
@@ -193,6 +197,7 @@ async fn a_call_without_an_answer_is_sent_again_and_outlives_a_crash_of_all_memb
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_interrupted_vote_has_an_unknown_outcome() {
     let parties = Parties::found(MODULE, &[]).await;
     let card: Value =
@@ -209,6 +214,7 @@ async fn an_interrupted_vote_has_an_unknown_outcome() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_group_begins_with_the_state_of_a_platform_and_can_give_it_back() {
     let platform = Platform::up(NONE).await;
     platform.data.answer(&["deploy", MODULE]).await;
@@ -229,6 +235,7 @@ async fn a_group_begins_with_the_state_of_a_platform_and_can_give_it_back() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_trial_takes_votes_for_code_and_leaves_nothing_behind() {
     let data = Data::empty();
     let mut trial = data.command(&["group", "try", MODULE]).spawn().expect("it starts");
@@ -266,6 +273,7 @@ async fn a_trial_takes_votes_for_code_and_leaves_nothing_behind() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn mistakes_in_the_setup_are_named_with_the_way_out() {
     let parties = Parties::found(MODULE, &[]).await;
     let data = &parties.data;

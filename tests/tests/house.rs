@@ -80,9 +80,56 @@ fn there_are_no_notes_about_unfinished_work() {
         ("to", "do!("),
         ("unimplem", "ented!("),
         ("db", "g!("),
-        ("#[ign", "ore"),
     ]);
     none(sources().flat_map(|(path, text)| places(&path, &text, &words)).collect());
+}
+
+/// The part runs the tests that name it, and fails if one of them has not run (`finish` in `tests/gate/steps`).
+#[test]
+fn each_ignored_test_says_why_and_names_the_part_that_runs_it() {
+    let attribute = ["#[ign", "ore"].concat();
+    let names_part = |line: &str| {
+        let reason = line.trim().strip_prefix(&attribute)?.strip_prefix(" = \"")?.strip_suffix("\"]")?;
+        let (why, part) = reason.split_once(": tests/all ")?;
+        let script = fs::read_to_string(root().join("tests/parts").join(part).join("run")).ok()?;
+        Some((why == "slow" || why.starts_with("needs ")) && script.ends_with("\nfinish\n"))
+    };
+    let mut ignored = Vec::new();
+    for (path, text) in sources() {
+        let lines = text.lines().filter(|line| {
+            line.contains(&attribute) || line.trim().starts_with("#[cfg_attr(") && line.contains(", ignore")
+        });
+        ignored.extend(lines.map(|line| (path.clone(), line.to_owned())));
+    }
+    assert!(ignored.len() > 100, "{}", ignored.len());
+    ignored.retain(|(_, line)| names_part(line) != Some(true));
+    none(ignored.into_iter().map(|(path, line)| format!("{path}: {line}")).collect());
+}
+
+#[test]
+fn the_stand_in_for_the_consensus_crate_has_its_dependencies_and_tests() {
+    let [mut real, mut stand_in] = ["pbft", "tests/consensus"].map(|folder| {
+        let text = fs::read_to_string(root().join(folder).join("Cargo.toml")).expect("is there");
+        let mut manifest: toml::Table = toml::from_str(&text).expect("is TOML");
+        manifest.retain(|key, _| key != "package" && key != "lib");
+        manifest
+    });
+    // Each turns the simulator on in its own way.
+    real["dev-dependencies"].as_table_mut().expect("is a table").remove("quorate-pbft");
+    stand_in["features"]["default"]
+        .as_array_mut()
+        .expect("is a list")
+        .retain(|name| name.as_str() != Some("sim"));
+    assert_eq!(stand_in, real);
+}
+
+#[test]
+fn plain_cargo_test_selects_every_published_crate() {
+    let workspace = workspace();
+    let selected = workspace["workspace_default_members"].as_array().expect("is a list");
+    let mut left_out = workspace["packages"].as_array().expect("is a list").clone();
+    left_out.retain(|package| package["publish"].is_null() && !selected.contains(&package["id"]));
+    assert_eq!(Vec::from_iter(left_out.iter().map(|package| &package["name"])), ["quorate-pbft"]); // it has a stand-in
 }
 
 #[test]
@@ -164,7 +211,7 @@ fn every_crate_takes_the_lints_of_the_workspace() {
     // The first two need unsafe code: a harness macro, and calls of the platform. People copy the examples, and the last three
     // are outside the workspace.
     const OTHERS: [&str; 6] =
-        ["fuzz/", "function/", "examples/", "benches/restate/", "benches/functions/", "tests/web/"];
+        ["fuzz/", "function/", "examples/", "benches/restate/", "benches/functions/", "tests/parts/web/"];
     let is_ours =
         |path: &str| path.ends_with("/Cargo.toml") && !OTHERS.iter().any(|folder| path.starts_with(folder));
     let crates = files().into_iter().filter(|(path, _)| is_ours(path));
@@ -192,16 +239,15 @@ fn text_files_end_with_one_line_feed_and_have_no_carriage_returns() {
     );
 }
 
-/// The crates of the workspace and their dependencies, as `cargo metadata` describes them.
-fn packages() -> Vec<Value> {
+/// The workspace, as `cargo metadata` describes it.
+fn workspace() -> Value {
     let metadata = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| env!("CARGO").into()))
-        .args(["metadata", "--format-version", "1", "--locked", "--manifest-path"])
+        .args(["metadata", "--format-version", "1", "--locked", "--no-deps", "--manifest-path"])
         .arg(root().join("Cargo.toml"))
         .output()
         .expect("cargo built this test");
     assert!(metadata.status.success(), "{}", String::from_utf8_lossy(&metadata.stderr));
-    let metadata: Value = serde_json::from_slice(&metadata.stdout).expect("is JSON");
-    metadata["packages"].as_array().expect("is a list").clone()
+    serde_json::from_slice(&metadata.stdout).expect("is JSON")
 }
 
 #[test]
@@ -209,7 +255,7 @@ fn support_crates_depend_on_no_daemon() {
     let is_in = |path: &Value, folder| {
         path.as_str().is_some_and(|path| Path::new(path).starts_with(root().join(folder)))
     };
-    let mut support = packages();
+    let mut support = workspace()["packages"].as_array().expect("is a list").clone();
     support.retain(|package| is_in(&package["manifest_path"], "daemons/support"));
     assert!(!support.is_empty());
     let mut wrong = Vec::new();
@@ -238,88 +284,10 @@ fn the_light_client_of_groups_needs_no_engine_and_no_server() {
     );
 }
 
-#[test]
-fn every_dependency_has_a_licence_that_is_allowed_and_comes_from_the_registry() {
-    let deny: toml::Value = toml::from_str(&fs::read_to_string(root().join("deny.toml")).expect("is there"))
-        .expect("deny.toml is TOML");
-    let allowed: Vec<&str> = deny["licenses"]["allow"]
-        .as_array()
-        .expect("is a list")
-        .iter()
-        .filter_map(toml::Value::as_str)
-        .collect();
-    let mut wrong = Vec::new();
-    for package in packages() {
-        let name = format!("{} {}", package["name"], package["version"]);
-        let licence = package["license"].as_str().unwrap_or_default();
-        if !is_allowed(licence, &allowed) {
-            wrong.push(format!("{name}: {licence:?}"));
-        }
-        let source = package["source"].as_str();
-        if source.is_some_and(|source| !source.starts_with("registry+")) {
-            wrong.push(format!("{name} comes from {source:?}"));
-        }
-    }
-    none(wrong);
-}
-
-/// Whether the allowed licences satisfy a licence expression: `AND` needs both sides, `OR` or `/` one.
-fn is_allowed(expression: &str, allowed: &[&str]) -> bool {
-    let expression = expression.trim();
-    for (operator, all) in [(" OR ", false), ("/", false), (" AND ", true)] {
-        let parts = split_outside_parentheses(expression, operator);
-        if parts.len() > 1 {
-            let mut parts = parts.into_iter();
-            let met = |part: &str| is_allowed(part, allowed);
-            return if all { parts.all(met) } else { parts.any(met) };
-        }
-    }
-    match expression.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
-        Some(inner) => is_allowed(inner, allowed),
-        None => allowed.contains(&expression),
-    }
-}
-
-fn split_outside_parentheses<'a>(text: &'a str, operator: &str) -> Vec<&'a str> {
-    let mut parts = Vec::new();
-    let (mut depth, mut start) = (0, 0);
-    for (at, character) in text.char_indices() {
-        match character {
-            '(' => depth += 1,
-            ')' => depth -= 1,
-            _ if depth == 0 && at >= start && text[at..].starts_with(operator) => {
-                parts.push(&text[start..at]);
-                start = at + operator.len();
-            }
-            _ => {}
-        }
-    }
-    parts.push(&text[start..]);
-    parts
-}
-
-#[test]
-fn licence_expressions_are_evaluated_correctly() {
-    let allowed = ["MIT", "Apache-2.0", "ISC"];
-    for (expression, expected) in [
-        ("MIT", true),
-        ("GPL-3.0", false),
-        ("MIT OR GPL-3.0", true),
-        ("MIT AND GPL-3.0", false),
-        ("(MIT OR GPL-3.0) AND ISC", true),
-        ("(GPL-2.0 OR GPL-3.0) AND ISC", false),
-        ("MIT OR GPL-2.0 AND GPL-3.0", true),
-        ("MIT/GPL-3.0", true),
-        ("", false),
-    ] {
-        assert_eq!(is_allowed(expression, &allowed), expected, "{expression}");
-    }
-}
-
 /// A metric that two daemons export would have two meanings under one name.
 #[test]
 fn each_metric_has_one_owner_a_help_text_and_a_line_in_the_table() {
-    let table = fs::read_to_string(root().join("daemons/deploy/README.md")).expect("can be read");
+    let table = fs::read_to_string(root().join("docs/monitoring.md")).expect("can be read");
     let listed: Vec<_> = table.split('`').filter(|word| word.starts_with("quorate_")).collect();
     let is_listed = |name: &str| {
         let matches = |listed: &&str| {

@@ -19,6 +19,7 @@ async fn with_pods(config: &str) -> Platform {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_interrupted_platform_leaves_no_process() {
     let platform = with_pods(BYZANTINE).await;
     process::signal(platform.supervisor(), Signal::INT);
@@ -27,6 +28,7 @@ async fn an_interrupted_platform_leaves_no_process() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_terminated_platform_leaves_no_process() {
     let platform = with_pods(BYZANTINE).await;
     process::signal(platform.supervisor(), Signal::TERM);
@@ -34,6 +36,7 @@ async fn a_terminated_platform_leaves_no_process() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn ctrl_c_in_a_terminal_leaves_no_process() {
     let config = BYZANTINE;
     let platform = Platform::up_in_a_group(config).await;
@@ -46,6 +49,7 @@ async fn ctrl_c_in_a_terminal_leaves_no_process() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_killed_supervisor_leaves_no_process() {
     let platform = with_pods(BYZANTINE).await;
     process::kill(platform.supervisor());
@@ -61,6 +65,7 @@ async fn a_killed_supervisor_leaves_no_process() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_killed_supervisor_leaves_no_stopped_pod() {
     let platform = with_pods(BYZANTINE).await;
     let worker = platform.worker("add").await;
@@ -70,6 +75,7 @@ async fn a_killed_supervisor_leaves_no_stopped_pod() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_interrupted_platform_leaves_no_stopped_pod() {
     // Without probes, the stopped pod is not replaced.
     let platform = with_pods(&format!("{BYZANTINE}[timeouts]\nprobe_every = \"60s\"\n")).await;
@@ -85,6 +91,7 @@ fn long_sum() -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_killed_eval_leaves_no_process() {
     let data = Data::new();
     let sum = long_sum();
@@ -97,6 +104,7 @@ async fn a_killed_eval_leaves_no_process() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_interrupted_eval_leaves_no_process() {
     let data = Data::new();
     let sum = long_sum();
@@ -109,6 +117,7 @@ async fn an_interrupted_eval_leaves_no_process() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_terminated_eval_leaves_no_file() {
     for signal in [Signal::INT, Signal::TERM] {
         let data = Data::new();
@@ -128,6 +137,7 @@ async fn a_terminated_eval_leaves_no_file() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_second_platform_on_the_same_folder_is_refused() {
     let platform = Platform::up(NONE).await;
     let output = platform.data.run(&["up", "--listen", "127.0.0.1:0"]).await;
@@ -139,6 +149,7 @@ async fn a_second_platform_on_the_same_folder_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_separate_daemon_is_refused_on_the_folder_of_a_platform() {
     let platform = Platform::up(NONE).await;
     let folder = platform.data.path().to_str().expect("is UTF-8");
@@ -153,6 +164,7 @@ async fn a_separate_daemon_is_refused_on_the_folder_of_a_platform() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn five_separate_daemons_are_a_platform_with_one_cluster_service() {
     let data = Data::new();
     data.file("quorate.toml", NONE);
@@ -186,6 +198,7 @@ async fn five_separate_daemons_are_a_platform_with_one_cluster_service() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn daemons_continue_if_no_pod_can_be_started() {
     let platform = Platform::up(NONE).await;
     assert_eq!(platform.result("1+2").await, "3");
@@ -209,6 +222,7 @@ async fn daemons_continue_if_no_pod_can_be_started() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn the_next_platform_on_a_folder_returns_former_results() {
     let platform = Platform::up(BYZANTINE).await;
     let done =
@@ -226,6 +240,7 @@ async fn the_next_platform_on_a_folder_returns_former_results() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn the_next_platform_answers_requests_that_a_killed_one_accepted() {
     let platform = Platform::up(BYZANTINE).await;
     let mut ids = Vec::new();
@@ -263,6 +278,7 @@ async fn computes_by_itself(platform: &Platform, first: u32) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_copy_of_a_data_folder_is_an_independent_platform() {
     let platform = Platform::up(BYZANTINE).await;
     let done = platform.post("/v1/expressions?wait=30", r#"{"expression": "9-2+1"}"#).await.json();
@@ -277,6 +293,7 @@ async fn a_copy_of_a_data_folder_is_an_independent_platform() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_backup_of_a_running_platform_is_an_independent_platform() {
     let original = Platform::up(BYZANTINE).await;
     let body = r#"{"expression": "9-2+1", "receipt": true}"#;

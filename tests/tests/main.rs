@@ -3,6 +3,7 @@
 
 mod clock;
 mod commands;
+mod corpora;
 mod direct;
 mod environment;
 mod expressions;
@@ -11,6 +12,7 @@ mod group;
 mod house;
 mod http;
 mod imports;
+mod installed;
 mod lives;
 mod logs;
 mod pages;

@@ -89,6 +89,7 @@ pub(crate) async fn shown(platform: &Platform, command: &str) -> String {
 
 /// With UPDATE=1, writes the current output into the pages.
 #[tokio::test]
+#[ignore = "needs curl: tests/all slow"]
 async fn commands_print_the_documented_output() {
     let platform = Platform::up(&format!("{BYZANTINE}{STEADY}")).await;
     // The documented compiler commands create these files.
@@ -104,10 +105,6 @@ async fn commands_print_the_documented_output() {
     for (path, page) in pages {
         let (mut now, mut copied) = (String::new(), 0);
         for Example { command, output } in examples(&page) {
-            // This command runs the test itself.
-            if command.trim_end() == "tests/check" {
-                continue;
-            }
             let shown = shown(&platform, &command).await;
             if !is_like(&shown, &page[output.clone()]) {
                 now.push_str(&page[copied..output.start]);

@@ -319,6 +319,7 @@ async fn a_stranger_with_the_same_key_never_gets_the_answer_of_another() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn only_what_a_stranger_can_ask_for_again_is_kept_and_no_headers() {
     let platform = up("").await;
     let token = token(&platform).await;

@@ -1,4 +1,4 @@
-//! Projects, from `quorate new` to `quorate deploy`. Their build only copies a module; `tests/templates` uses real compilers.
+//! Projects, from `quorate new` to `quorate deploy`. Their build only copies a module; `tests/parts/templates/run` uses real compilers.
 
 use quorate_tests::{Data, NONE, Output, PATIENCE, Platform, ledger, process};
 use rustix::process::Signal;
@@ -47,6 +47,7 @@ async fn until(lines: &mut Lines<impl AsyncBufRead + Unpin>, text: &str) -> Stri
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn dev_deploys_each_saved_change_and_prints_the_log() {
     let data = Data::empty();
     project(&data, WORDS, "secrets = ['KEY']");
@@ -240,6 +241,7 @@ fn application(data: &Data) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn dev_runs_all_functions_of_a_project() {
     let data = Data::empty();
     application(&data);

@@ -33,11 +33,13 @@ async fn quick_calls_pass_a_slow_one(replication: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn quick_calls_pass_a_slow_one_on_replicas() {
     quick_calls_pass_a_slow_one(BYZANTINE).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn quick_calls_pass_a_slow_one_on_a_worker_without_replicas() {
     quick_calls_pass_a_slow_one(NONE).await;
 }

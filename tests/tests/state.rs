@@ -92,6 +92,7 @@ fn visitors(migrate: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn versions_share_one_state_which_only_its_owner_can_delete() {
     let platform = Platform::up(NONE).await;
     let deploy = async |migrate: &str| {
@@ -138,6 +139,7 @@ async fn versions_share_one_state_which_only_its_owner_can_delete() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_backup_has_the_state_with_every_answered_call() {
     let platform = Platform::up(BYZANTINE).await;
     let mut ledger = Ledger::start(&platform, 2).await;

@@ -14,6 +14,7 @@ fn give(path: &Path, user: u32) {
 }
 
 #[tokio::test]
+#[ignore = "needs root: tests/all slow"]
 async fn the_service_can_read_the_tokens_that_root_has_changed() {
     let data = Data::empty();
     let path = data.path().join("tokens.json");
@@ -34,6 +35,7 @@ async fn the_service_can_read_the_tokens_that_root_has_changed() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: tests/all slow"]
 async fn root_creates_nothing_where_another_user_has_run_a_platform() {
     let data = Data::empty();
     give(&data.file("up.lock", ""), SERVICE);
@@ -45,6 +47,7 @@ async fn root_creates_nothing_where_another_user_has_run_a_platform() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: tests/all slow"]
 async fn root_creates_nothing_for_a_service_account_before_its_first_start() {
     let data = Data::empty();
     give(data.path(), 1); // `daemon` or `bin`
@@ -60,6 +63,7 @@ async fn root_creates_nothing_for_a_service_account_before_its_first_start() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: tests/all slow"]
 async fn root_does_not_replace_the_card_of_another_users_member() {
     let data = Data::empty();
     let init =

@@ -1,6 +1,6 @@
 //! How many consecutive round trips to SQS and DynamoDB a client waits for.
 //!
-//!     tests/engines && cargo run -p quorate-benches --features engines --bin aws
+//!     tests/parts/engines/install && cargo run -p quorate-benches --features engines --bin aws
 //!
 //! The platform reaches moto through a link whose round trip is made longer. A request's latency then grows by a multiple of
 //! the difference, and that multiple hardly depends on the speed of moto or of the build.

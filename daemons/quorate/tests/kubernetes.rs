@@ -115,6 +115,7 @@ impl Pods {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn sets_answer_and_deleted_pods_are_replaced() {
     in_namespace("sets", async |cluster| {
         let plain = FunctionConfig { replication: Replication::None, ..FunctionConfig::default() };
@@ -213,6 +214,7 @@ async fn sets_answer_and_deleted_pods_are_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn another_backend_finds_and_stops_a_running_pod() {
     in_namespace("again", async |cluster| {
         let mut first = Pods::new(cluster, settings(cluster));
@@ -241,6 +243,7 @@ fn message(event: PodEvent) -> FromPod {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_later_incarnation_replaces_an_earlier_one() {
     in_namespace("lives", async |cluster| {
         let mut pods = Pods::new(cluster, settings(cluster));
@@ -256,6 +259,7 @@ async fn a_later_incarnation_replaces_an_earlier_one() {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_pod_starts_with_more_proofs_than_annotations_hold_and_leaves_nothing_behind() {
     in_namespace("proofs", async |cluster| {
         let mut pods = Pods::new(cluster, settings(cluster));
@@ -272,6 +276,7 @@ async fn a_pod_starts_with_more_proofs_than_annotations_hold_and_leaves_nothing_
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn the_reason_is_reported_when_a_pod_does_not_start() {
     in_namespace("refused", async |cluster| {
         let image = Some("127.0.0.1:1/quorate:none".into());
@@ -309,6 +314,7 @@ async fn the_reason_is_reported_when_a_pod_does_not_start() {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_missing_permission_is_reported() {
     in_namespace("roles", async |cluster| {
         cluster.role("reader", &[("pods", &["get", "list", "watch"])]).await;
@@ -347,6 +353,7 @@ async fn a_missing_permission_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn keys_are_stored_in_the_cluster_by_any_backend() {
     in_namespace("keys", async |cluster| {
         let pods = [(); 2].map(|()| Pods::new(cluster, settings(cluster)));
@@ -379,6 +386,7 @@ fn public(keys: &SetKeys) -> Vec<PublicKey> {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_pod_has_its_own_certificate_and_accepts_only_the_control_plane() {
     in_namespace("certificates", async |cluster| {
         let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -442,6 +450,7 @@ async fn hears(network: &Network, pod: SocketAddr, name: &Name) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn an_evicted_pod_is_reported_as_ended() {
     in_namespace("evicted", async |cluster| {
         let mut pods = Pods::new(cluster, settings(cluster));
@@ -455,6 +464,7 @@ async fn an_evicted_pod_is_reported_as_ended() {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn no_pod_counts_as_ended_while_the_api_server_is_unavailable() {
     cluster::alone_in_namespace("away", async |cluster| {
         let mut pods = Pods::new(cluster, settings(cluster));

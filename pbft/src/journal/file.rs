@@ -648,6 +648,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: tests/all slow"]
     fn segments_rotate_and_truncation_drops_whole_ones() {
         for sync in [SyncPolicy::Process, SyncPolicy::Data] {
             rotate_and_truncate(sync);

@@ -22,6 +22,7 @@ async fn stopped(operations: u8) -> Loopback {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_start_that_is_refused_for_a_missing_segment_changes_nothing() {
     let mut group = stopped(36).await;
     let [first, .., last] = &group.files(3, "journal")[..] else { panic!("the test needs two segments") };
@@ -38,6 +39,7 @@ async fn a_start_that_is_refused_for_a_missing_segment_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_start_without_the_newest_segment_is_refused_and_names_it() {
     let mut group = stopped(36).await;
     let newest = group.files(3, "journal").pop().unwrap();
@@ -61,6 +63,7 @@ impl Service for Later {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_wrong_key_configuration_or_version_deletes_no_pages() {
     let mut group = stopped(1).await;
     let pages = group.files(3, "pages");

@@ -139,22 +139,26 @@ async fn clients_get_past(said: &'static [u8], protection: Protection) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn silent_connections_do_not_keep_distant_clients_out() {
     clients_get_past(b"", Protection(None)).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn silent_connections_do_not_keep_distant_clients_out_of_a_protected_group() {
     clients_get_past(b"", Protection(Some(Arc::new(Flights)))).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn handshakes_that_stall_do_not_keep_distant_clients_out() {
     clients_get_past(b"!", Protection(Some(Arc::new(Flights)))).await;
 }
 
 /// The link does not wait for the primary, so the first request can't reach it, and has no MAC for it.
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_client_that_is_far_from_the_primary_alone_is_answered() {
     let mut cluster = Cluster::start(false).await;
     let client = cluster.distant_client(0, [FAR, Duration::ZERO, Duration::ZERO, Duration::ZERO]).await;

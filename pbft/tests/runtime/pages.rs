@@ -84,6 +84,7 @@ fn owner(index: u32) -> Owner {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_copy_writes_the_pages_that_changed_and_a_restart_reads_all() {
     let mut cluster = Cluster::large().await;
     let (client, initial) = (cluster.client(0), cluster.files(0, "pages"));
@@ -104,6 +105,7 @@ async fn a_copy_writes_the_pages_that_changed_and_a_restart_reads_all() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_idle_group_frees_the_space_of_deleted_pages() {
     let mut cluster = Cluster::large().await;
     cluster.replay_max = Duration::from_secs(3600);
@@ -120,6 +122,7 @@ async fn an_idle_group_frees_the_space_of_deleted_pages() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_new_member_joins_while_clients_write_and_stores_the_state_once() {
     let mut cluster = Cluster::large().await;
     let (client, writer) = (cluster.client(0), cluster.client(1));
@@ -161,6 +164,7 @@ fn write_without_store(setup: &JournalSetup, index: u32) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_journal_with_its_pages_moves_them_into_a_store_that_other_drivers_refuse() {
     let mut cluster = Cluster::new(true, TransportSettings::default());
     cluster.replay_max = Duration::ZERO;

@@ -64,6 +64,7 @@ impl Operator {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: tests/all slow"]
 async fn a_group_grows_shrinks_and_is_renewed_without_a_failed_request() {
     let mut cluster = Cluster::start(true).await;
     let (client, user) = (cluster.client(0), cluster.client(1));
@@ -129,6 +130,7 @@ fn check_abridged(whole: &Chain) {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_thief_who_announces_the_highest_epoch_does_not_lock_out_the_renewed_replica() {
     let (genesis, stolen) = (configuration(), Principal::Replica(ReplicaId(3)));
     let mut next = Configuration { number: 1, start: Sequence(16), ..genesis.clone() };

@@ -92,6 +92,7 @@ fn ask(
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn reads_and_writes_pass_more_slow_reads_than_there_are_processors() {
     let (_cluster, client, gate) = group().await;
     let count = thread::available_parallelism().unwrap().get() + 1;
@@ -107,6 +108,7 @@ async fn reads_and_writes_pass_more_slow_reads_than_there_are_processors() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn replicas_answer_reads_and_replace_their_primary_while_they_execute() {
     let (mut cluster, client, gate) = group().await;
     let slow = ask(&client, "wait", Options::default());
@@ -122,6 +124,7 @@ async fn replicas_answer_reads_and_replace_their_primary_while_they_execute() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_service_sees_operations_before_it_executes_them_and_may_panic_at_that() {
     let (_cluster, client, gate) = group().await;
     let slow = ask(&client, "wait", Options::default());
@@ -133,6 +136,7 @@ async fn a_service_sees_operations_before_it_executes_them_and_may_panic_at_that
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_read_does_not_wait_for_the_reads_of_another_client() {
     let (mut cluster, greedy, gate) = group().await;
     let threads = (8 * thread::available_parallelism().unwrap().get()).min(255);
@@ -147,6 +151,7 @@ async fn a_read_does_not_wait_for_the_reads_of_another_client() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_replica_listens_before_it_has_executed_its_backlog() {
     let (mut cluster, client, gate) = group().await;
     gate.open();

@@ -1,7 +1,7 @@
 //! Tests rolling upgrades of a group under load, with real processes that are killed.
 //!
 //! `PREVIOUS_BUILD` is the path of the test program of an earlier commit, which runs the replicas before their upgrade.
-//! `tests/upgrades` builds it and sets the variable. Without it, both builds are this program.
+//! `tests/parts/upgrades/run` builds it and sets the variable. Without it, both builds are this program.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -176,6 +176,7 @@ impl Group {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: tests/all upgrades"]
 async fn replicas_can_be_upgraded_one_by_one_under_load() {
     let mut group = tokio::task::block_in_place(Group::start);
     let client = group.clients.client(0);

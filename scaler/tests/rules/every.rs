@@ -144,6 +144,7 @@ fn noise(tick: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: tests/all seeds"]
 fn covariances_stay_symmetric_and_positive_over_ten_million_ticks() {
     // Fewer ticks without optimisation, which would take too long.
     let ticks = if cfg!(debug_assertions) { 300_000 } else { 10_000_000 };

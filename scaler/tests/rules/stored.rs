@@ -138,6 +138,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: tests/all seeds"]
     fn every_policy_continues_from_json_with_the_same_decisions(
         before in vec(garbage(), 0..60),
         after in vec(garbage(), 1..30),

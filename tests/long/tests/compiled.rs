@@ -69,6 +69,7 @@ async fn until_compiled(platform: &Platform, replicas: &[Status], check: impl Fn
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all compiled"]
 async fn machine_code_agrees_with_a_restarted_replica_that_interprets_its_journal() {
     let (platform, number) = (up(0).await, Cell::new(0));
     let check = |response: Response| {
@@ -89,6 +90,7 @@ async fn machine_code_agrees_with_a_restarted_replica_that_interprets_its_journa
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all compiled"]
 async fn a_call_that_lacks_one_unit_of_fuel_fails_as_machine_code_too() {
     let platform = up(1).await;
     let check =
@@ -98,6 +100,7 @@ async fn a_call_that_lacks_one_unit_of_fuel_fails_as_machine_code_too() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all compiled"]
 async fn status_metrics_and_log_say_why_a_function_stays_in_the_interpreter() {
     const WHY: &str = "it has loops that are nested more than 32 deep";
     let platform = up(0).await;

@@ -21,6 +21,7 @@ fn shuffled<T>(mut items: Vec<T>, random: &mut Random) -> Vec<T> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime: tests/all decade"]
 async fn a_group_outlives_its_founders() {
     let mut random = Random::new(crate::year::seed("DECADE_SEED"));
     let of_seats = (0..4).flat_map(|seat| [Event::Move(seat), Event::NewVoter(seat), Event::NewMember(seat)]);

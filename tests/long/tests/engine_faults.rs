@@ -143,12 +143,14 @@ async fn goes_wrong(refusals: [Refusal; 3]) {
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn no_request_is_lost_when_sqs_throttles_fails_or_rejects_credentials() {
     goes_wrong([(SQS, 400, "RequestThrottled"), (SQS, 500, "InternalError"), (SQS, 403, "ExpiredToken")])
         .await;
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn no_request_is_lost_when_dynamo_throttles_fails_or_rejects_credentials() {
     goes_wrong([
         (DYNAMO, 400, "ProvisionedThroughputExceededException"),
@@ -179,6 +181,7 @@ async fn sqs(moto: &str, operation: &str, body: Value) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_malformed_message_becomes_a_dead_letter_without_affecting_others() {
     let cloud = Cloud::start(1);
     let platform = Platform::up_on(Cloud::data(), &cloud.config(NONE)).await;
@@ -226,6 +229,7 @@ async fn a_malformed_message_becomes_a_dead_letter_without_affecting_others() {
 // --- etcd -----------------------------------------------------------------------------------------------
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn requests_continue_without_a_quorum_of_etcd_and_repairs_follow_later() {
     let mut cloud = Cloud::start(3);
     let platform = Platform::up_on(Cloud::data(), &cloud.config(MIXED)).await;
@@ -251,6 +255,7 @@ async fn requests_continue_without_a_quorum_of_etcd_and_repairs_follow_later() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_store_that_was_compacted_during_a_disconnection_is_read_again() {
     let cloud = Cloud::start(1);
     let store = Proxy::to(&cloud.etcd.endpoint(0)).await;
@@ -286,6 +291,7 @@ async fn a_store_that_was_compacted_during_a_disconnection_is_read_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_separate_daemon_reports_its_readiness_and_leadership() {
     let cloud = Cloud::start(1);
     let data = Cloud::data();

@@ -6,6 +6,7 @@ use quorate_tests::{BYZANTINE, Data, Fleet, Load, MIXED, Mix, NONE, Platform, cl
 use std::fs;
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_platform_on_sqs_dynamo_and_etcd_answers_and_stores_nothing_locally() {
     let cloud = Cloud::start(1);
     let platform = Platform::up_on(Cloud::data(), &cloud.config(MIXED)).await;
@@ -20,6 +21,7 @@ async fn a_platform_on_sqs_dynamo_and_etcd_answers_and_stores_nothing_locally() 
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_killed_platform_continues_with_the_data_in_its_engines() {
     let cloud = Cloud::start(3);
     let platform = Platform::up_on(Cloud::data(), &cloud.config(NONE)).await;
@@ -37,6 +39,7 @@ async fn a_killed_platform_continues_with_the_data_in_its_engines() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn every_separate_daemon_can_be_killed_under_load_without_losing_requests() {
     let mut cloud = Cloud::start(3);
     let mut fleet = Fleet::new(Cloud::data(), &cloud.config(MIXED));
@@ -113,6 +116,7 @@ pub(crate) fn large_module(data: &Data, name: &str, mib: usize, end: &str) -> St
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn the_largest_modules_are_deployed_called_rolled_back_and_removed() {
     let cloud = Cloud::start(1);
     let platform = Platform::up_on(Cloud::data(), &cloud.config(BYZANTINE)).await;
@@ -152,6 +156,7 @@ async fn the_largest_modules_are_deployed_called_rolled_back_and_removed() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn inputs_and_outputs_that_do_not_fit_into_dynamo_are_refused_with_the_limit() {
     let cloud = Cloud::start(1);
     let platform = Platform::up_on(Cloud::data(), &cloud.config(NONE)).await;
@@ -170,6 +175,7 @@ async fn inputs_and_outputs_that_do_not_fit_into_dynamo_are_refused_with_the_lim
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn calls_with_long_inputs_wait_in_sqs() {
     let cloud = Cloud::start(1);
     let config = format!("{NONE}slots = 1\nsets_max = 1\n");
@@ -190,6 +196,7 @@ async fn calls_with_long_inputs_wait_in_sqs() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn the_check_names_an_api_server_that_it_cannot_reach() {
     let desk = Data::empty();
     // It closes each connection.

@@ -7,6 +7,7 @@ const PLATFORM_1: &str = include_str!("../../../daemons/examples/platform-1.toml
 const PLATFORM_2: &str = include_str!("../../../daemons/examples/platform-2.toml");
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn the_small_platform_answers_a_burst_with_more_pods() {
     let platform = Platform::up(PLATFORM_1).await;
     assert_eq!(platform.result("((3+5)*(4/2))").await, "16");
@@ -28,6 +29,7 @@ async fn the_small_platform_answers_a_burst_with_more_pods() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn the_replicated_platform_survives_every_type_of_fault_under_load() {
     let platform = Platform::up(PLATFORM_2).await;
     assert_eq!(platform.result("((3+5)*(4/2))").await, "16");

@@ -34,6 +34,7 @@ async fn strike(platform: &Platform, victim: &Status, signal: Signal, mix: Mix) 
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_killed_worker_is_replaced_without_losing_requests() {
     let platform = warm(BYZANTINE).await;
     let worker = platform.worker("mul").await;
@@ -42,6 +43,7 @@ async fn a_killed_worker_is_replaced_without_losing_requests() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_killed_unreplicated_worker_is_replaced_without_losing_requests() {
     let platform = warm(NONE).await;
     let worker = platform.worker("add").await;
@@ -50,6 +52,7 @@ async fn a_killed_unreplicated_worker_is_replaced_without_losing_requests() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_killed_backup_is_replaced_without_losing_requests() {
     let platform = warm(BYZANTINE).await;
     let backup = platform.backup("mul").await;
@@ -65,6 +68,7 @@ async fn a_killed_backup_is_replaced_without_losing_requests() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn successive_primaries_are_killed_without_losing_requests() {
     let platform = warm(BYZANTINE).await;
     for _ in 0..3 {
@@ -82,6 +86,7 @@ async fn without_probes() -> Platform {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn the_group_replaces_a_stopped_primary_without_the_control_plane() {
     let platform = without_probes().await;
     let stopped = platform.primary("mul").await;
@@ -105,6 +110,7 @@ async fn the_group_replaces_a_stopped_primary_without_the_control_plane() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_stopped_primary_under_load_loses_no_requests() {
     let platform = without_probes().await;
     let stopped = platform.primary("add").await;
@@ -119,6 +125,7 @@ async fn a_stopped_primary_under_load_loses_no_requests() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_killed_control_plane_is_restarted_without_losing_requests() {
     let platform = warm(BYZANTINE).await;
     let before = platform.status().await;
@@ -140,6 +147,7 @@ async fn a_killed_control_plane_is_restarted_without_losing_requests() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_set_continues_after_all_four_replicas_were_killed() {
     let platform = warm(BYZANTINE).await;
     let replicas = platform.replicas("sub").await;
@@ -157,6 +165,7 @@ async fn a_set_continues_after_all_four_replicas_were_killed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_stopped_backup_delays_no_requests_and_is_replaced() {
     let platform = warm(BYZANTINE).await;
     let backup = platform.backup("div").await;
@@ -165,6 +174,7 @@ async fn a_stopped_backup_delays_no_requests_and_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn probes_detect_a_stopped_worker_which_is_replaced() {
     let platform = warm(BYZANTINE).await;
     let worker = platform.worker("add").await;
@@ -174,6 +184,7 @@ async fn probes_detect_a_stopped_worker_which_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_fault_of_one_function_does_not_affect_others() {
     // Without probes and further sets, nothing replaces a worker that hangs.
     let platform = warm(&format!("{BYZANTINE}sets_max = 1\n[timeouts]\nprobe_every = \"1h\"\n")).await;
@@ -195,6 +206,7 @@ async fn a_fault_of_one_function_does_not_affect_others() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_fault_is_published_with_its_type() {
     let platform = warm(BYZANTINE).await;
     let victims = [
@@ -216,6 +228,7 @@ async fn a_fault_is_published_with_its_type() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn malformed_frames_only_close_their_connection() {
     let platform = warm(BYZANTINE).await;
     let victim = platform.backup("add").await;

@@ -141,6 +141,7 @@ fn assert_flow(events: &[Event], steps: &[Step<'_>]) {
 
 /// Only dispatching to the failed worker pauses. Requests for other functions continue.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: tests/all faults"]
 async fn a_hanging_worker_is_restarted_and_answers_the_waiting_request() {
     let platform = warm(|_| {}, &["1+2", "2*3"]).await;
     let (trace, worker) = (&platform.trace, platform.set("add-0").await.worker);
@@ -197,6 +198,7 @@ async fn a_hanging_worker_is_restarted_and_answers_the_waiting_request() {
 /// The group replaces its primary itself, before the control plane has restarted a pod. Dispatching does not
 /// pause, because the set still answers.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: tests/all faults"]
 async fn a_hanging_primary_is_voted_out_before_it_is_restarted() {
     let platform = warm(|_| {}, &["1+2"]).await;
     let primary = platform.primary("add-0").await;
@@ -261,6 +263,7 @@ fn batch_of(events: &[Event], operation: &str) -> (u64, u64) {
 /// Every replica checks the quorum itself and replies to the worker, which waits for 2f+1 equal replies. A
 /// lying primary is therefore not believed.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: tests/all faults"]
 async fn an_operation_is_ordered_by_a_quorum_and_answered_by_equal_replies() {
     let platform = warm(|_| {}, &["1+2"]).await;
     let (trace, mark) = (&platform.trace, platform.trace.mark().await);
@@ -304,6 +307,7 @@ async fn an_operation_is_ordered_by_a_quorum_and_answered_by_equal_replies() {
 
 /// Pods have no access to the queues. The admin publishes their faults, which it detects by probes.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: tests/all faults"]
 async fn hanging_replicas_are_published_as_faults_and_restarted() {
     // The interval is long enough for sending the request before the probes fail.
     let probes = |config: &mut Config| config.timeouts.probe_every = Duration::from_millis(500);
@@ -382,6 +386,7 @@ async fn hanging_replicas_are_published_as_faults_and_restarted() {
 /// Restarting a replica that sends wrong answers would not help, so its whole set is replaced. The old set
 /// continues until then with its other 2f+1 replicas.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: tests/all faults"]
 async fn a_replica_with_wrong_answers_is_accused_by_the_worker_and_its_set_replaced() {
     let no_probes = |config: &mut Config| config.timeouts.probe_every = NEVER;
     let platform = warm_with(&["--liar", "add-0"], no_probes, &[]).await;
@@ -444,6 +449,7 @@ async fn a_replica_with_wrong_answers_is_accused_by_the_worker_and_its_set_repla
 /// A cluster service can be killed while it creates a pod. The desired state is in the store, so the next
 /// cluster service continues.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: tests/all faults"]
 async fn the_next_cluster_service_continues_the_creation_of_a_pod() {
     let mut platform = warm(|_| {}, &[]).await;
     let mark = platform.trace.mark().await;
@@ -488,6 +494,7 @@ async fn the_next_cluster_service_continues_the_creation_of_a_pod() {
 
 /// Ready operations are dispatched at once, and a dependent operation as soon as its operands are known.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: tests/all faults"]
 async fn a_dependent_operation_is_dispatched_when_its_operands_are_known() {
     let no_probes = |config: &mut Config| config.timeouts.probe_every = NEVER;
     let platform = warm(no_probes, &["1+2", "8/4", "2*3"]).await;
@@ -547,6 +554,7 @@ async fn a_dependent_operation_is_dispatched_when_its_operands_are_known() {
 
 /// The autoscaler orders the additional pods.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: tests/all faults"]
 async fn a_burst_waits_on_the_layer_queue_for_additional_pods() {
     const BURST: usize = 24;
     const SLOTS: u32 = 4;

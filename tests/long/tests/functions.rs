@@ -1,5 +1,5 @@
 //! The functions in the folders `crates`, `go`, `javascript` and `state` of `examples/functions/`, which
-//! `tests/functions` compiles.
+//! `tests/parts/functions/run` compiles.
 
 use quorate_tests::{BYZANTINE, NONE, PATIENCE, Platform, eventually_within};
 use std::time::UNIX_EPOCH;
@@ -14,8 +14,7 @@ const PNG: &[u8] = b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\0\0\x01\0\0\0\x01\0\x01\0\0\0
     \0\0\0\0IEND\xaeB`\x82";
 
 /// Functions with an input and a part of the output.
-const CALLS: [(&str, &[u8], &[u8]); 9] = [
-    ("greet", br#"{"name": "Ada"}"#, br#"{"hello":"Ada"}"#), // in JavaScript
+const CALLS: [(&str, &[u8], &[u8]); 8] = [
     ("iban", b"DE44500105175407324931", br#""bank":"50010517""#),
     (
         "invoice",
@@ -82,6 +81,7 @@ const STATEFUL: [(&str, &str, &str); 10] = [
 ];
 
 #[tokio::test]
+#[ignore = "needs compilers: tests/all functions"]
 async fn functions_that_keep_state_answer() {
     let platform = Platform::up(BYZANTINE).await;
     for module in ["account", "examples/seats", "examples/limit"] {
@@ -97,6 +97,7 @@ async fn functions_that_keep_state_answer() {
 }
 
 #[tokio::test]
+#[ignore = "needs compilers: tests/all functions"]
 async fn the_documented_migration_keeps_the_accounts() {
     let platform = Platform::up(NONE).await;
     let (first, second) =
@@ -132,21 +133,20 @@ async fn assert_own_world(ticket: impl AsyncFn() -> String) {
 }
 
 #[tokio::test]
+#[ignore = "needs compilers: tests/all functions"]
 async fn javascript_sees_the_world_of_its_call_after_the_snapshot() {
-    let platform = Platform::up(BYZANTINE).await;
-    platform.data.answer(&["deploy", &format!("{MODULES}/greet.wasm"), "--env", "SHOP=Ada's"]).await;
-    assert_own_world(async || {
-        let answer = platform.post("/v1/functions/greet?wait=60", r#"{"name": "Ada", "ticket": true}"#).await;
-        answer.json()["ticket"].as_str().expect("it has one").to_owned()
-    })
-    .await;
-    platform.stop().await;
+    try_handler("javascript").await;
 }
 
 #[tokio::test]
+#[ignore = "needs compilers: tests/all functions"]
 async fn replicas_agree_on_a_handler_in_go() {
+    try_handler("go").await;
+}
+
+async fn try_handler(language: &str) {
     let platform = Platform::up(BYZANTINE).await;
-    let built = concat!(env!("CARGO_TARGET_TMPDIR"), "/../functions/go/hello.wasm");
+    let built = &format!("{}/../functions/{language}/hello.wasm", env!("CARGO_TARGET_TMPDIR"));
     platform.data.answer(&["deploy", built, "--env", "SHOP=Ada's"]).await;
     // On a busy machine, four unoptimised replicas can take longer to load the module than the gateway waits.
     let has_started = async || (platform.get("/f/hello/Ada").await.status != 202).then_some(());
@@ -159,11 +159,13 @@ async fn replicas_agree_on_a_handler_in_go() {
 }
 
 #[tokio::test]
+#[ignore = "needs compilers: tests/all functions"]
 async fn functions_with_ordinary_crates_answer() {
     call_all(NONE).await;
 }
 
 #[tokio::test]
+#[ignore = "needs compilers: tests/all functions"]
 async fn replicas_agree_on_functions_with_ordinary_crates() {
     call_all(BYZANTINE).await;
 }

@@ -26,6 +26,7 @@ const PLATFORM_1: &str = include_str!("../../../daemons/examples/platform-1.toml
 const PLATFORM_2: &str = include_str!("../../../daemons/examples/platform-2.toml");
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_small_platform_in_kubernetes_answers_a_burst_with_more_pods() {
     let platform = Deployed::start_local(PLATFORM_1).await;
     let is_working = |status: &Status| {
@@ -74,6 +75,7 @@ async fn replica(platform: &Deployed, leads: bool) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_replicated_platform_in_kubernetes_survives_every_type_of_fault() {
     let platform = Deployed::start(PLATFORM_2, None).await;
     let mut load = Load::at(GATEWAY, platform.http.clone(), Mix::All, 4);
@@ -103,6 +105,7 @@ async fn a_replicated_platform_in_kubernetes_survives_every_type_of_fault() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_lying_replica_in_kubernetes_is_accused_and_its_set_replaced() {
     const CONFIG: &str =
         "[functions.default]\nreplication = \"none\"\n[functions.add]\nreplication = { f = 1 }\n";
@@ -136,6 +139,7 @@ async fn a_lying_replica_in_kubernetes_is_accused_and_its_set_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn requests_continue_without_the_api_server_and_repairs_follow_later() {
     /// Longer than the duration of a watch and the 30 seconds for which a set may be incomplete.
     const AWAY: Duration = Duration::from_secs(35);
@@ -187,6 +191,7 @@ const HOARD: &str = r#"(module (memory 16380) (func (export "hoard") (param f64)
     (local.get 0)))"#;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn replicas_in_kubernetes_agree_on_functions_with_the_largest_module_and_memory() {
     const CONFIG: &str = "[functions.default]\nreplication = \"none\"\n\
          [functions.sign]\nreplication = { f = 1 }\n[functions.hoard]\nreplication = { f = 1 }\n";

@@ -57,6 +57,7 @@ fn liar(platform: &Platform) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_backup_with_wrong_results_is_accused_by_the_worker_and_replaced() {
     let (platform, load) = lying("results").await;
     let fault = convicted(&platform).await;
@@ -84,6 +85,7 @@ async fn a_backup_with_wrong_results_is_accused_by_the_worker_and_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_primary_that_sends_different_batches_is_accused_by_f_plus_1_replicas() {
     let (platform, load) = lying("batches").await;
     let fault = replaced(&platform, load).await;
@@ -99,6 +101,7 @@ async fn a_primary_that_sends_different_batches_is_accused_by_f_plus_1_replicas(
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_backup_that_signs_wrong_states_is_convicted_by_a_verifiable_proof() {
     let (platform, load) = lying("states").await;
     let fault = replaced(&platform, load).await;
@@ -145,6 +148,7 @@ async fn a_backup_that_signs_wrong_states_is_convicted_by_a_verifiable_proof() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_lying_replica_adds_nothing_to_the_log_of_a_function() {
     let liar = Path::new(env!("CARGO_BIN_EXE_liar"));
     let platform = Platform::up_lying(BYZANTINE, liar, "words-v1-0:results").await;

@@ -1,5 +1,5 @@
 //! The long end-to-end tests: one program with a module per subject, which links faster than several
-//! programs.
+//! programs. `cargo test` ignores them, and each names the part of `tests/all` that runs it.
 
 mod compiled;
 mod decade;
@@ -9,7 +9,6 @@ mod examples;
 mod faults;
 mod flows;
 mod functions;
-mod installed;
 mod kubernetes;
 mod liars;
 mod roles;

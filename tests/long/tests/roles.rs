@@ -20,6 +20,7 @@ const SLOW: &str = r#"(module (table 0 funcref) (table 0 funcref)
     (local.get 0)))"#;
 
 #[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn every_function_scales_with_the_permissions_of_the_template() {
     let folder = tempfile::tempdir().expect("a folder in /tmp");
     let [credentials, refused] = ["credentials", "refused"].map(|name| folder.path().join(name));

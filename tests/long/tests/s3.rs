@@ -24,6 +24,7 @@ async fn balance(platform: &Platform) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once() {
     let (mut cloud, (data, section)) = (Cloud::start(1), with_key("A"));
     let boto = cloud.boto(&data);
@@ -100,6 +101,7 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_single_machine_takes_backups_on_a_schedule() {
     let (cloud, (data, section)) = (Cloud::start(1), with_key("1"));
     cloud.boto(&data).create_bucket("backups");
@@ -118,6 +120,7 @@ async fn a_single_machine_takes_backups_on_a_schedule() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_file_of_several_chunks_comes_back_whole() {
     let (cloud, (data, section)) = (Cloud::start(1), with_key("2"));
     cloud.boto(&data).create_bucket("backups");

@@ -31,6 +31,7 @@ async fn metric(platform: &Platform, name: &str) -> Option<f64> {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_burst_adds_workers_and_all_of_them_are_removed_later() {
     let platform = Platform::up_logging(SMALL, "quorate_autoscaler=info").await;
     assert_eq!(workers(&platform).await, 0, "nothing was asked for yet");
@@ -70,6 +71,7 @@ async fn a_burst_adds_workers_and_all_of_them_are_removed_later() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn the_state_of_a_policy_survives_a_restart() {
     let platform = Platform::up(SMALL).await;
     let load = Load::start(&platform, Mix::Only("add"), 16);
@@ -87,6 +89,7 @@ async fn the_state_of_a_policy_survives_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn top_prints_the_same_as_json_and_refuses_a_pipe() {
     let platform = Platform::up(SMALL).await;
     assert_eq!(platform.result("1+2").await, "3");

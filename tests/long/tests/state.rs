@@ -18,6 +18,7 @@ async fn strike(platform: &Platform, ledger: &mut Ledger, victim: &Status, signa
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_ledger_survives_every_process_that_is_killed_or_hangs() {
     let platform = Platform::up(BYZANTINE).await;
     let mut ledger = Ledger::start(&platform, CLIENTS).await;
@@ -39,6 +40,7 @@ async fn a_ledger_survives_every_process_that_is_killed_or_hangs() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_lost_replica_is_replaced_within_its_group() {
     let platform = Platform::up(BYZANTINE).await;
     let mut ledger = Ledger::start(&platform, CLIENTS).await;
@@ -53,6 +55,7 @@ async fn a_lost_replica_is_replaced_within_its_group() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_lying_replica_is_replaced_within_its_group() {
     let liar = Path::new(env!("CARGO_BIN_EXE_liar"));
     let platform = Platform::up_lying(BYZANTINE, liar, &format!("{SET}-0:results")).await;
@@ -89,16 +92,19 @@ async fn fill_the_disk_with(part: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs root: tests/all faults"]
 async fn a_ledger_survives_a_full_disk() {
     fill_the_disk_with("").await;
 }
 
 #[tokio::test]
+#[ignore = "needs root: tests/all faults"]
 async fn a_ledger_survives_replicas_with_a_full_disk() {
     fill_the_disk_with("platform/sets").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_new_version_under_load_loses_no_transfer() {
     let platform = Platform::up(BYZANTINE).await;
     let mut ledger = Ledger::start(&platform, CLIENTS).await;

@@ -14,6 +14,7 @@ fn memory(pid: u32) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_soak_leaves_database_and_memory_flat() {
     let platform = Platform::up(NONE).await;
     platform.data.answer(&["deploy", HELLO, "--public"]).await;

@@ -25,6 +25,7 @@ fn others(all: &[Status], lost: &Status) -> Vec<(Option<u32>, Option<u32>, Optio
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_lost_journal_only_replaces_its_replica() {
     let platform = patient_platform().await;
     let receipt = async |name: &str| {
@@ -75,6 +76,7 @@ async fn a_lost_journal_only_replaces_its_replica() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_restarted_control_plane_continues_a_replacement() {
     let platform = patient_platform().await;
     let mut load = Load::start(&platform, Mix::Proven("add"), OUTSTANDING);
@@ -91,6 +93,7 @@ async fn a_restarted_control_plane_continues_a_replacement() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all faults"]
 async fn a_set_that_lost_too_many_journals_is_replaced() {
     let platform = Platform::up(BYZANTINE).await;
     let mut load = Load::start(&platform, Mix::Proven("sub"), OUTSTANDING);

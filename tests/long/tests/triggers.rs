@@ -98,6 +98,7 @@ impl Shop {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn duplicates_run_once_and_a_failed_message_runs_after_its_redrive() {
     let shop = Shop::open("work", 3, "function = \"account.deposit\"").await;
     for key in [Some("a"), Some("a"), Some("a"), Some("b"), None, None] {
@@ -123,6 +124,7 @@ async fn duplicates_run_once_and_a_failed_message_runs_after_its_redrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn requests_in_json_are_answered_and_may_call_only_what_is_allowed() {
     let shop = Shop::open("work", 1, "allow = [\"account.deposit\"]").await;
     let reply = shop.ask(r#"{"id": "mine", "expression": "a+1", "parameters": {"a": 0.1}}"#, None).await;
@@ -161,6 +163,7 @@ async fn requests_in_json_are_answered_and_may_call_only_what_is_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn events_wait_for_their_function_and_arrive_unchanged() {
     let shop = Shop::open("work", 1, "function = \"echo\"").await;
     let (boto, queue) = (&shop.boto, Boto::arn("work"));
@@ -208,6 +211,7 @@ async fn events_wait_for_their_function_and_arrive_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn each_group_keeps_its_order_behind_a_failing_message() {
     let shop = Shop::open("work.fifo", 2, "allow = [\"account\"]").await;
     // Each transfer needs the money of the one before.
@@ -244,6 +248,7 @@ async fn each_group_keeps_its_order_behind_a_failing_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_long_call_keeps_its_message_and_a_backlog_counts_without_starving_http() {
     let shop = Shop::open("work", 1, "function = \"account.deposit\"\nconcurrency = 2").await;
     let replicas = shop.freeze().await;
@@ -262,6 +267,7 @@ async fn a_long_call_keeps_its_message_and_a_backlog_counts_without_starving_htt
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn the_redrive_of_a_message_whose_outcome_was_unknown_runs_nothing_twice() {
     let mut shop = Shop::open("work", 1, "function = \"account.deposit\"\nconcurrency = 1").await;
     shop.freeze().await;
@@ -280,6 +286,7 @@ async fn the_redrive_of_a_message_whose_outcome_was_unknown_runs_nothing_twice()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_message_runs_again_only_if_the_restored_state_has_none_of_its_runs() {
     let shop = Shop::open("work", 3, "function = \"account.deposit\"").await;
     let data = &shop.platform.data;
@@ -301,6 +308,7 @@ async fn a_message_runs_again_only_if_the_restored_state_has_none_of_its_runs() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn messages_that_arrive_while_a_restore_brings_their_effects_back_do_not_run_again() {
     let shop = Shop::open("work", 3, "function = \"account.deposit\"").await;
     let data = &shop.platform.data;
@@ -323,6 +331,7 @@ async fn messages_that_arrive_while_a_restore_brings_their_effects_back_do_not_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn a_function_sends_to_queues_and_waits_for_one_that_is_missing() {
     let (cloud, data) = (Cloud::start(1), Cloud::data());
     let boto = cloud.boto(&data);

@@ -85,6 +85,7 @@ pub(crate) async fn live(site: &impl Site) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs faketime: tests/all year"]
 async fn clients_are_told_the_truth_for_a_year_on_one_machine() {
     let machine = Machine::up().await;
     live(&machine).await;

@@ -6,6 +6,7 @@ use serde_json::Value;
 use std::fs;
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_client_that_only_calls_learns_where_a_member_has_moved() {
     let mut parties = Parties::up(REGISTRY, &[]).await;
     parties.kill("dyn").await;
@@ -19,6 +20,7 @@ async fn a_client_that_only_calls_learns_where_a_member_has_moved() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_vote_that_does_nothing_says_so_and_a_party_votes_with_a_new_key() {
     let parties = Parties::up(REGISTRY, &[]).await;
     for (vote, why) in [
@@ -42,6 +44,7 @@ async fn a_vote_that_does_nothing_says_so_and_a_party_votes_with_a_new_key() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_founder_with_only_its_keys_is_told_that_it_has_run_before() {
     let mut parties = Parties::up(REGISTRY, &[]).await;
     let directory = parties.home("acme").join("directory.json");
@@ -69,6 +72,7 @@ async fn a_founder_with_only_its_keys_is_told_that_it_has_run_before() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn members_refuse_strangers_before_they_order_their_calls() {
     let parties = Parties::up(REGISTRY, &[]).await;
     let bob = parties.data.answer(&["group", "key", "bob"]).await;
@@ -87,6 +91,7 @@ async fn members_refuse_strangers_before_they_order_their_calls() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn commands_that_share_a_new_file_make_one_call() {
     let parties = Parties::up(REGISTRY, &[]).await;
     let call = ["claim", "example.org", "--key", "ada.key", "--signed", "one.call", "--group-time"];
@@ -104,6 +109,7 @@ async fn commands_that_share_a_new_file_make_one_call() {
 }
 
 #[tokio::test]
+#[ignore = "needs faketime: tests/all slow"]
 async fn after_clocks_were_a_day_ahead_calls_go_on_and_earlier_outcomes_are_found() {
     let mut parties = Parties::found(REGISTRY, &[]).await;
     parties.set_clock(0);

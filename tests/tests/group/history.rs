@@ -39,6 +39,7 @@ async fn kill(parties: &mut Parties, names: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn no_second_founder_leaves_until_the_first_newcomer_has_the_log() {
     let mut parties = Parties::up(REGISTRY, &[]).await;
     claim(&parties, "example.org", "r.json").await;
@@ -81,6 +82,7 @@ async fn no_second_founder_leaves_until_the_first_newcomer_has_the_log() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn copies_of_former_members_can_not_add_to_the_history() {
     const SWAP: &str = "for it in acme bolt cora; do mv $it x; mv $it.copy $it; mv x $it.copy; done";
     let mut parties = Parties::up(REGISTRY, &[]).await;
@@ -144,6 +146,7 @@ async fn copies_of_former_members_can_not_add_to_the_history() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_follower_waits_for_the_only_member_that_serves_it() {
     let mut parties = Parties::found(REGISTRY, &[]).await;
     THREE.iter().for_each(|name| parties.start(name, &[]));
@@ -167,6 +170,7 @@ async fn a_follower_waits_for_the_only_member_that_serves_it() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_member_stops_copying_entries_that_the_group_prunes() {
     let mut parties = Parties::up(REGISTRY, &[]).await;
     for name in ["first.example", "second.example"] {
@@ -194,6 +198,7 @@ async fn a_member_stops_copying_entries_that_the_group_prunes() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_pruned_log_is_audited_from_its_base_and_older_entries_are_proven_from_exports() {
     let mut parties = Parties::up(REGISTRY, &[]).await;
     let export = async |parties: &Parties, name: &str| {

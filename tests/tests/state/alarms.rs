@@ -47,6 +47,7 @@ async fn await_rung(platform: &Platform, names: &[String], left: usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_alarm_rings_once_also_after_the_sudden_end_of_all_processes() {
     let platform = Platform::up(NONE).await;
     platform.data.answer(&["deploy", &module(&platform.data)]).await;
@@ -75,6 +76,7 @@ async fn an_alarm_rings_once_also_after_the_sudden_end_of_all_processes() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn failed_alarms_stay_in_the_status_and_the_metrics_while_their_function_sleeps() {
     let platform = Platform::up(DROWSY).await;
     let data = &platform.data;
@@ -110,6 +112,7 @@ async fn failed_alarms_stay_in_the_status_and_the_metrics_while_their_function_s
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn alarms_are_saved_and_exported_with_their_state() {
     let platform = Platform::up(NONE).await;
     let data = &platform.data;
@@ -136,6 +139,7 @@ async fn alarms_are_saved_and_exported_with_their_state() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn runs_on_one_file_take_turns_and_keep_its_alarms() {
     let data = Data::empty();
     let module = module(&data);

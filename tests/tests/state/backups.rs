@@ -34,6 +34,7 @@ async fn assert_has_bank(data: &Data, backup: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_backup_outlasts_the_start_on_it_and_is_in_the_next_one() {
     let backup = backup_of_bank().await;
     backup.answer(&["backup", "untouched"]).await;
@@ -54,6 +55,7 @@ async fn a_backup_outlasts_the_start_on_it_and_is_in_the_next_one() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn no_state_begins_empty_beside_its_snapshot() {
     let backup = backup_of_bank().await;
     shell(&backup, "rm backup.json platform/quorate.db").await;
@@ -69,6 +71,7 @@ async fn no_state_begins_empty_beside_its_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_separate_cluster_service_starts_on_a_backup() {
     let backup = backup_of_bank().await;
     let mut service = backup.command(&["cluster"]).spawn().expect("the program is there");
@@ -81,6 +84,7 @@ async fn a_separate_cluster_service_starts_on_a_backup() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_snapshot_from_another_day_is_not_started_on() {
     let (platform, backup) = (counter::up(NONE, &["bank"]).await, Data::empty());
     platform.data.answer(&["functions", "save", "bank", "older"]).await;
@@ -94,6 +98,7 @@ async fn a_snapshot_from_another_day_is_not_started_on() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_damaged_backup_says_what_is_wrong() {
     let backup = backup_of_bank().await;
     for (script, words) in [
@@ -119,6 +124,7 @@ async fn a_damaged_backup_says_what_is_wrong() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_function_that_hangs_holds_up_no_other_and_an_interrupted_backup_is_no_platform() {
     // Probes would have the stopped replicas restarted.
     let platform =
@@ -151,6 +157,7 @@ async fn a_function_that_hangs_holds_up_no_other_and_an_interrupted_backup_is_no
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_schedule_keeps_the_newest_backup_and_the_last_of_each_state() {
     let platform =
         counter::up(&format!("{NONE}[backup]\nfolder = \"all\"\nevery = \"1s\"\nkeep = 1\n"), &["bank"])
@@ -182,6 +189,7 @@ async fn a_schedule_keeps_the_newest_backup_and_the_last_of_each_state() {
 
 /// This test needs root.
 #[tokio::test]
+#[ignore = "needs root: tests/all slow"]
 async fn the_disk_that_is_full_is_named() {
     let (platform, target) =
         (Platform::up_on(Data::with_small_disk("platform"), NONE).await, Data::with_small_disk("disk"));

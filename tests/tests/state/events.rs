@@ -14,6 +14,7 @@ use std::fs;
 const EVENTS: &str = "/v1/functions/shop/events";
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_follower_continues_after_a_crash_and_starts_again_after_a_restore() {
     let platform = Platform::up(NONE).await;
     let shop = deploy(&platform, "shop", &[]).await;
@@ -51,6 +52,7 @@ async fn a_follower_continues_after_a_crash_and_starts_again_after_a_restore() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_follower_keeps_no_function_awake() {
     let platform = Platform::up(DROWSY).await;
     let shop = deploy(&platform, "shop", &[]).await;
@@ -66,6 +68,7 @@ async fn a_follower_keeps_no_function_awake() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_follower_that_stops_reading_holds_up_nobody_and_is_disconnected() {
     let platform = Platform::up(NONE).await;
     let shop = deploy(&platform, "shop", &["--state-mib", "1"]).await;

@@ -37,6 +37,7 @@ pub(super) async fn repaired(platform: &Platform, index: usize, repair: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_lost_and_a_damaged_journal_are_replaced() {
     let mut platform = counter::up(BYZANTINE, &["counter"]).await;
     for (index, count) in [(0, "2"), (1, "3")] {
@@ -65,6 +66,7 @@ async fn a_lost_and_a_damaged_journal_are_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
     let platform = counter::up(BYZANTINE, &["counter"]).await;
     let (old, new) = (platform.data.place("old.state"), platform.data.place("new.state"));
@@ -116,6 +118,7 @@ async fn with_three_journals_lost_the_function_waits_until_it_is_recovered() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn reads_that_wait_for_the_replicas_end_when_the_function_stops() {
     // Probes would have the stopped replicas restarted.
     let platform = counter::up(&format!("{BYZANTINE}[timeouts]\nprobes_missed = 100\n"), &["counter"]).await;
@@ -136,6 +139,7 @@ async fn reads_that_wait_for_the_replicas_end_when_the_function_stops() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_backup_without_its_state_does_not_start_empty() {
     let platform = counter::up(BYZANTINE, &["counter"]).await;
     let copy = Data::empty();
@@ -155,6 +159,7 @@ async fn a_backup_without_its_state_does_not_start_empty() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn running_replicas_promise_nothing_without_their_folders() {
     let platform = counter::up(BYZANTINE, &["counter"]).await;
     platform.replicas("counter-s1").await;
@@ -185,6 +190,7 @@ async fn running_replicas_promise_nothing_without_their_folders() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_backup_has_the_other_states_if_one_is_lost() {
     let data = counter::up(BYZANTINE, &["counter", "other"]).await.stop().await;
     folders(&data).iter().for_each(|folder| fs::remove_dir_all(folder).expect("can be removed"));
@@ -201,6 +207,7 @@ async fn a_backup_has_the_other_states_if_one_is_lost() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_new_group_decides_about_a_version_only_when_it_has_the_state() {
     let platform =
         counter::up(&format!("{BYZANTINE}[timeouts]\nprobe_every = \"60s\"\n"), &["counter"]).await;

@@ -81,6 +81,7 @@ async fn messages_arrive_once_and_in_order_although_processes_are_killed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_receiver_whose_worker_falls_silent_gets_its_messages_through_the_next_one() {
     let platform = Platform::up(NONE).await;
     let shop = deploy(&platform, "shop", &["--send-to", "stock"]).await;
@@ -96,6 +97,7 @@ async fn a_receiver_whose_worker_falls_silent_gets_its_messages_through_the_next
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_backup_is_one_moment_for_messages_that_are_under_way() {
     let (platform, backup) = (Platform::up(NONE).await, Data::empty());
     let shop = deploy(&platform, "shop", &["--send-to", "stock"]).await;
@@ -115,6 +117,7 @@ async fn a_backup_is_one_moment_for_messages_that_are_under_way() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_restore_of_one_side_says_what_it_loses() {
     let platform = Platform::up(NONE).await;
     let (data, shop) = (&platform.data, deploy(&platform, "shop", &["--send-to", "stock"]).await);
@@ -143,6 +146,7 @@ async fn a_restore_of_one_side_says_what_it_loses() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_delayed_message_wakes_both_functions_and_a_dead_letter_stays_visible() {
     let platform = Platform::up(&format!("{DROWSY}[timeouts]\npod_start = \"5s\"\n")).await;
     let shop = deploy(&platform, "shop", &["--send-to", "stock"]).await;
@@ -179,6 +183,7 @@ async fn a_delayed_message_wakes_both_functions_and_a_dead_letter_stays_visible(
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn one_id_leads_through_the_logs_of_a_loop_until_it_ends() {
     let platform = Platform::up(NONE).await;
     let shop = deploy(&platform, "shop", &["--send-to", "stock"]).await;
@@ -328,6 +333,7 @@ async fn commands_break_off_no_request_and_hurry_only_what_they_name() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_origin_needs_the_deployment_the_operator_and_an_allowed_address() {
     let (partner, other) = (Partner::start().await, Partner::start().await);
     let platform = Platform::up(&allowing(&[&partner], "")).await;
@@ -351,6 +357,7 @@ async fn an_origin_needs_the_deployment_the_operator_and_an_allowed_address() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_dead_endpoint_fills_only_its_own_lane_until_its_messages_are_dropped() {
     let (dead, alive) = (Partner::start().await, Partner::start().await);
     let platform = Platform::up(&allowing(&[&dead, &alive], LOOPBACK)).await;

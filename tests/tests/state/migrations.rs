@@ -29,6 +29,7 @@ async fn assert_digits(data: &Data, digit: u8, rest: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn each_entry_is_migrated_once_although_the_worker_and_the_primary_are_killed() {
     let platform = stocked().await;
     let (data, module) = (&platform.data, shelf(&platform.data, STEPS));
@@ -52,6 +53,7 @@ async fn each_entry_is_migrated_once_although_the_worker_and_the_primary_are_kil
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn reads_go_on_and_writes_wait_until_a_migration_is_rolled_back_or_has_failed() {
     let platform = stocked().await;
     let data = &platform.data;

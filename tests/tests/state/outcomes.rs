@@ -6,6 +6,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_failed_expression_lists_the_calls_that_took_effect() {
     let platform = counter::up(BYZANTINE, &["north", "south"]).await;
     let fail = async |expression: &str| {
@@ -30,6 +31,7 @@ async fn a_failed_expression_lists_the_calls_that_took_effect() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn the_outcome_is_unknown_until_the_replicas_can_be_asked() {
     // Probes would have the stopped replicas restarted before the deadline.
     let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
@@ -74,6 +76,7 @@ async fn interrupted(platform: &Platform, command: &[&str]) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_effect_is_reported_although_a_restore_has_undone_the_call_before_it() {
     let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
     let platform = counter::up(&config, &["north", "south", "west"]).await;
@@ -85,6 +88,7 @@ async fn an_effect_is_reported_although_a_restore_has_undone_the_call_before_it(
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_forgotten_call_does_not_hide_the_effect_of_a_later_one() {
     let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
     let platform = counter::up(&config, &["north", "south", "west"]).await;
@@ -98,6 +102,7 @@ async fn a_forgotten_call_does_not_hide_the_effect_of_a_later_one() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_call_on_a_deleted_state_is_not_said_to_have_had_no_effect() {
     let config = format!("{BYZANTINE}[timeouts]\nrequest = \"5s\"\nprobe_every = \"60s\"\n");
     let platform = counter::up(&config, &["north", "south", "west"]).await;

@@ -48,6 +48,7 @@ fn changed(value: &Value) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn no_field_of_a_receipt_can_be_changed() {
     let platform = counter::up(NONE, &["north", "south"]).await;
     for (expression, is_refused) in
@@ -74,6 +75,7 @@ async fn no_field_of_a_receipt_can_be_changed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_refusal_is_not_verified_as_a_result_and_counts_the_operations_that_it_does_not_prove() {
     let platform = counter::up(NONE, &["north"]).await;
     for (expression, last) in [
@@ -92,6 +94,7 @@ async fn a_refusal_is_not_verified_as_a_result_and_counts_the_operations_that_it
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_receipt_names_the_version_that_was_deployed_while_its_request_waited() {
     let platform =
         counter::up(&format!("{NONE}[timeouts]\nprobe_every = \"60s\"\n"), &["north", "south"]).await;

@@ -10,6 +10,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn the_state_of_another_function_is_refused_and_no_journal_is_deleted() {
     let platform = counter::up(NONE, &["bank", "shop"]).await;
     assert_eq!(platform.result("shop.add(0)").await, "2");
@@ -53,6 +54,7 @@ async fn the_state_of_another_function_is_refused_and_no_journal_is_deleted() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_function_continues_when_its_files_have_arrived() {
     let copy = counter::up(NONE, &["bank"]).await.stop().await.copied();
     shell(&copy, "mv platform/sets late").await;
@@ -74,6 +76,7 @@ async fn a_function_continues_when_its_files_have_arrived() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn old_files_are_noticed_however_they_were_copied() {
     let platform = restart_after(counter::up(NONE, &["bank"]).await, "cp -a platform old").await;
     assert_eq!(platform.result("bank.add(0)").await, "2");
@@ -89,6 +92,7 @@ async fn old_files_are_noticed_however_they_were_copied() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_function_with_variables_waits_for_their_key() {
     let platform = counter::up(NONE, &["bank"]).await;
     assert_eq!(counter::deploy(&platform, "bank", None, &["--env", "WORD=one"]).await.code, Some(0));
@@ -103,6 +107,7 @@ async fn a_function_with_variables_waits_for_their_key() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_recovery_reads_past_segments_that_a_copy_has_brought_back() {
     let platform = restart_after(counter::up(NONE, &["bank"]).await, "cp -a platform/sets old").await;
     assert_eq!(platform.result("bank.add(0)").await, "2");
@@ -116,6 +121,7 @@ async fn a_recovery_reads_past_segments_that_a_copy_has_brought_back() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_unreadable_folder_stops_only_its_function() {
     // Even root can't follow these links.
     let script =
@@ -129,6 +135,7 @@ async fn an_unreadable_folder_stops_only_its_function() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_recovery_does_not_fall_back_to_a_former_group() {
     let platform = counter::up(NONE, &["bank"]).await;
     platform.data.answer(&["functions", "recover", "bank", "--force"]).await;
@@ -142,6 +149,7 @@ async fn a_recovery_does_not_fall_back_to_a_former_group() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn journals_keep_the_last_call_and_the_guard_of_a_migration() {
     const COUNTS: Option<&str> = Some("(drop (call $add))");
     let platform = counter::up(NONE, &["bank"]).await;
@@ -164,6 +172,7 @@ async fn journals_keep_the_last_call_and_the_guard_of_a_migration() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_undone_request_fails_until_its_state_is_back() {
     let platform = counter::up(NONE, &["bank", "shop"]).await;
     let send = async |expression: &str| {
@@ -202,6 +211,7 @@ async fn an_undone_request_fails_until_its_state_is_back() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_write_that_was_tried_as_a_read_can_be_undone() {
     // Probes would have the stopped replicas restarted.
     let config = format!("{NONE}[timeouts]\nprobe_every = \"60s\"\n");

@@ -44,6 +44,7 @@ async fn bank_around(script: &str) -> Platform {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn each_section_is_followed() {
     for section in sections() {
         let heading = section.lines().next().expect("it has one");
@@ -52,6 +53,7 @@ fn each_section_is_followed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn two_journals_are_enough() {
     let platform = counter::up(NONE, &["bank"]).await;
     // A slower replica would lack the last call.
@@ -61,6 +63,7 @@ async fn two_journals_are_enough() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn journals_alone_bring_back_a_state_with_its_id() {
     let platform = counter::up(NONE, &["bank"]).await;
     let before =
@@ -77,6 +80,7 @@ async fn journals_alone_bring_back_a_state_with_its_id() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_old_database_loses_no_call() {
     let platform = bank_around("mkdir old; cp platform/quorate.db* old").await;
     let platform = restart_after(platform, "rm platform/quorate.db*; cp old/* platform").await;
@@ -84,6 +88,7 @@ async fn an_old_database_loses_no_call() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn old_journals_never_vote_again() {
     let platform = restart_after(
         bank_around("cp -a platform/sets old").await,
@@ -95,6 +100,7 @@ async fn old_journals_never_vote_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_backup_over_the_data_folder_replaces_nothing_for_good() {
     let platform = counter::up(NONE, &["bank"]).await;
     platform.data.answer(&["backup", "monday"]).await;
@@ -108,6 +114,7 @@ async fn a_backup_over_the_data_folder_replaces_nothing_for_good() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_snapshot_outlasts_the_key_for_variables() {
     let platform = counter::up(NONE, &["bank"]).await;
     assert_eq!(counter::deploy(&platform, "bank", None, &["--env", "CURRENCY=EUR"]).await.code, Some(0));

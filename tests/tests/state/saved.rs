@@ -6,6 +6,7 @@ use std::fs;
 use tokio::sync::watch;
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_saved_state_comes_back_whole_or_not_at_all() {
     let platform = counter::up(NONE, &["counter"]).await;
     // If the read were repeated, it would see the call after it.
@@ -37,6 +38,7 @@ async fn a_saved_state_comes_back_whole_or_not_at_all() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn saves_restores_and_backups_outlast_deployments() {
     let platform = counter::up(NONE, &["counter"]).await;
     let (data, copy) = (&platform.data, Data::empty());
@@ -58,6 +60,7 @@ async fn saves_restores_and_backups_outlast_deployments() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn listed_entries_can_be_imported() {
     let platform = counter::up(NONE, &["counter"]).await;
     let listed = platform.data.run(&["state", "counter", "--json"]).await.stdout;
@@ -70,6 +73,7 @@ async fn listed_entries_can_be_imported() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn listing_a_large_state_stores_nothing() {
     let platform = counter::up(NONE, &["counter"]).await;
     let line = |number| format!("{{\"key\":\"{number:02}\",\"value\":\"{}\"}}\n", "x".repeat(100_000));
@@ -86,6 +90,7 @@ async fn listing_a_large_state_stores_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_backup_has_all_of_an_expression_or_nothing() {
     let platform = counter::up(BYZANTINE, &["north", "south"]).await;
     let (moved, mut seen) = watch::channel(0);

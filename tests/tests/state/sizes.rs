@@ -47,6 +47,7 @@ async fn count_until(platform: &Platform, count: &Cell<i64>, replicas: usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_state_grows_and_shrinks_without_a_failed_call() {
     let platform = counter::up(BYZANTINE, &["counter"]).await;
     let (first, keys) = proven(&platform, "counter.add(0)").await;
@@ -81,6 +82,7 @@ async fn a_state_grows_and_shrinks_without_a_failed_call() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn the_log_names_a_learner_that_hangs_and_the_group_grows_when_that_is_ended() {
     let data = counter::up(BYZANTINE, &["counter"]).await.stop().await;
     // The learner opens this pipe as its first file of the journal, and waits for a reader.
@@ -105,6 +107,7 @@ async fn the_log_names_a_learner_that_hangs_and_the_group_grows_when_that_is_end
 
 /// Ten renewals are enough for both the record and the receipts to get an abridged chain.
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn replicas_are_renewed_in_turn_without_a_failed_call_or_a_growing_chain() {
     let platform = counter::up(&format!("{BYZANTINE}renew = \"1s\"\n"), &["counter"]).await;
     let (first, keys) = proven(&platform, "counter.add(0)").await;

@@ -49,6 +49,7 @@ fn stored(data: &Data, key: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn calls_wake_a_sleeper_and_each_takes_effect_once() {
     let platform = counter::up(DROWSY, &["counter"]).await;
     let add = async |key: String| {
@@ -73,6 +74,7 @@ async fn calls_wake_a_sleeper_and_each_takes_effect_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_sleeper_stays_asleep_through_a_crash_of_the_platform_and_through_its_backups() {
     let platform = sleeping_counter().await;
     let (before, online, offline) = (incarnation(&platform.data), Data::empty(), Data::empty());
@@ -93,6 +95,7 @@ async fn a_sleeper_stays_asleep_through_a_crash_of_the_platform_and_through_its_
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_alarm_wakes_a_sleeper() {
     // A set stays awake for an alarm that is nearer than `pod_start` and a few seconds.
     let platform = Platform::up(&format!("{DROWSY}[timeouts]\npod_start = \"5s\"\n")).await;
@@ -111,6 +114,7 @@ async fn an_alarm_wakes_a_sleeper() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_disk_that_is_lost_or_mixed_up_during_the_sleep_is_replaced_without_a_call() {
     let platform = sleeping_counter().await;
     fs::remove_dir_all(&folders(&platform.data)[2]).expect("can be removed");
@@ -132,6 +136,7 @@ async fn a_disk_that_is_lost_or_mixed_up_during_the_sleep_is_replaced_without_a_
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn the_daily_check_finds_a_journal_that_has_rotted_during_the_sleep() {
     let data = sleeping_counter().await.stop().await;
     let journal = folders(&data)[1].join("journal");
@@ -155,6 +160,7 @@ async fn the_daily_check_finds_a_journal_that_has_rotted_during_the_sleep() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn each_command_on_a_state_works_during_its_sleep() {
     let platform = sleeping_counter().await;
     let data = &platform.data;
@@ -177,6 +183,7 @@ async fn each_command_on_a_state_works_during_its_sleep() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn many_sleepers_wake_at_once_and_fall_asleep_again() {
     let names = Vec::from_iter((0..8).map(|number| format!("counter{number}")));
     let platform = counter::up(DROWSY, &Vec::from_iter(names.iter().map(String::as_str))).await;
@@ -189,6 +196,7 @@ async fn many_sleepers_wake_at_once_and_fall_asleep_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_minimum_of_one_set_keeps_a_function_awake_and_wakes_it() {
     let awake = |name: &str| format!("{DROWSY}[functions.{name}]\nsets_min = 1\n");
     let platform = counter::up(&awake("busy"), &["busy", "counter"]).await;

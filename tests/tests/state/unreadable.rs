@@ -38,6 +38,7 @@ async fn damaged() -> (Platform, Vec<u8>) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_function_with_an_unreadable_record_keeps_its_state_and_its_module() {
     let (platform, intact) = damaged().await;
     // Both have the same module.
@@ -51,6 +52,7 @@ async fn a_function_with_an_unreadable_record_keeps_its_state_and_its_module() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn commands_name_the_unreadable_record_of_their_function() {
     let (platform, _) = damaged().await;
     let called = platform.post("/v1/functions/bank.add", "0").await;
@@ -62,6 +64,7 @@ async fn commands_name_the_unreadable_record_of_their_function() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_backup_does_not_skip_a_state_whose_set_is_unreadable() {
     let data = counter::up(NONE, &["bank"]).await.stop().await;
     replace(&data, "sets/bank-s1-0", b"?");
@@ -69,6 +72,7 @@ async fn a_backup_does_not_skip_a_state_whose_set_is_unreadable() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn an_unreadable_record_of_a_set_or_a_state_stops_only_its_function() {
     let data = counter::up(NONE, &["bank", "other", "shop"]).await.stop().await;
     let damaged = [("bank", "sets/bank-s1-0"), ("shop", "states/shop")];

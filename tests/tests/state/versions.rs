@@ -10,6 +10,7 @@ const COUNTS: Option<&str> = Some("(drop (call $add))");
 const FAILS: Option<&str> = Some("(call $log (i32.const 2) (i32.const 4)) (drop (call $refuse))");
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn migrations_can_be_tried_and_are_not_undone_by_accident() {
     let platform = counter::up(NONE, &["counter"]).await;
     let current = async || platform.get("/v1/functions/counter").await.json()["current"].clone();
@@ -42,6 +43,7 @@ async fn migrations_can_be_tried_and_are_not_undone_by_accident() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn variables_belong_to_the_version_and_are_not_saved_in_the_clear() {
     let platform = counter::up(NONE, &["counter"]).await;
     let variable = async || platform.post("/v1/functions/counter.variable?wait=60", "").await.text;
@@ -58,6 +60,7 @@ async fn variables_belong_to_the_version_and_are_not_saved_in_the_clear() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_module_that_is_larger_than_an_operation_is_tried_installed_and_loaded_again() {
     let platform = counter::up(NONE, &["counter"]).await;
     let module = counter::module(&platform.data, Some("(drop (call $add))"));

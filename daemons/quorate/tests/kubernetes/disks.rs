@@ -49,6 +49,7 @@ fn claims(cluster: &Cluster) -> Api<PersistentVolumeClaim> {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_disk_is_deleted_only_with_its_own_group_or_after_its_successor_is_ready() {
     in_namespace("claims", async |cluster| {
         let backend = Pods::new(cluster, with_class(cluster)).backend;
@@ -80,6 +81,7 @@ async fn a_disk_is_deleted_only_with_its_own_group_or_after_its_successor_is_rea
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_larger_setting_expands_a_disk_without_a_restart_of_its_replica() {
     in_namespace("expand", async |cluster| {
         let (name, folder) = (&cluster.namespace, tempfile::tempdir().unwrap());
@@ -111,6 +113,7 @@ async fn a_larger_setting_expands_a_disk_without_a_restart_of_its_replica() {
 }
 
 #[tokio::test]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_disk_that_no_node_reaches_counts_as_lost_only_while_a_quorum_is_ready() {
     const POD_START: Duration = Duration::from_secs(8);
     in_namespace("unplaced", async |cluster| {

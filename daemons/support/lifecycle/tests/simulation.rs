@@ -102,6 +102,7 @@ fn the_invariants_hold() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_hundred_thousand_seeds_keep_the_invariants() {
     check_seeds(100_000);
 }

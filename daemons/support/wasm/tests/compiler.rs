@@ -191,7 +191,7 @@ fn modules(folder: PathBuf, depth: u32) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Those that are checked in, and those in the folders `BUILT`, which `tests/functions` sets.
+/// Those that are checked in, and those in the folders `BUILT`, which `tests/all functions-optimised` sets.
 #[test]
 fn the_examples_agree_in_both_engines_up_to_the_last_unit_of_fuel() {
     let mut paths = modules(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/functions").into(), 1);

@@ -497,7 +497,7 @@ fn programs_of_ordinary_compilers_run() {
     }
 }
 
-/// `examples/functions/`, or the folder `FUNCTIONS`, into which `tests/functions` builds them again.
+/// `examples/functions/`, or the folder `FUNCTIONS`, into which `tests/all functions-optimised` builds them again.
 fn examples() -> std::path::PathBuf {
     let checked_in = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/functions");
     std::env::var_os("FUNCTIONS").unwrap_or_else(|| checked_in.into()).into()

@@ -30,6 +30,7 @@ async fn call_and_verify(parties: &mut Parties, name: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs the released program: tests/all decade"]
 async fn a_released_group_upgrades_under_its_clients_and_auditors() {
     let mut parties = Parties::found_by(former(), REGISTRY, &[]).await;
     Parties::FOUNDERS.iter().for_each(|name| parties.start(name, &[]));

@@ -28,6 +28,7 @@ pub(super) async fn problems() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn the_check_names_what_is_missing() {
     let platform = Deployed::start_alone(&format!("{NONE}[triggers.secret]\nqueue = \"payroll\"\n")).await;
     in_namespace("delete networkpolicy/admin");

@@ -116,6 +116,7 @@ fn node_of(selector: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all guide"]
 async fn transfers_through_sqs_survive_nodes_an_upgrade_and_the_loss_of_the_cluster() {
     let (platform, desk) = (Deployed::for_chart().await, Data::empty());
     let bank = Arc::new(Bank { boto: platform.boto(), results: Mutex::default(), is_open: true.into() });

@@ -23,6 +23,7 @@ fn claims() -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
     let (platform, data) = with_ledger(NONE).await;
     let attempt = async |function: &str, input: &str| {
@@ -80,6 +81,7 @@ async fn state_in_kubernetes_outlives_all_pods_and_the_loss_of_a_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_ledger_in_kubernetes_grows_shrinks_and_is_renewed_without_a_failed_call() {
     // Seven replicas have to fit on six nodes.
     let (platform, data) = with_ledger(&format!("{NONE}[kubernetes]\nspread = \"soft\"\n")).await;
@@ -132,6 +134,7 @@ async fn a_ledger_in_kubernetes_grows_shrinks_and_is_renewed_without_a_failed_ca
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn each_transfer_happens_once_while_one_node_is_drained_and_another_is_killed() {
     let (platform, _) = with_ledger(NONE).await;
     let mut ledger = Ledger::at(GATEWAY.into(), platform.http.clone(), 2).await;

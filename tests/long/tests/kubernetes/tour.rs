@@ -230,6 +230,7 @@ impl Tour {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn every_route_and_command_works_under_the_policies_and_roles() {
     let mut tour = Tour::start().await;
     tour.expressions().await;
@@ -241,6 +242,7 @@ async fn every_route_and_command_works_under_the_policies_and_roles() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn each_kind_of_denial_is_noticed() {
     let platform = Deployed::start(NONE, None).await;
     assert_eq!(platform.take_denied(), "");

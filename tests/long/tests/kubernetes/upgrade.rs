@@ -65,6 +65,7 @@ const OLD: &str = "quorate:released";
 const NEW: &str = "quorate:local";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_ledger_is_upgraded_under_load_after_going_back_from_half_way() {
     let (platform, desk) = (Deployed::for_chart().await, Data::empty());
     load_image(Path::new(&env::var_os("PREVIOUS_PROGRAM").expect("tests/all builds it")), OLD);

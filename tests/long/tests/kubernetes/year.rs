@@ -73,6 +73,7 @@ impl Site for Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
 async fn clients_are_told_the_truth_for_a_year_in_kubernetes() {
     let platform = Deployed::start(CONFIG, None).await;
     let door = watch::Sender::new(Door { url: Some(GATEWAY.into()), setbacks: 0 });

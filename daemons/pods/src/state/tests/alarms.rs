@@ -142,6 +142,7 @@ fn version_1_of_the_service_refuses_what_its_builds_lack() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_round_ends_with_a_slow_alarm_and_the_latest_failures_are_kept() {
     let mut replica = Replica::with_alarms("(loop (br 0))");
     replica.context.time = 9 * SECOND_NS;

@@ -43,6 +43,7 @@ mod tests {
     use bytes::Bytes;
 
     #[tokio::test]
+    #[ignore = "slow: tests/all slow"]
     async fn the_log_stays_short_however_much_is_written() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("db");

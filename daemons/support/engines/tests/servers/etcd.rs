@@ -186,7 +186,7 @@ impl Etcd {
                 "--client-cert-auth",
             ]);
         }
-        let mut child = command.spawn().expect("tests/engines installs etcd");
+        let mut child = command.spawn().expect("tests/parts/engines/install installs etcd");
         let log = BufReader::new(child.stderr.take().expect("piped above"));
         member.child = Some(child);
         Starting::follow(log, scheme)
@@ -256,7 +256,7 @@ pub fn ctl(endpoints: &str, arguments: &[&str]) -> String {
         .args(["--endpoints", endpoints])
         .args(arguments)
         .output()
-        .expect("tests/engines installs etcdctl");
+        .expect("tests/parts/engines/install installs etcdctl");
     assert!(
         output.status.success(),
         "etcdctl {arguments:?}: {}{}",
@@ -273,7 +273,7 @@ pub fn certify(folder: &Path) {
             .args(arguments)
             .current_dir(folder)
             .output()
-            .expect("tests/engines installs openssl");
+            .expect("tests/parts/engines/install installs openssl");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     };
     const KEY: [&str; 5] = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"];

@@ -1,4 +1,4 @@
-//! Servers for testing engines. Each test starts its own one on a free loopback port. `tests/engines`
+//! Servers for testing engines. Each test starts its own one on a free loopback port. `tests/parts/engines/install`
 //! installs the programs.
 
 pub mod etcd;
@@ -7,7 +7,7 @@ pub mod proxy;
 
 use std::{env, path::PathBuf};
 
-/// The path of a program that `tests/engines` installed in the target folder of this build.
+/// The path of a program that `tests/parts/engines/install` installed in the target folder of this build.
 ///
 /// # Panics
 /// When it is not installed, because a skipped test must not count as passed.
@@ -16,5 +16,5 @@ pub fn installed(program: &str) -> PathBuf {
     let mut tools = me.ancestors().skip(1).map(|folder| folder.join("tools").join(program));
     tools
         .find(|path| path.exists())
-        .unwrap_or_else(|| panic!("there is no {program}; tests/engines installs it"))
+        .unwrap_or_else(|| panic!("there is no {program}; tests/parts/engines/install installs it"))
 }

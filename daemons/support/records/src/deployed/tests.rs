@@ -220,6 +220,7 @@ async fn the_same_module_is_a_new_version_with_a_new_rule_for_fuel() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn the_earliest_versions_make_room_for_large_modules_unless_they_have_just_run() {
     let folder = tempfile::tempdir().expect("a folder");
     let engine = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
