@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use quorate_transport::pod::{FromPod, PodSpec};
+use rustix::process::Signal;
 use std::{net::SocketAddr, process::Stdio, time::Duration};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -54,8 +55,7 @@ async fn a_pod_continues_without_connections_and_ends_on_sigterm() {
     let (again, _, mut second) = said(attach).await;
     assert_eq!(again, listening);
 
-    let pid = pod.id().unwrap().to_string();
-    assert!(Command::new("kill").args(["-s", "TERM", &pid]).status().await.unwrap().success());
+    crate::ends::signal(&pod, Signal::TERM);
     let status = tokio::time::timeout(PATIENCE, pod.wait()).await.expect("it ends").unwrap();
     assert!(status.success(), "{status}");
     let mut rest = String::new();

@@ -5,6 +5,7 @@ use quorate::supervisor::ControlSetup;
 use quorate_config::{Config, Durability};
 use quorate_dag::BuiltIn;
 use quorate_transport::pod::PodSpec;
+use rustix::process::{Pid, Signal, kill_process};
 use std::{path::Path, process::Stdio, time::Duration};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -66,9 +67,8 @@ fn gateway(folder: &Path, notify: &Path, reaction: &str) -> Child {
     command.stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true).spawn().unwrap()
 }
 
-async fn signal(child: &Child, name: &str) {
-    let id = child.id().unwrap().to_string();
-    assert!(Command::new("kill").args([name, &id]).status().await.unwrap().success());
+pub(crate) fn signal(child: &Child, signal: Signal) {
+    kill_process(Pid::from_raw(child.id().unwrap().cast_signed()).unwrap(), signal).unwrap();
 }
 
 #[tokio::test]
@@ -81,9 +81,9 @@ async fn a_hangup_ends_a_service_with_an_error_unless_it_is_ignored() {
         let mut said = [0; 64];
         let length = tokio::time::timeout(PATIENCE, manager.recv(&mut said)).await.expect("in time").unwrap();
         assert_eq!(said[..length].trim_ascii(), b"READY=1");
-        signal(&child, "-HUP").await;
+        signal(&child, Signal::HUP);
         if expected == 0 {
-            signal(&child, "-TERM").await;
+            signal(&child, Signal::TERM);
         }
         let ended = tokio::time::timeout(PATIENCE, child.wait()).await.expect("it ends").unwrap();
         assert_eq!(ended.code(), Some(expected), "{reaction}");
@@ -111,8 +111,6 @@ async fn a_gateway_continues_to_serve_during_its_linger_time() {
     command.env("QUORATE_LISTEN", ADDRESS).env("QUORATE_GATEWAY_LINGER", "10m");
     command.env("QUORATE_MONITOR", MONITOR);
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
-    let id = child.id().unwrap().to_string();
-    let end = async || assert!(Command::new("kill").args(["-TERM", &id]).status().await.unwrap().success());
     let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
     let mut says = async |what: &str| {
         while !log.next_line().await.unwrap().expect("it goes on").contains(what) {}
@@ -120,13 +118,13 @@ async fn a_gateway_continues_to_serve_during_its_linger_time() {
     let all = async {
         says(ADDRESS).await;
         assert_eq!(status(ADDRESS, "/readyz").await, "200");
-        end().await;
+        signal(&child, Signal::TERM);
         says("shutting down").await;
         for address in [ADDRESS, MONITOR] {
             assert_eq!(status(address, "/healthz").await, "200", "it still serves");
             assert_eq!(status(address, "/readyz").await, "503", "load balancers have to choose another one");
         }
-        end().await;
+        signal(&child, Signal::TERM);
         assert!(child.wait().await.unwrap().success(), "a second signal ends it at once");
     };
     tokio::time::timeout(PATIENCE, all).await.expect("it says so and ends");
