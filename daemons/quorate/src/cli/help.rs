@@ -4,7 +4,7 @@ use clap::Command;
 use std::fmt::Write;
 
 const START: &str = "
-  quorate new shop --template ledger      a project with a function that remembers
+  quorate new shop --template ledger      a project with a stateful function
   cd shop && quorate dev                  runs it, and again whenever you save a file
   quorate call shop.open ada              {\"balance\":100}, in another terminal
   quorate deploy --url https://…          deploys it to a platform";
