@@ -199,6 +199,7 @@ fn failures_have_stable_kinds() {
 }
 
 #[test]
+#[ignore = "slow: tests/all slow"]
 fn a_member_that_floods_uses_up_only_its_own_quota_and_only_for_a_while() {
     let mut table = Table::new();
     let large = || Request::new("echo", vec![b'x'; INPUT_BYTES_MAX as usize]);

@@ -141,6 +141,7 @@ async fn a_stranger_that_floods_leaves_room_for_others() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_stranger_can_not_use_up_a_members_quota() {
     let mut parties = Parties::found();
     let mut setup = parties.setup(0);
@@ -158,6 +159,7 @@ async fn a_stranger_can_not_use_up_a_members_quota() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn slow_readers_of_one_address_hold_only_its_share_of_the_memory() {
     const PAGE: &str = "GET /v1/log?from=1&before=2";
     let mut parties = Parties::found();
@@ -187,6 +189,7 @@ async fn slow_readers_of_one_address_hold_only_its_share_of_the_memory() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn alarms_ring_and_a_member_that_was_away_copies_the_log_in_pages() {
     let mut parties = Parties::found();
     (0..3).for_each(|party| parties.start(party));
@@ -222,6 +225,7 @@ async fn alarms_ring_and_a_member_that_was_away_copies_the_log_in_pages() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_client_tells_a_call_that_was_never_sent_from_one_without_an_answer() {
     let mut parties = Parties::found();
     let client = parties.client().timeout(Duration::from_secs(2));

@@ -271,6 +271,7 @@ async fn start(parties: &mut Parties) -> Arc<Enemy> {
 }
 
 #[tokio::test(flavor = "local")]
+#[ignore = "slow: tests/all slow"]
 async fn no_client_accepts_a_wrong_answer_all_are_served_and_the_audit_agrees() {
     let mut parties = Parties::found();
     (0..LIAR).for_each(|party| parties.start(party));
@@ -342,6 +343,7 @@ impl Service for Embezzler {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn clients_learn_the_proof_that_a_member_has_signed_another_state() {
     let mut parties = Parties::found();
     (0..LIAR).for_each(|party| parties.start(party));
