@@ -1,4 +1,4 @@
-//! A group of the newest release upgrades one member at a time, while its users and auditors keep the former program.
+//! A group of a release upgrades one member at a time, while its users and auditors keep the former program.
 
 use super::REGISTRY;
 use quorate_tests::{Parties, binary};
@@ -35,11 +35,17 @@ async fn a_released_group_upgrades_under_its_clients_and_auditors() {
     let mut parties = Parties::found_by(former(), REGISTRY, &[]).await;
     Parties::FOUNDERS.iter().for_each(|name| parties.start(name, &[]));
     parties.settled(4, 0).await;
+    // The first release with groups can neither close nor prune them.
+    let is_first = parties.quorate(&["--version"]).await.starts_with("quorate 0.1.0");
     let first =
         ["claim", "first.example", "--key", "ada.key", "--receipt", "first.json", "--signed", "first.call"];
     parties.answer("call", &first).await;
     parties.program = binary().into();
-    parties.fails("approve", &["--allow", "ada.pub", "--key", "acme.key"], 2, "once its members run").await;
+    if is_first {
+        parties
+            .fails("approve", &["--allow", "ada.pub", "--key", "acme.key"], 2, "once its members run")
+            .await;
+    }
 
     for (seat, name) in Parties::FOUNDERS.into_iter().enumerate() {
         parties.kill(name).await;
@@ -71,7 +77,11 @@ async fn a_released_group_upgrades_under_its_clients_and_auditors() {
     );
     parties.approve(&THREE[..2], &["--allow", "ada.pub"]).await;
     call_and_verify(&mut parties, "open").await;
-    parties.fails("audit", &AUDIT, 1, "later version of Quorate").await;
+    if is_first {
+        parties.fails("audit", &AUDIT, 1, "later version of Quorate").await;
+    } else {
+        parties.answer("audit", &AUDIT).await;
+    }
 
     parties.program = binary().into();
     parties.approve(&THREE[2..], &["--allow", "ada.pub"]).await;
