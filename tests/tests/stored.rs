@@ -1,8 +1,10 @@
 //! Data of earlier versions must stay usable: data folders, backups, tokens, keys and receipts in `tests/compat/`.
 
+mod effects;
 mod group;
+mod sleeper;
 
-use quorate_core::hex;
+use quorate_core::{deployed::sha256, hex};
 use quorate_tests::{Data, Method, NONE, Platform, Status, eventually};
 use serde_json::{Value, json};
 use std::{fs, process::Command, time::UNIX_EPOCH};
@@ -20,6 +22,9 @@ const STATE: Release = Release("12a21e8");
 /// It has `timer` with an alarm in place of `dice`, the second rule for fuel, and a group. The replicas of `account` were
 /// renewed, and have grown to seven.
 const ALARMS: Release = Release("ab2ec42");
+/// It also has `post` and `depot` with messages and events. `timer` is asleep, and has a copy that was set aside. Its group
+/// is closed and pruned.
+const MESSAGES: Release = Release("02d6f6e");
 
 /// How the data of a release reaches this version.
 #[derive(Clone, Copy, PartialEq)]
@@ -73,9 +78,22 @@ impl Release {
             fs::remove_file(place).expect("the folder is ours");
         }
         // The records would expire a year after their creation.
-        let database = rusqlite::Connection::open(data.path().join("platform/quorate.db")).expect("it opens");
+        let path = data.path().join("platform/quorate.db");
+        let digest = || sha256(&fs::read(&path).expect("it is there"));
+        let former = digest();
+        let database = rusqlite::Connection::open(&path).expect("it opens");
         database.execute("UPDATE records SET expires_ms = ?1", [i64::MAX]).expect("it can be written");
+        // A sleeper would be woken for its daily check.
+        let slept = "UPDATE entries SET value = CAST(json_replace(CAST(value AS TEXT), '$.sleep.since_ms', \
+            unixepoch() * 1000) AS BLOB) WHERE CAST(key AS TEXT) = 'sets/timer-s1-0'";
+        if self == MESSAGES && way == Way::Upgrade {
+            database.execute(slept, []).expect("it can be written");
+        }
         drop(database);
+        // A platform refuses a backup whose database differs from its manifest.
+        if let Ok(manifest) = fs::read_to_string(data.path().join("backup.json")) {
+            data.file("backup.json", &manifest.replace(&former, &digest()));
+        }
         let stored = self.up_on(data).await;
         if way == Way::Backup {
             let data = &stored.platform.data;
@@ -138,6 +156,17 @@ impl Stored {
         answer.json()
     }
 
+    /// The output of a command that has to succeed.
+    async fn command(&self, arguments: &[&str]) -> String {
+        let token = self.release.file("token-admin.txt");
+        self.platform.data.answer(&[arguments, &["--token-file", &token]].concat()).await
+    }
+
+    /// The same with `--json`.
+    async fn json(&self, arguments: &[&str]) -> Value {
+        serde_json::from_str(&self.command(&[arguments, &["--json"]].concat()).await).expect("JSON")
+    }
+
     /// Repeats the expressions that were sent with the keys `order-1`, `order-2` and so on.
     async fn repeat_orders(&self, orders: &[&str]) {
         let answers = self.release.lines("answers.jsonl");
@@ -186,6 +215,14 @@ impl Stored {
         }
     }
 
+    /// Checks that `timer` has its entry and its alarm.
+    async fn assert_timer(&self) {
+        let mut state = self.release.state();
+        state.retain(|line| line["function"] == "timer");
+        assert_eq!(state.len(), 2);
+        self.assert_state(&state).await;
+    }
+
     /// Waits until `account` has this many replicas, all of which are ready.
     async fn await_replicas(&self, count: usize) {
         eventually(&format!("{count} ready replicas of account"), async || {
@@ -219,6 +256,7 @@ fn assert_killed(faults: &[Value], id: &str, pod: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_platform_continues_with_the_data_of_an_earlier_version() {
     let stored = ARITHMETIC.open(Way::Upgrade).await;
     stored.repeat_orders(&["((3+5)*(4/2))", "1/3+1/6", "2-7", "1/(2-2)", "0.1+0.2", "2*3*4*5*6*7"]).await;
@@ -229,11 +267,13 @@ async fn a_platform_continues_with_the_data_of_an_earlier_version() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_platform_continues_with_the_functions_of_an_earlier_version() {
     continues_with_functions(Way::Upgrade).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_platform_continues_with_a_copy_of_the_functions_of_an_earlier_version() {
     continues_with_functions(Way::Copy).await;
 }
@@ -269,33 +309,57 @@ async fn continues_with_functions(way: Way) {
 /// The journals have to replay to the same state. It depends on the times and random numbers of `dice`, and on how fuel is
 /// counted: one call of `burn` used exactly what it may, and another one ran out.
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn functions_have_the_state_that_an_earlier_version_had_when_it_was_killed() {
     continues_with_state(STATE, Way::Upgrade).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn functions_have_the_state_in_a_copied_folder_of_an_earlier_version() {
     continues_with_state(STATE, Way::Copy).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn functions_have_the_state_in_a_backup_of_an_earlier_version() {
     continues_with_state(STATE, Way::Backup).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn alarms_and_a_grown_state_continue_where_an_earlier_version_was_killed() {
     continues_with_state(ALARMS, Way::Upgrade).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn alarms_and_a_grown_state_continue_in_a_copied_folder_of_an_earlier_version() {
     continues_with_state(ALARMS, Way::Copy).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn alarms_and_a_grown_state_continue_in_a_backup_of_an_earlier_version() {
     continues_with_state(ALARMS, Way::Backup).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn states_beside_a_sleeper_continue_where_an_earlier_version_was_killed() {
+    continues_with_state(MESSAGES, Way::Upgrade).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn states_beside_a_sleeper_continue_in_a_copied_folder_of_an_earlier_version() {
+    continues_with_state(MESSAGES, Way::Copy).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn states_beside_a_sleeper_continue_in_a_backup_of_an_earlier_version() {
+    continues_with_state(MESSAGES, Way::Backup).await;
 }
 
 async fn continues_with_state(release: Release, way: Way) {
@@ -335,25 +399,27 @@ async fn continues_with_state(release: Release, way: Way) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_state_that_an_earlier_version_saved_is_restored_with_its_alarm() {
-    let platform = Platform::up(NONE).await;
-    platform.data.answer(&["deploy", &ALARMS.file("timer.wasm")]).await;
-    platform.data.answer(&["functions", "restore", "timer", &ALARMS.file("timer.state")]).await;
-    let mut state = ALARMS.state();
-    state.retain(|line| line["function"] == "timer");
-    assert_eq!(state.len(), 2);
-    let stored = Stored { release: ALARMS, platform };
-    stored.assert_state(&state).await;
-    stored.stop().await;
+    for release in [ALARMS, MESSAGES] {
+        let platform = Platform::up(NONE).await;
+        platform.data.answer(&["deploy", &release.file("timer.wasm")]).await;
+        platform.data.answer(&["functions", "restore", "timer", &release.file("timer.state")]).await;
+        let stored = Stored { release, platform };
+        stored.assert_timer().await;
+        stored.stop().await;
+    }
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn receipts_of_an_earlier_version_are_valid() {
     for (release, module, proven) in [
         (ARITHMETIC, None, "a*(b+1)+c = 29/3 with a = 2, b = 1/3, c = 7"),
         (FUNCTIONS, Some("price.wasm"), "price(a, 250)+1 = 501 with a = 2"),
         (STATE, Some("account.wasm"), r#"account.balance("ada") + account.balance("bob") = 200"#),
         (ALARMS, Some("account.wasm"), r#"account.balance("ada") + account.balance("bob") = 200"#),
+        (MESSAGES, Some("account.wasm"), r#"account.balance("ada") + account.balance("bob") = 200"#),
     ] {
         let said = release.verify(module).await;
         assert!(said.starts_with(proven), "{said}");

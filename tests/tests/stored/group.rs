@@ -1,6 +1,6 @@
-//! A group of an earlier version, whose members were killed while a vote was open. `e` has replaced the founder `d`.
+//! Groups of earlier versions, whose members were killed while a vote was open. `e` has replaced the founder `d`.
 
-use super::ALARMS;
+use super::{ALARMS, MESSAGES, Release};
 use quorate_tests::{Data, PATIENCE, eventually, eventually_within};
 use serde_json::{Value, json};
 use std::{net::TcpListener, process::Stdio};
@@ -8,6 +8,20 @@ use tokio::process::Child;
 
 const GROUP: &str = "bank.group";
 const MEMBERS: [&str; 4] = ["a", "b", "c", "e"];
+
+/// The group of a release.
+#[derive(Clone, Copy)]
+struct Kept {
+    release: Release,
+    /// The entries and changes in `log.jsonl`.
+    exported: (u32, u32),
+    /// The same in the members' log.
+    live: (u32, u32),
+}
+
+const OPEN: Kept = Kept { release: ALARMS, exported: (10, 1), live: (10, 1) };
+/// It admits only ada, and has pruned the entries before index 4 since the export.
+const CLOSED: Kept = Kept { release: MESSAGES, exported: (11, 2), live: (16, 3) };
 
 /// Waits until no other run uses the ports 19602 to 19611, which are in the members' signed cards.
 ///
@@ -55,11 +69,47 @@ fn assert_valid(said: &str, facts: &[&str]) {
     assert!(said.starts_with("valid") && facts.iter().all(|fact| said.contains(fact)), "{facts:?}: {said}");
 }
 
+#[track_caller]
+fn assert_audited(said: &str, (entries, changes): (u32, u32), fuel: u32) {
+    let facts = [format!("entries: {entries},"), format!("changes: {changes}\n"), format!("--fuel {fuel} ")];
+    assert_valid(said, &[&facts[0], &facts[1], &facts[2], "a, b, c, e"]);
+}
+
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_group_of_an_earlier_version_concludes_its_open_vote() {
     let _ports = reserve_ports().await;
-    let data = ALARMS.unpack("group.tar.gz");
-    let balance = async || group(&data, "call", &["balance", "ada", "--read"]).await;
+    let (_data, members) = conclude_vote(OPEN, &[]).await;
+    kill(members).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn a_group_of_an_earlier_version_stays_closed_and_pruned() {
+    let _ports = reserve_ports().await;
+    let (data, members) = conclude_vote(CLOSED, &["--key", "ada.key"]).await;
+    for (command, arguments, why) in [
+        ("call", &["open", "eve", "--key", "d.key"][..], "not among the callers"),
+        ("call", &["balance", "ada", "--read"], "among the callers"),
+        ("log", &["--key", "a.key", "--from", "3"], "pruned the entries before index 4"),
+    ] {
+        let refused = data.run(&[&["group", command, GROUP], arguments].concat()).await;
+        assert!(refused.code == Some(2) && refused.stderr.contains(why), "{refused:?}");
+    }
+    assert_valid(&group(&data, "audit", &["--key", "a.key"]).await, &["from index 4 on"]);
+    assert!(group(&data, "prove", &["receipt.json"]).await.starts_with("proven: it is entry 7 "));
+
+    // The export has the entries that the members lack.
+    data.file("rest.jsonl", &group(&data, "log", &["--key", "a.key", "--receipt", "now.json"]).await);
+    let exports = ["--file", "log.jsonl", "--file", "rest.jsonl", "--receipt", "now.json"];
+    assert_valid(&group(&data, "audit", &exports).await, &["entries: 18, calls and votes: 17,"]);
+    kill(members).await;
+}
+
+/// Casts the missing vote, makes a transfer, and restarts the members. `reader` has the options for a read.
+async fn conclude_vote(kept: Kept, reader: &[&str]) -> (Data, [Child; 4]) {
+    let data = kept.release.unpack("group.tar.gz");
+    let balance = async || group(&data, "call", &[&["balance", "ada", "--read"], reader].concat()).await;
     let members = start(&data);
     let before = status(&data).await;
     assert_eq!(before["proposals"][0]["voters"], json!(["a", "b"]));
@@ -79,18 +129,21 @@ async fn a_group_of_an_earlier_version_concludes_its_open_vote() {
     assert_eq!((&after["proposals"], &after["limits"]["fuel"]), (&json!([]), &json!(200_000_000)));
     assert_eq!(balance().await, "50");
     let audited = group(&data, "audit", &["--key", "a.key", "--receipt", "end.json"]).await;
-    assert_valid(&audited, &["entries: 10,"]);
+    assert_audited(&audited, kept.exported, 100_000_000);
     let audited = group(&data, "audit", &["--key", "a.key"]).await;
-    assert_valid(&audited, &["entries: 12,", "changes: 2", "--fuel 200000000 ", "a, b, c, e"]);
-    kill(members).await;
+    assert_audited(&audited, (kept.live.0 + 2, kept.live.1 + 1), 200_000_000);
+    (data, members)
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn the_receipt_and_the_exported_log_of_an_earlier_group_are_valid() {
-    let data = ALARMS.unpack("group.tar.gz");
-    let verified =
-        data.answer(&["verify", "receipt.json", "--group", GROUP, "--module", "account.wasm"]).await;
-    assert_valid(&verified, &["transfer", r#""amount":30"#, r#"{"balance":70}"#]);
-    let audited = group(&data, "audit", &["--file", "log.jsonl", "--receipt", "end.json"]).await;
-    assert_valid(&audited, &["entries: 10,", "changes: 1", "--fuel 100000000 ", "a, b, c, e"]);
+    for kept in [OPEN, CLOSED] {
+        let data = kept.release.unpack("group.tar.gz");
+        let verified =
+            data.answer(&["verify", "receipt.json", "--group", GROUP, "--module", "account.wasm"]).await;
+        assert_valid(&verified, &["transfer", r#""amount":30"#, r#"{"balance":70}"#]);
+        let audited = group(&data, "audit", &["--file", "log.jsonl", "--receipt", "end.json"]).await;
+        assert_audited(&audited, kept.exported, 100_000_000);
+    }
 }
