@@ -173,6 +173,12 @@ released! {
     quorate_scaler::sim::WorkloadError = NoLoad | Requests { requests };
 }
 
+released! {
+    quorate_function::message::Outcome = Ok | Refused | Unknown;
+    quorate_group::Outcome = Output(_) | Failure(_) | NotExecuted(_);
+    quorate_group_client::Outcome = Output(_) | Failure(_) | NotExecuted(_);
+}
+
 /// Two cases that were released later are constants.
 #[expect(deprecated, unreachable_patterns, reason = "released programs have these matches")]
 const _: fn(quorate_pbft::Readiness) = |readiness| {
