@@ -103,9 +103,9 @@ class FailingGateway(BaseHTTPRequestHandler):
 
 
 def kinds(source: Path) -> Iterator[tuple[str, int]]:
-    """The kinds of error with their statuses. Releases up to ab2ec42 have the table in the gateway."""
-    tables = [source / "daemons/support/request/src/kind.rs", source / "daemons/gateway/src/problem.rs"]
-    for kind, status in re.findall(r'= "([\w-]+)", (\w+),', next(filter(Path.exists, tables)).read_text()):
+    """The kinds of error with their statuses."""
+    table = (source / "daemons/support/request/src/kind.rs").read_text()
+    for kind, status in re.findall(r'= "([\w-]+)", (\w+),', table):
         number = status.replace("PAYLOAD_TOO_LARGE", "413")
         yield kind, int(number) if number.isdigit() else HTTPStatus[status].value
 
@@ -177,7 +177,7 @@ def metrics(source: Path) -> Iterator[str]:
 
 def features(source: Path) -> Iterator[str]:
     """cargo-semver-checks gets no manifests to compare."""
-    for folder in ["daemons/group", "daemons/quorate", "dag", "function", "pbft", "scaler"]:
+    for folder in ["daemons/group", "daemons/group/client", "daemons/quorate", "dag", "function", "pbft", "scaler"]:
         declared = tomllib.loads((source / folder / "Cargo.toml").read_text()).get("features", {})
         yield from (f"feature {folder} {name}" for name in declared)
         yield from (f"feature {folder} {name} is a default" for name in declared.get("default", []))
