@@ -137,7 +137,7 @@ class Crates(Clone):
                 (self.scratch / name / "src/main.rs").write_text(program)
                 with (self.scratch / name / "Cargo.toml").open("a") as manifest:
                     manifest.write(profile)
-                self.shell(commands.replace("quorate-pbft", f"quorate-pbft {source}"), name)
+                self.shell(commands.replace("--path ../quorate/pbft", source), name)
                 self.shell('cargo run --target-dir "$BUILDS"', name)
 
     def test_the_installed_program_runs_the_first_function(self) -> None:
