@@ -50,8 +50,8 @@ class Runs(unittest.TestCase):
 
 class Schedule(Runs):
     parts = [
-        Part("year", "", "always", "default", 30, []),
-        *(Part(name, "", "in turns", "default", 20, []) for name in "abcde"),
+        Part("year", "", "always", "default", 20, []),
+        *(Part(name, "", "in turns", "default", 25, []) for name in "abcde"),
     ]
 
     def test_successive_runs_cover_all_parts(self) -> None:
@@ -73,7 +73,7 @@ class Schedule(Runs):
 
     def test_a_failed_part_and_a_mandatory_one_are_never_deferred(self) -> None:
         self.ci(failing="a")
-        self.assertIn(("failed", "a in 20.0 min"), self.turns.outcomes)
+        self.assertIn(("failed", "a in 25.0 min"), self.turns.outcomes)
         self.assertEqual([self.ci(quick_minutes=69), self.ci(quick_minutes=69)], ["year a", "year"])
 
     def test_a_deferred_part_is_reported_with_its_last_pass(self) -> None:
@@ -82,8 +82,8 @@ class Schedule(Runs):
         self.assertEqual(
             self.turns.outcomes[3:5],
             [
-                ("deferred", "e, which needs about 20 min; no pass is on record"),
-                ("deferred", "a, which needs about 20 min; it last passed on 1970-01-01 with c0ffee"),
+                ("deferred", "e, which needs about 25 min; no pass is on record"),
+                ("deferred", "a, which needs about 25 min; it last passed on 1970-01-01 with c0ffee"),
             ],
         )
 

@@ -19,7 +19,7 @@ from typing import Literal
 # A part begins only if it is expected to end by this minute of the run.
 DEADLINE = 70
 # The parts whose last passes are oldest get at least this many minutes first. The oldest of all may end later.
-RESERVED_MINUTES = 20
+RESERVED_MINUTES = 25
 DEADLINE_OF_OLDEST = 75
 # What `cargo test` and `tests/check` take without a cache.
 QUICK_MINUTES = 24

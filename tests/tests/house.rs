@@ -114,6 +114,7 @@ fn the_stand_in_for_the_consensus_crate_has_its_dependencies_and_tests() {
         manifest.retain(|key, _| key != "package" && key != "lib");
         manifest
     });
+    real["example"].as_array_mut().expect("is a list").retain(|example| example.get("test").is_some());
     // Each turns the simulator on in its own way.
     real["dev-dependencies"].as_table_mut().expect("is a table").remove("quorate-pbft");
     stand_in["features"]["default"]
