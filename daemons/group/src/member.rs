@@ -27,6 +27,7 @@ use crate::{
     tls,
 };
 use archiving::Coverage;
+use futures::future::BoxFuture;
 use history::History;
 use quorate_pbft::{
     ClientId, Incarnation, Readiness, ReplicaId, Service,
@@ -45,7 +46,7 @@ use std::{
 };
 use tokio::{
     net::TcpListener,
-    sync::{Notify, watch},
+    sync::{Notify, mpsc, watch},
     time::{sleep, timeout},
 };
 
@@ -151,7 +152,18 @@ struct Member {
 /// # Errors
 /// When its files can't be used.
 pub async fn run(setup: Setup, tell: impl Fn(Stage)) -> Result<(), Error> {
-    run_as(setup, tell, |service, _| service).await
+    let (stages, mut reached) = mpsc::unbounded_channel();
+    let telling = async {
+        while let Some(stage) = reached.recv().await {
+            tell(stage);
+        }
+    };
+    tokio::join!(run_boxed(setup, stages), telling).0
+}
+
+/// It is neither generic nor `async`, so that the member is compiled once, with this crate's optimisation, and not for each caller.
+fn run_boxed(setup: Setup, stages: mpsc::UnboundedSender<Stage>) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(run_as(setup, move |stage| stages.send(stage).unwrap_or_default(), |service, _| service))
 }
 
 /// Runs a member whose replica has another service or setup. Tests use this for members that lie.

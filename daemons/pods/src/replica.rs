@@ -61,7 +61,7 @@ const PART_BYTES: usize = 1 << 20;
 /// # Errors
 /// When the specification is invalid, the journal can't be opened, or the replica can't listen.
 pub fn run(spec: PodSpec, attachment: Attachment) -> Running<Result<(), ReplicaError>> {
-    Box::pin(run_program(spec, attachment, Ok))
+    Box::pin(run_program(spec, attachment, |program| Ok(Arc::new(program))))
 }
 
 /// Runs a replica that lies from the first SIGUSR1 on.
@@ -69,13 +69,14 @@ pub fn run(spec: PodSpec, attachment: Attachment) -> Running<Result<(), ReplicaE
 /// # Errors
 /// As [`run`].
 pub fn run_to_play(spec: PodSpec, attachment: Attachment) -> Running<Result<(), ReplicaError>> {
-    Box::pin(run_program(spec, attachment, Liar::on_signal))
+    Box::pin(run_program(spec, attachment, |program| Ok(Arc::new(Liar::on_signal(program)?))))
 }
 
-async fn run_program<S: Service + Send + Sync + 'static>(
+/// The service is a trait object, so that the replica is compiled only once.
+async fn run_program(
     spec: PodSpec,
     attachment: Attachment,
-    wrap: impl FnOnce(Program) -> io::Result<S>,
+    wrap: fn(Program) -> io::Result<Arc<dyn Service + Send + Sync>>,
 ) -> Result<(), ReplicaError> {
     let program = Program::of(&spec)?;
     let ports = ports(&spec, attachment.peers, attachment.ended).await?;

@@ -65,6 +65,7 @@ use crate::{
 };
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use failure::Failure;
+use futures::future::LocalBoxFuture;
 use options::GlobalOptions;
 use quorate_formats::text::bare;
 use quorate_process::build_info::BuildInfo;
@@ -313,17 +314,18 @@ const REMAINS: Duration = Duration::from_millis(250);
 /// Runs a command on one thread: it waits for one thing at a time, and more threads would only delay its
 /// start.
 fn wait_for(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    run_on(tokio::runtime::Builder::new_current_thread(), command)
+    run_on(tokio::runtime::Builder::new_current_thread(), Box::pin(command))
 }
 
 /// Runs daemons on several threads.
 fn serve(daemon: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    run_on(tokio::runtime::Builder::new_multi_thread(), daemon)
+    run_on(tokio::runtime::Builder::new_multi_thread(), Box::pin(daemon))
 }
 
+/// The future is boxed, so that the runtime is not compiled again for each command.
 fn run_on(
     mut builder: tokio::runtime::Builder,
-    command: impl Future<Output = Result<(), Failure>>,
+    command: LocalBoxFuture<'_, Result<(), Failure>>,
 ) -> Result<(), Failure> {
     let runtime = builder.enable_all().build().map_err(Failure::Runtime)?;
     let outcome = runtime.block_on(command);
