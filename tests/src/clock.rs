@@ -1,6 +1,6 @@
 //! A system clock that a test sets for its processes, with `libfaketime`.
 
-use std::fs;
+use std::{fs, path::PathBuf};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -24,12 +24,16 @@ impl Clock {
         fs::rename(draft, self.0.path().join("now")).expect("the folder is ours");
     }
 
-    /// Gives it to a command.
-    pub fn give(&self, command: &mut Command) {
+    /// The library that changes what a process reads from the system's clock.
+    pub fn library() -> PathBuf {
         let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketime.so.1"));
-        let library = libraries.find(|path| path.exists()).expect("Debian's package `faketime` is installed");
-        command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", self.0.path().join("now"));
+        libraries.find(|path| path.exists()).expect("Debian's package `faketime` is installed")
+    }
+
+    /// Gives it to a command.
+    pub fn give(&self, command: &mut Command) {
+        command.env("LD_PRELOAD", Self::library()).env("FAKETIME_TIMESTAMP_FILE", self.0.path().join("now"));
         command.env("FAKETIME_CACHE_DURATION", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     }
 }

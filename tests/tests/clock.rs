@@ -1,14 +1,7 @@
 //! A platform on a machine whose clock is set while it runs, by `libfaketime`.
 
-use quorate_tests::{BYZANTINE, NONE, Platform, eventually, ledger};
-use std::{fs, path::PathBuf};
-
-/// The library that changes what a process reads from the system's clock.
-fn library() -> PathBuf {
-    let folders = fs::read_dir("/usr/lib").expect("Linux has it").filter_map(Result::ok);
-    let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketime.so.1"));
-    libraries.find(|path| path.exists()).expect("`tests/all slow` installs Debian's package `faketime`")
-}
+use quorate_tests::{BYZANTINE, Clock, NONE, Platform, eventually, ledger};
+use std::fs;
 
 #[tokio::test]
 #[ignore = "needs faketime: tests/all slow"]
@@ -17,7 +10,7 @@ async fn setting_the_clock_changes_no_answer() {
     let clock = folder.path().join("clock");
     fs::write(&clock, "+0").expect("written");
     let platform = Platform::up_with(NONE, |command| {
-        command.env("LD_PRELOAD", library()).env("FAKETIME_TIMESTAMP_FILE", &clock);
+        command.env("LD_PRELOAD", Clock::library()).env("FAKETIME_TIMESTAMP_FILE", &clock);
         command.env("FAKETIME_NO_CACHE", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     });
     let platform = platform.await;
@@ -40,7 +33,10 @@ async fn setting_the_clock_changes_no_answer() {
 #[ignore = "needs faketime: tests/all slow"]
 async fn the_status_tells_that_a_function_s_time_stands_still() {
     let tomorrow = Platform::up_with(BYZANTINE, |command| {
-        command.env("LD_PRELOAD", library()).env("FAKETIME", "+1d").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        command
+            .env("LD_PRELOAD", Clock::library())
+            .env("FAKETIME", "+1d")
+            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     });
     let platform = tomorrow.await;
     platform.data.answer(&["deploy", ledger::MODULE]).await;
