@@ -16,8 +16,8 @@ COPY . .
 ARG SOURCE_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --release --locked --package quorate --features engines,compiler && \
-    daemons/deploy/image-root target/release/quorate /image
+    cargo build --profile production --locked --package quorate --features engines,compiler && \
+    daemons/deploy/image-root target/production/quorate /image
 
 FROM scratch
 COPY --from=build /image/ /

@@ -19,7 +19,7 @@ pub fn binary() -> &'static Path {
 /// The target folder, and the name of the profile's folder in it.
 pub(crate) fn target() -> (PathBuf, String) {
     let me = env::current_exe().expect("the kernel knows what it runs");
-    // The path is target/debug/deps/faults-0123456789abcdef, or target/release/eval for a benchmark.
+    // The path is target/debug/deps/faults-0123456789abcdef, or target/production/eval for a benchmark.
     let folder = me.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).expect("has a parent");
     let profile = folder.file_name().expect("is a folder of target/").to_string_lossy().into_owned();
     (folder.parent().expect("lies in target/").into(), profile)
@@ -38,7 +38,7 @@ fn build() -> PathBuf {
     let profile = if folder == "debug" { "dev" } else { &folder };
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| env!("CARGO").into()));
     // The optimised program is the one that people install.
-    let has_compiler = cfg!(feature = "compiler") || folder == "release";
+    let has_compiler = cfg!(feature = "compiler") || folder != "debug";
     let features = [("compiler", has_compiler), ("engines", cfg!(feature = "engines"))];
     let features = Vec::from_iter(features.into_iter().filter_map(|(name, is_on)| is_on.then_some(name)));
     cargo

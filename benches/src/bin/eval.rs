@@ -1,7 +1,7 @@
 //! What users wait for: whole processes, calls of a deployed function beside a built-in one, and long sums, with the
 //! clients on the same machine.
 //!
-//!     cargo run --release -p quorate-benches --bin eval [-- --json] [--quick] [--only PART]
+//!     cargo run --profile production -p quorate-benches --bin eval [-- --json] [--quick] [--only PART]
 
 use hdrhistogram::Histogram;
 use quorate_tests::{Data, Http, Load, Mix, Platform, binary, keys};

@@ -1,6 +1,6 @@
 //! The time of a quiet program alone, and beside one that is flooded.
 //!
-//!     cargo run --release -p quorate-benches --bin neighbours -- [--only FLOOD] [--set KEY=VALUE]
+//!     cargo run --profile production -p quorate-benches --bin neighbours -- [--only FLOOD] [--set KEY=VALUE]
 
 use clap::{Parser, ValueEnum};
 use quorate_tests::{Http, PATIENCE, Platform};

@@ -1,7 +1,7 @@
 //! Requests over HTTP, with the clients on the same machine: expressions, and deposits and transfers on accounts that a function
 //! keeps.
 //!
-//!     cargo run --release -p quorate-benches --bin requests [-- --only NAME --turns N --seconds N]
+//!     cargo run --profile production -p quorate-benches --bin requests [-- --only NAME --turns N --seconds N]
 //!
 //! `benches/restate/run` starts Restate, which then takes turns with Quorate. The clients are those of `wrk`, except
 //! for a group, whose clients sign each call and check each answer.

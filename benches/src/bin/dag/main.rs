@@ -1,6 +1,6 @@
 //! Compares expressions and graphs with other crates in one run.
 //!
-//!     cargo run --release -p quorate-benches --bin dag [-- --json] [-- --quick] [-- --dask]
+//!     cargo run --profile production -p quorate-benches --bin dag [-- --json] [-- --quick] [-- --dask]
 //!
 //! Single-threaded work is measured in processor time, which depends little on other programs. The figures
 //! are medians over samples, in which the crates alternate. `--json` prints one object per line: `name`,

@@ -1,6 +1,6 @@
 //! Messages between two stateful functions, and the followers of a function's events.
 //!
-//!     cargo run --release -p quorate-benches --bin messages -- delivery|followers [--turns N --seconds N]
+//!     cargo run --profile production -p quorate-benches --bin messages -- delivery|followers [--turns N --seconds N]
 //!
 //! `benches/restate/run messages` starts Restate, which then takes turns with Quorate in `delivery`.
 

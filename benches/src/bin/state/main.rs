@@ -1,6 +1,6 @@
 //! What a stateful function costs besides its calls: syncs, processes and memory, and the time to copy a large state.
 //!
-//!     cargo run --release -p quorate-benches --bin state [-- --only PART] [MEGABYTES]
+//!     cargo run --profile production -p quorate-benches --bin state [-- --only PART] [MEGABYTES]
 
 mod idle;
 mod large;
