@@ -92,11 +92,6 @@ impl Cases {
         Some(AccusationOutcome { fault: fault.clone(), news, convicts, proof: document })
     }
 
-    /// The current state of a case.
-    pub(super) fn get(&self, fault: &Fault) -> Option<&Fault> {
-        self.0.get(&key(fault)?)
-    }
-
     /// Updates a case.
     pub(super) fn update(&mut self, fault: &Fault) {
         if let Some(key) = key(fault) {

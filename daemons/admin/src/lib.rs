@@ -66,18 +66,7 @@ async fn work(config: Arc<Config>, engine: Arc<Engine>, network: Network, mut sh
     pod_metrics::describe();
     let (missed, mut misses) = mpsc::channel(64);
     let (report, mut testimony) = mpsc::channel(64);
-    let mut admin = Admin {
-        engine,
-        network: network.clone(),
-        sets: BTreeMap::new(),
-        sleepers: BTreeMap::new(),
-        revisions: HashMap::new(),
-        probes: probe::Probes::new(&config.timeouts, network.clone(), missed),
-        witnesses: witnesses::Witnesses::new(network, report),
-        cases: None,
-        published: HashMap::new(),
-        open: Vec::new(),
-    };
+    let mut admin = Admin::new(&config, engine, network, missed, report);
     let mut retries = Retries::of("admin");
     while !*shutdown.borrow() {
         // Changes that were missed meanwhile are found by listing the sets again.
@@ -115,6 +104,27 @@ struct OpenFault {
 }
 
 impl Admin {
+    fn new(
+        config: &Config,
+        engine: Arc<Engine>,
+        network: Network,
+        missed: mpsc::Sender<probe::MissedProbes>,
+        report: mpsc::Sender<WitnessReport>,
+    ) -> Self {
+        Self {
+            engine,
+            network: network.clone(),
+            sets: BTreeMap::new(),
+            sleepers: BTreeMap::new(),
+            revisions: HashMap::new(),
+            probes: probe::Probes::new(&config.timeouts, network.clone(), missed),
+            witnesses: witnesses::Witnesses::new(network, report),
+            cases: None,
+            published: HashMap::new(),
+            open: Vec::new(),
+        }
+    }
+
     /// Lists the sets and watches them until the shutdown or until changes were missed.
     async fn follow(
         &mut self,
@@ -263,8 +273,8 @@ impl Admin {
         for (OpenFault { fault, since, .. }, repair) in repaired {
             let replaced_ms =
                 u64::try_from(since.elapsed().as_millis()).ok().filter(|_| repair != Repair::Removed);
-            // There may have been more accusations meanwhile.
-            let known = self.cases.as_ref().and_then(|cases| cases.get(&fault)).unwrap_or(&fault).clone();
+            // There may have been more accusations meanwhile. Only the store has them once the liar has left its group.
+            let known = Fault::table(self.engine.store()).get(&fault.id.to_string()).await?.unwrap_or(fault);
             let fault = Fault { replaced_ms, repair: Some(repair), ..known };
             keep(&self.engine, &fault).await?;
             if let Some(cases) = &mut self.cases {
@@ -397,5 +407,52 @@ impl Admin {
             }
         }
         3
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_config::Durability;
+    use quorate_engines::sqlite;
+    use quorate_records::fault::Testimony;
+
+    #[tokio::test]
+    async fn a_repair_keeps_the_evidence_that_has_arrived_after_the_conviction() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).unwrap();
+        let accused = Testimony {
+            group: "07".into(),
+            configuration: 0,
+            kinds: vec!["wrong-answer".into()],
+            accusers: vec!["bank-s1-0-worker".into()],
+            needed: 2,
+            proven_by: None,
+            convicted: true,
+        };
+        let convicted = Fault {
+            id: uuid::Uuid::now_v7(),
+            kind: 3,
+            set: "bank-s1-0".into(),
+            pod: "bank-s1-0-replica-2".into(),
+            incarnation: 0,
+            seen: "it lied".into(),
+            how: FailureMode::Lying,
+            lie: Some(accused.clone()),
+            replaced_ms: None,
+            repair: None,
+        };
+        let proven = Some(Testimony { proven_by: Some("bank-s1-0-replica-0".into()), ..accused });
+        keep(&engine, &Fault { lie: proven.clone(), ..convicted.clone() }).await.unwrap();
+
+        let (missed, report) = (mpsc::channel(1).0, mpsc::channel(1).0);
+        let mut admin = Admin::new(&Config::default(), Arc::clone(&engine), Network::plain(), missed, report);
+        // The case was dropped when the liar left its group.
+        admin.cases = Some(Cases::default());
+        admin.open.push(OpenFault { fault: convicted.clone(), since: Instant::now(), configuration: 0 });
+        admin.close().await.unwrap();
+
+        let kept = Fault::table(engine.store()).get(&convicted.id.to_string()).await.unwrap().unwrap();
+        assert_eq!((kept.repair, kept.lie), (Some(Repair::Removed), proven));
     }
 }
