@@ -151,9 +151,21 @@ pub async fn private_key(
     settings: &Kubernetes,
     identities: &Identities,
 ) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    Ok(secrets(settings).await?.private_key(identities).await?)
+}
+
+/// The public keys of all sets, for a command beside the cluster service.
+///
+/// # Errors
+/// When their Secrets can't be read.
+pub async fn public_keys(settings: &Kubernetes) -> Result<Vec<SetKeys>, Failure> {
+    Ok(secrets(settings).await?.sets().await?)
+}
+
+async fn secrets(settings: &Kubernetes) -> Result<Secrets, Failure> {
     let client = client().await?;
     let namespace = namespace(settings, &client);
-    Ok(Secrets::new(client, namespace, settings.clone()).private_key(identities).await?)
+    Ok(Secrets::new(client, namespace, settings.clone()))
 }
 
 impl KubernetesBackend {

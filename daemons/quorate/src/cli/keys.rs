@@ -25,14 +25,23 @@ pub(crate) enum Keys {
 impl Keys {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         match self {
-            Self::Show(settings) => show(&settings, global),
+            Self::Show(settings) => show(&settings, global).await,
             Self::Make(settings) => make(&settings, global).await,
         }
     }
 }
 
-fn show(settings: &ConfigOptions, global: &GlobalOptions) -> Result<(), Failure> {
-    let sets = Identities::at(&settings.load(&[])?.config.data).sets()?;
+async fn show(settings: &ConfigOptions, global: &GlobalOptions) -> Result<(), Failure> {
+    let config = settings.load(&[])?.config;
+    let sets = match config.backend {
+        #[cfg(feature = "kubernetes")]
+        quorate_config::PodBackend::Kubernetes => {
+            quorate_cluster::backend::kubernetes::public_keys(&config.kubernetes)
+                .await
+                .map_err(Failure::Daemon)?
+        }
+        _ => Identities::at(&config.data).sets()?,
+    };
     if global.json {
         let keys = sets.into_iter().map(|set| {
             let keys = set.replicas.iter().map(|replica| hex::encode(&replica.public.to_der())).collect();

@@ -106,9 +106,18 @@ async fn await_image(image: &str) {
 }
 
 fn backups(command: &str) -> String {
-    in_namespace(&format!(
-        "exec deploy/cluster -- quorate backups {command} --config /etc/quorate/quorate.toml"
-    ))
+    beside_cluster_service(&format!("backups {command}"))
+}
+
+fn beside_cluster_service(command: &str) -> String {
+    in_namespace(&format!("exec deploy/cluster -- quorate {command} --config /etc/quorate/quorate.toml"))
+}
+
+async fn verify_a_receipt(desk: &Data) {
+    let (receipt, keys) = (desk.place("receipt.json"), desk.place("keys.json"));
+    insist(desk, &format!("call account.balance bob --receipt {receipt}")).await;
+    desk.file("keys.json", &beside_cluster_service("keys show --json"));
+    desk.answer(&["verify", &receipt, "--keys", &keys]).await;
 }
 
 fn node_of(selector: &str) -> String {
@@ -173,6 +182,7 @@ async fn transfers_through_sqs_survive_nodes_an_upgrade_and_the_loss_of_the_clus
     bank.is_open.store(false, Ordering::SeqCst);
     producer.join().expect("every reply was right");
     bank.audit(&desk).await;
+    verify_a_receipt(&desk).await;
 
     assert!(backups("list").contains("account  complete"), "the schedule has taken one");
     backups("take");

@@ -35,7 +35,10 @@ use quorate_transport::{
     tls::{self, Authority, Name, Role, TlsError},
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 use zeroize::{Zeroize, Zeroizing};
 
 /// The item with the CA certificate.
@@ -247,28 +250,50 @@ impl Secrets {
             .map_err(keeping)
     }
 
+    /// As [`Identities::sets`].
+    pub(super) async fn sets(&self) -> Result<Vec<SetKeys>, IdentityError> {
+        let read = async |set: &str| {
+            let kept = self.read(set).await;
+            kept.map_err(|source| IdentityError::Keeping { set: set.into(), source: Box::new(source) })
+        };
+        let Some(operator) = read(OPERATOR).await? else { return Ok(Vec::new()) };
+        let operator = public_of(&operator, OPERATOR)?.public;
+        let mut sets = Vec::new();
+        for set in self.names().await? {
+            let Some(kept) = read(&set).await? else { continue };
+            let mut members = identity::members(u32::MAX)
+                .map(identity::member)
+                .take_while(|name| kept.data.contains_key(&public(name)))
+                .map(|name| public_of(&kept, &name));
+            // A set without replicas has only certificates.
+            let Some(worker) = members.next().transpose()? else { continue };
+            let replicas = members.collect::<Result<_, _>>()?;
+            sets.push(SetKeys { set, worker, replicas, operator: operator.clone() });
+        }
+        Ok(sets)
+    }
+
     /// Deletes the Secrets of the sets of which `is_over` is true for the name of the function.
     pub(super) async fn retire(&self, is_over: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), IdentityError> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
-        let of_sets = ListParams::default().labels(&selector(&self.settings, SET));
-        let keeping = |set: &str, source: CallError| IdentityError::Keeping {
-            set: set.into(),
-            source: Box::new(source),
-        };
-        // This reads only names and labels, and no keys.
-        let listed = self.call("list").answer(secrets.list_metadata(&of_sets)).await;
-        for kept in listed.map_err(|error| keeping("*", error))? {
-            let set = kept.metadata.labels.as_ref().and_then(|labels| labels.get(SET));
-            let Some((set, (function, _))) = set.and_then(|set| Some((set, set.rsplit_once('-')?))) else {
-                continue;
-            };
-            if is_over(function) {
+        for set in self.names().await? {
+            if set.rsplit_once('-').is_some_and(|(function, _)| is_over(function)) {
                 let gone =
-                    delete(&secrets, self.call("delete"), &name(&self.settings, set), Stop::Gently).await;
-                gone.map_err(|error| keeping(set, error))?;
+                    delete(&secrets, self.call("delete"), &name(&self.settings, &set), Stop::Gently).await;
+                gone.map_err(|source| IdentityError::Keeping { set, source: Box::new(source) })?;
             }
         }
         Ok(())
+    }
+
+    /// The sets that have a Secret. This reads only names and labels, and no keys.
+    async fn names(&self) -> Result<BTreeSet<String>, IdentityError> {
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
+        let of_sets = ListParams::default().labels(&selector(&self.settings, SET));
+        let listed = self.call("list").answer(secrets.list_metadata(&of_sets)).await;
+        let listed =
+            listed.map_err(|source| IdentityError::Keeping { set: "*".into(), source: Box::new(source) })?;
+        Ok(listed.into_iter().filter_map(|kept| kept.metadata.labels?.remove(SET)).collect())
     }
 
     /// Returns the Secret of a set with the keys of these names, and generates missing ones.
