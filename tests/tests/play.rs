@@ -42,4 +42,5 @@ async fn a_platform_is_not_to_be_played_with_unless_it_was_started_for_it() {
     assert_eq!(platform.result("1+2").await, "3");
     let refused = platform.data.run(&["inject", "kill", "add-0-worker"]).await;
     assert!(refused.stderr.contains("there is no path `/v1/inject`"), "{refused:?}");
+    assert!(refused.stderr.contains("`quorate up --play`"), "{refused:?}");
 }

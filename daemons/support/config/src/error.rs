@@ -132,13 +132,13 @@ pub enum ConfigErrorKind {
     },
     /// This program was built without the engine.
     #[error(
-        "`{key}` = \"{feature}\" needs a program that was built with the cargo feature `{feature}`; \
+        "this value of `{key}` needs a program that was built with the cargo feature `{feature}`; \
          `--features engines` includes all engines"
     )]
     NotBuilt {
         /// The key.
         key: String,
-        /// The cargo feature, which has the same name as the value.
+        /// The cargo feature.
         feature: &'static str,
     },
     /// A value needs another one.
