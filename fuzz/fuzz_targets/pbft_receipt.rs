@@ -1,3 +1,3 @@
 #![cfg_attr(fuzzing, no_main)]
 
-quorate_fuzz::target!(pbft_receipt);
+quorate_fuzz::target!(pbft_receipt, CONFIGURATION);

@@ -27,11 +27,16 @@ pub mod wasm_module;
 pub use libfuzzer_sys;
 
 /// Defines the program of a target: that of libFuzzer, or one that checks the given files.
+///
+/// A `LazyLock` after the name is filled before the first input, whose time limit would otherwise include the work.
 #[macro_export]
 macro_rules! target {
-    ($target:ident) => {
+    ($target:ident $(, $lazy:ident)?) => {
         #[cfg(fuzzing)]
-        $crate::libfuzzer_sys::fuzz_target!(|bytes: &[u8]| $crate::$target::check(bytes));
+        $crate::libfuzzer_sys::fuzz_target!(
+            init: { $(std::sync::LazyLock::force(&$crate::$target::$lazy);)? },
+            |bytes: &[u8]| $crate::$target::check(bytes)
+        );
 
         #[cfg(not(fuzzing))]
         fn main() {

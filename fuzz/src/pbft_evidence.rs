@@ -10,7 +10,8 @@ use quorate_pbft::{
     membership::{Chain, Reconfigure},
 };
 
-static CONFIGURATION: LazyLock<Configuration> = LazyLock::new(|| {
+/// The group, whose keys take seconds to generate.
+pub static CONFIGURATION: LazyLock<Configuration> = LazyLock::new(|| {
     let mut rng = SeedRng::new([1; 32]);
     let mut key = || Identity::generate(&mut rng).expect("2048 bits are in range").public_key().clone();
     let mut configuration = Configuration::genesis(GroupId([5; 16]), (0..4).map(|_| key()).collect(), vec![]);

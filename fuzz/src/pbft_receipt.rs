@@ -9,7 +9,8 @@ use quorate_pbft::{
     receipt::Receipt,
 };
 
-static CONFIGURATION: LazyLock<Configuration> = LazyLock::new(|| {
+/// The group, whose keys take seconds to generate.
+pub static CONFIGURATION: LazyLock<Configuration> = LazyLock::new(|| {
     let mut rng = SeedRng::new([1; 32]);
     let replicas = (0..4).map(|_| Identity::generate(&mut rng).expect("2048 bits are in range"));
     Configuration {

@@ -25,7 +25,8 @@ impl Service for Echo {
     }
 }
 
-static CONFIGURATION: LazyLock<Configuration> = LazyLock::new(|| {
+/// The group, whose keys take seconds to generate.
+pub static CONFIGURATION: LazyLock<Configuration> = LazyLock::new(|| {
     let mut rng = SeedRng::new([1; 32]);
     let identity = Identity::generate(&mut rng).expect("2048 bits are in range");
     let key = identity.public_key();
