@@ -132,7 +132,7 @@ pub enum ConfigErrorKind {
     },
     /// This program was built without the engine.
     #[error(
-        "this value of `{key}` needs a program that was built with the cargo feature `{feature}`; \
+        "`{key}` has a value that needs a program that was built with the cargo feature `{feature}`; \
          `--features engines` includes all engines"
     )]
     NotBuilt {
