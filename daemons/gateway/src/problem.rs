@@ -68,8 +68,11 @@ fn sentence(kind: &str) -> String {
 
 /// The problem that no route has this path.
 pub(super) fn no_path(uri: &Uri) -> Problem {
-    ProblemKind::NotFound
-        .with(format!("there is no path `{:.200}`; /openapi.json lists all paths", uri.path()))
+    let hint = match uri.path() {
+        super::routes::INJECT => ", because the platform was not started with `quorate up --play`",
+        _ => "; /openapi.json lists all paths",
+    };
+    ProblemKind::NotFound.with(format!("there is no path `{:.200}`{hint}", uri.path()))
 }
 
 /// The problem for a failure that a scheduler recorded.

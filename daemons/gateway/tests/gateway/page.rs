@@ -72,4 +72,5 @@ async fn faults_can_be_injected_only_where_the_platform_was_started_for_it() {
     let body = r#"{"how": "kill", "target": "add-0-worker"}"#;
     let (status, text) = bench.send(hyper::Method::POST, "/v1/inject", body).await;
     assert_eq!(status, 404, "{text}");
+    assert!(text.contains("`quorate up --play`"), "{text}");
 }

@@ -7,10 +7,7 @@ use super::{
     platform::Platform,
 };
 use clap::{Args, ValueEnum};
-use quorate_gateway::{
-    api::{InjectedFault, Injection},
-    client::ClientError,
-};
+use quorate_gateway::api::{InjectedFault, Injection};
 
 const AFTER_HELP: &str = "\
 TARGET is a pod that `quorate status` lists, such as add-0-worker or add-0-replica-2, or the
@@ -23,9 +20,6 @@ Examples:
   quorate inject kill add-0-primary
   quorate inject stop add-0-worker
   quorate inject lie add-0-replica-1";
-
-/// How the response of a platform begins that accepts no faults.
-const NO_ROUTE: &str = "there is no path `/v1/inject`";
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
@@ -57,14 +51,7 @@ impl Inject {
             How::Stop => (InjectedFault::Stop, "stopped"),
             How::Lie => (InjectedFault::Lie, "lies from now on"),
         };
-        let mut injected = platform.client().inject(&Injection { how, target: self.target }).await;
-        if let Err(ClientError::Problem(problem)) = &mut injected
-            && problem.detail.starts_with(NO_ROUTE)
-        {
-            problem.detail =
-                format!("{NO_ROUTE}, because the platform was not started with `quorate up --play`");
-        }
-        let injected = injected?;
+        let injected = platform.client().inject(&Injection { how, target: self.target }).await?;
         if global.json {
             return print_json(&injected);
         }
