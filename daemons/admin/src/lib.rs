@@ -274,8 +274,11 @@ impl Admin {
             let replaced_ms =
                 u64::try_from(since.elapsed().as_millis()).ok().filter(|_| repair != Repair::Removed);
             // There may have been more accusations meanwhile. Only the store has them once the liar has left its group.
-            let known = Fault::table(self.engine.store()).get(&fault.id.to_string()).await?.unwrap_or(fault);
-            let fault = Fault { replaced_ms, repair: Some(repair), ..known };
+            let stored = match fault.lie {
+                Some(_) => Fault::table(self.engine.store()).get(&fault.id.to_string()).await?,
+                None => None,
+            };
+            let fault = Fault { replaced_ms, repair: Some(repair), ..stored.unwrap_or(fault) };
             keep(&self.engine, &fault).await?;
             if let Some(cases) = &mut self.cases {
                 cases.update(&fault);
