@@ -131,6 +131,11 @@ fn owner(name: String, uid: String) -> OwnerReference {
     }
 }
 
+/// Turns a failed call about the Secret of `set` into the error of its keys.
+fn not_kept(set: &str) -> impl Fn(CallError) -> IdentityError + Copy {
+    move |source| IdentityError::Keeping { set: set.into(), source: Box::new(source) }
+}
+
 /// The error after [`TRIES`] failed attempts.
 fn contended() -> CallError {
     CallError::Unreachable("its Secret was changed by others during every attempt".into())
@@ -202,8 +207,7 @@ impl Secrets {
         set: &str,
         is_former: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<(), IdentityError> {
-        let keeping =
-            |source: CallError| IdentityError::Keeping { set: set.into(), source: Box::new(source) };
+        let keeping = not_kept(set);
         for _ in 0..TRIES {
             let Some(mut kept) = self.read(set).await.map_err(keeping)? else { return Ok(()) };
             let before = kept.data.len();
@@ -232,8 +236,7 @@ impl Secrets {
 
     /// As [`Identities::adopt_private_key`].
     pub(super) async fn restore_key(&self, key: &[u8]) -> Result<(), IdentityError> {
-        let keeping =
-            |source: CallError| IdentityError::Keeping { set: OPERATOR.into(), source: Box::new(source) };
+        let keeping = not_kept(OPERATOR);
         let found = self.read(OPERATOR).await.map_err(keeping)?;
         let (is_there, item) = (found.is_some(), private(OPERATOR));
         let mut kept = found.unwrap_or_else(|| self.empty(OPERATOR));
@@ -252,10 +255,7 @@ impl Secrets {
 
     /// As [`Identities::sets`].
     pub(super) async fn sets(&self) -> Result<Vec<SetKeys>, IdentityError> {
-        let read = async |set: &str| {
-            let kept = self.read(set).await;
-            kept.map_err(|source| IdentityError::Keeping { set: set.into(), source: Box::new(source) })
-        };
+        let read = async |set: &str| self.read(set).await.map_err(not_kept(set));
         let Some(operator) = read(OPERATOR).await? else { return Ok(Vec::new()) };
         let operator = public_of(&operator, OPERATOR)?.public;
         let mut sets = Vec::new();
@@ -280,7 +280,7 @@ impl Secrets {
             if set.rsplit_once('-').is_some_and(|(function, _)| is_over(function)) {
                 let gone =
                     delete(&secrets, self.call("delete"), &name(&self.settings, &set), Stop::Gently).await;
-                gone.map_err(|source| IdentityError::Keeping { set, source: Box::new(source) })?;
+                gone.map_err(not_kept(&set))?;
             }
         }
         Ok(())
@@ -291,8 +291,7 @@ impl Secrets {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
         let of_sets = ListParams::default().labels(&selector(&self.settings, SET));
         let listed = self.call("list").answer(secrets.list_metadata(&of_sets)).await;
-        let listed =
-            listed.map_err(|source| IdentityError::Keeping { set: "*".into(), source: Box::new(source) })?;
+        let listed = listed.map_err(not_kept("*"))?;
         Ok(listed.into_iter().filter_map(|kept| kept.metadata.labels?.remove(SET)).collect())
     }
 
@@ -303,8 +302,7 @@ impl Secrets {
         set: &str,
         names: &[String],
     ) -> Result<Box<SecretFields>, IdentityError> {
-        let keeping =
-            |source: CallError| IdentityError::Keeping { set: set.into(), source: Box::new(source) };
+        let keeping = not_kept(set);
         for _ in 0..TRIES {
             let found = self.read(set).await.map_err(keeping)?;
             let is_there = found.is_some();
