@@ -12,6 +12,9 @@ use quorate_records::table::Unreadable;
 use quorate_request::{Failure, ProblemKind};
 use quorate_wasm::{CallError, ModuleError};
 
+/// The path that exists only on a platform that accepts injected faults.
+pub(crate) const INJECT: &str = "/v1/inject";
+
 /// Makes the problem document of a kind.
 pub(super) trait WithDetail {
     fn with(self, detail: impl Into<String>) -> Problem;
@@ -69,7 +72,7 @@ fn sentence(kind: &str) -> String {
 /// The problem that no route has this path.
 pub(super) fn no_path(uri: &Uri) -> Problem {
     let hint = match uri.path() {
-        super::routes::INJECT => ", because the platform was not started with `quorate up --play`",
+        INJECT => ", because the platform was not started with `quorate up --play`",
         _ => "; /openapi.json lists all paths",
     };
     ProblemKind::NotFound.with(format!("there is no path `{:.200}`{hint}", uri.path()))

@@ -93,9 +93,6 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
     routes.into_iter().fold(OpenApiRouter::with_openapi(Document::openapi()), OpenApiRouter::routes)
 }
 
-/// The path that exists only on a platform that accepts injected faults.
-pub(crate) const INJECT: &str = "/v1/inject";
-
 /// All routes, and the scopes of each.
 pub(crate) fn all(accepts_faults: bool) -> (Router<Arc<Gateway>>, RouteScopes) {
     let (mut router, document) = documented().split_for_parts();
@@ -107,7 +104,8 @@ pub(crate) fn all(accepts_faults: bool) -> (Router<Arc<Gateway>>, RouteScopes) {
         ("/f/{function}/{*path}", any(programs::post_to_program), None),
         ("/openapi.json", get(openapi_json), None),
     ];
-    let play = accepts_faults.then(|| (INJECT, post(play::inject).get(play::liars), Some(Scope::Admin)));
+    let play =
+        accepts_faults.then(|| (problem::INJECT, post(play::inject).get(play::liars), Some(Scope::Admin)));
     for (path, handler, scope) in others.into_iter().chain(play) {
         router = router.route(path, handler);
         scopes.add(path, scope);
