@@ -43,6 +43,7 @@ mod ledger;
 mod membership;
 mod network;
 mod node;
+mod processor;
 mod random;
 pub mod run;
 pub mod schedule;
@@ -88,6 +89,7 @@ struct Host {
 #[derive(Debug)]
 enum Event {
     Deliver { from: Principal, to: Principal, message: Box<Unverified<Message>> },
+    Processed { from: Principal, to: ReplicaId, message: Box<Unverified<Message>> },
     Synced { node: usize, life: u64, position: JournalPosition },
     Finish { node: usize, life: u64, task: Box<Task> },
     WakeReplica { node: usize, life: u64 },
@@ -193,6 +195,8 @@ pub struct Cluster<S> {
     remarks: Vec<(ClientId, RequestId, Bytes)>,
     /// The shortest and the longest time of a task; `None` if operations take no time.
     work: Option<(Duration, Duration)>,
+    /// The processor time of a small message.
+    processing: Duration,
     checkers: Checkers,
     times: Times,
 }
@@ -234,6 +238,7 @@ impl<S: Service + Clone> Cluster<S> {
             evidence: Vec::new(),
             remarks: Vec::new(),
             work: None,
+            processing: Duration::ZERO,
             times: Times::default(),
             service,
             state,
@@ -445,6 +450,7 @@ impl<S: Service + Clone> Cluster<S> {
         self.now = self.now.max(at);
         match event {
             Event::Deliver { from, to, message } => self.deliver(from, to, *message),
+            Event::Processed { from, to, message } => self.hear(from, to, *message),
             Event::Synced { node, life, position } => self.synced(node, life, position),
             Event::Finish { node, life, task } => self.finish(node, life, *task),
             Event::ExpireKeys => self.expire_keys(),
@@ -495,7 +501,7 @@ impl<S: Service + Clone> Cluster<S> {
             message
         };
         match to {
-            Principal::Replica(id) => self.hear(from, id, message),
+            Principal::Replica(id) => self.process(from, id, message),
             Principal::Client(id) => {
                 self.hosts[id.index()].client.handle_message(self.now, message);
                 self.drive_client(id);

@@ -27,6 +27,7 @@ fn agree_and_lose_nothing_under_faults(seeds: std::ops::Range<u64>) {
     let kinds: Vec<_> = sum.faults.by_kind().map(|(kind, _)| kind).collect();
     let all = [
         "backups",
+        "busy processors",
         "calm periods",
         "changes of size",
         "changes of the weather",
@@ -36,6 +37,7 @@ fn agree_and_lose_nothing_under_faults(seeds: std::ops::Range<u64>) {
         "crashes",
         "cuts",
         "distant members",
+        "drills",
         "duplicated messages",
         "flipped bits",
         "large operations",
@@ -216,4 +218,9 @@ fn replay() {
         Ok(report) => println!("seed {seed}: {report:?}"),
         Err(failed) => panic!("{}", failed.in_full()),
     }
+}
+
+#[test]
+fn calm() {
+    succeeds(include_str!("schedules/calm.txt"));
 }

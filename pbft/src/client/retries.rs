@@ -64,7 +64,7 @@ impl Client {
     }
 
     /// Time limit for the attempt with this number: twice the one before.
-    pub(super) fn backoff(&self, attempt: u32) -> Duration {
+    pub(crate) fn backoff(&self, attempt: u32) -> Duration {
         let first = self.settings.retry_after.max(self.ordered_latency.patience().unwrap_or_default());
         let doubled = first.saturating_mul(1 << attempt.saturating_sub(1).min(16));
         doubled.min(self.settings.retry_max.max(self.settings.retry_after))

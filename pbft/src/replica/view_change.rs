@@ -220,7 +220,8 @@ impl<S: Service> Replica<S> {
         self.settings.view_timeout.max(self.distances.round_trip() * ROUND_TRIPS)
     }
 
-    fn view_timeout(&self) -> Duration {
+    /// The current view time-out.
+    pub(crate) fn view_timeout(&self) -> Duration {
         let doubled = self.shortest_view_timeout().saturating_mul(1 << self.views.doublings.min(16));
         doubled.min(self.settings.view_timeout_max.max(self.settings.view_timeout))
     }

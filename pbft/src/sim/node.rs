@@ -32,6 +32,8 @@ pub(super) struct Node<S> {
     pub(super) wake: Option<Instant>,
     /// The process is suspended until then.
     pub(super) paused_until: Instant,
+    /// When it has handled all messages that have arrived.
+    pub(super) busy_until: Instant,
     pub(super) seen: Rc<RefCell<Vec<Executed>>>,
     /// The number of the last configuration in which it received all NEW-KEYs.
     pub(super) met: u64,
@@ -67,6 +69,7 @@ impl<S: Service + Clone> Node<S> {
             syncing: false,
             wake: None,
             paused_until: Instant::default(),
+            busy_until: Instant::default(),
             seen: Rc::default(),
             met: origin.latest().number,
             origin,
@@ -228,7 +231,7 @@ impl<S: Service + Clone> Cluster<S> {
     /// When an event that is due at `at` happens, if its process is suspended.
     pub(super) fn held_up(&self, at: Instant, event: &Event) -> Option<Instant> {
         let node = match event {
-            Event::Deliver { to: Principal::Replica(id), .. } => id.index(),
+            Event::Deliver { to: Principal::Replica(id), .. } | Event::Processed { to: id, .. } => id.index(),
             Event::Synced { node, .. } | Event::Finish { node, .. } | Event::WakeReplica { node, .. } => {
                 *node
             }

@@ -15,6 +15,7 @@ use crate::group::{ClientId, Incarnation, ReplicaId, Sequence};
 use crate::message::Ending;
 
 mod budgets;
+mod drills;
 mod operator;
 
 use operator::Operator;
@@ -262,6 +263,7 @@ impl Run {
         let newest = events.iter().filter_map(|event| match event {
             Event::Step(_) | Event::Distance(_) | Event::Work(_) | Event::Calm => None,
             Event::Rate(_) | Event::Large { .. } | Event::Rot(_) | Event::Budgets => None,
+            Event::Processing(_) | Event::Drills => None,
             Event::Build { newest, .. } => Some(*newest),
             _ => Some(0),
         });
@@ -311,7 +313,7 @@ impl Run {
             if self.open() == 0 && self.operator.waiting() == 0 && self.is_converged() {
                 self.check_states()?;
                 if course.events.contains(&Event::Budgets) {
-                    self.check_budgets()?;
+                    self.check_budgets(course.events.contains(&Event::Drills))?;
                 }
                 self.add_counts();
                 return Ok(self.report);

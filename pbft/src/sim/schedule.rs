@@ -44,13 +44,16 @@
 //! date 2 ahead=-3600000ms        its system's clock is set this far from the right time; `stands` at the end stops it
 //! distance 150000us              every link takes between half and all of this longer, also after the faults have ended
 //! work 900000us                  operations are executed as tasks, which take up to this long, or twice as long
+//! processing 80us                replicas handle one message after the other, and need this long for a small one
 //! calm                           nothing has failed so far: waits for all answers, and checks that they have their
 //!                                remarks, that the first primary leads, and that the agreed time is right
 //! rate 1250000                   every link carries this many bytes per second
 //! large c0 19 size=9 result=99   client 0 submits an operation with these sizes; `read` at the end makes it a read
 //! rot 2                          this replica restarts with a flipped bit in its page store
 //! budgets                        at the end of the run: checks the traffic for large operations, the longest queue of a
-//!                                link, and the time without progress after the primary has crashed
+//!                                link, and the time without progress after the primary has crashed or its disk hangs
+//! drills                         after that, under load: checks how long a primary stays whose disk crawls, and when a
+//!                                distant replica votes again after a restart
 //! ```
 //!
 //! A failing course is [shortened](super::shorten) and printed in this form, so that it can be run again.
@@ -212,6 +215,11 @@ pub enum Event {
     Rot(ReplicaId),
     /// When the faults have ended, the group has to keep its budgets for traffic, queues and failover.
     Budgets,
+    /// After the [budgets](Self::Budgets), a group under load has to replace a primary whose disk crawls, and a distant replica
+    /// has to vote again after a restart.
+    Drills,
+    /// From now on, replicas need this much processor time for a small message.
+    Processing(Duration),
 }
 
 /// The parameters of a run's group.

@@ -160,7 +160,11 @@ impl Run {
                 self.cluster.set_work(Duration::ZERO, *most);
                 "slow operations"
             }
-            Event::Budgets => return Ok(()),
+            Event::Processing(time) => {
+                self.cluster.set_processing(*time);
+                "busy processors"
+            }
+            Event::Budgets | Event::Drills => return Ok(()),
             Event::Renew(_) | Event::Resize { .. } if self.operator.waiting() >= WAITING_MAX => return Ok(()),
             Event::Rate(rate) => {
                 self.cluster.network.rate = Some(*rate);
@@ -286,9 +290,11 @@ impl Run {
         let liars: Vec<_> = self.cluster.replica_ids().filter(is_liar).collect();
         let (weather, rate) = (self.cluster.network.weather.clone(), self.cluster.network.rate);
         let (distance, work) = (self.cluster.network.distance, self.cluster.work);
+        let processing = self.cluster.processing;
         let builds: Vec<_> = self.cluster.nodes.iter().map(|node| node.versions.clone()).collect();
         self.cluster = Cluster::begin_with(setup, Ledger, Some(backup.clone().into_state()));
         self.cluster.set_weather(weather);
+        self.cluster.set_processing(processing);
         (self.cluster.network.distance, self.cluster.network.rate) = (distance, rate);
         work.into_iter().for_each(|(least, most)| self.cluster.set_work(least, most));
         liars.into_iter().for_each(|id| self.cluster.corrupt(id));

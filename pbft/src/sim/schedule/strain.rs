@@ -1,4 +1,4 @@
-//! Adds slow links, large operations, long suspensions and bit rot to a course, with random numbers of their own.
+//! Adds slow links, large operations, long suspensions, bit rot and processor time to a course, with random numbers of their own.
 
 use std::time::Duration;
 
@@ -30,7 +30,13 @@ pub(super) fn add(course: &mut Course, spare: Option<ReplicaId>) {
     if let Some(replica) = spare.or(lost).filter(|_| course.terms.seed % 2 == 1) {
         (0..random.below(4)).for_each(|_| insert(course, vec![Event::Rot(replica)], &mut random));
     }
+    if random.chance(330) {
+        course.events.insert(0, Event::Processing(Duration::from_micros(5 << random.below(6))));
+    }
     course.events.push(Event::Budgets);
+    if random.chance(50) {
+        course.events.push(Event::Drills);
+    }
 }
 
 /// Gives some operations and results sizes up to their limits. Each order of magnitude is about as likely as the others.

@@ -55,6 +55,8 @@ impl fmt::Display for Event {
             Self::Build { replica, newest } => write!(f, "build {replica} newest={newest}"),
             Self::Distance(delay) => write!(f, "distance {}", Micros(*delay)),
             Self::Work(most) => write!(f, "work {}", Micros(*most)),
+            Self::Processing(time) => write!(f, "processing {}", Micros(*time)),
+            Self::Drills => write!(f, "drills"),
             Self::Calm => write!(f, "calm"),
             Self::Budgets => write!(f, "budgets"),
             Self::Rate(rate) => write!(f, "rate {rate}"),
@@ -254,6 +256,8 @@ fn change(terms: &Terms, line: &str) -> Option<Event> {
         ["resize", f @ ("1" | "2"), ref liar @ ..] if terms.f == 1 && matches!(liar, [] | ["liar"]) => {
             return Some(Event::Resize { f: f.parse().ok()?, has_liar: !liar.is_empty() });
         }
+        ["processing", time] => return micros(time).map(Event::Processing),
+        ["drills"] => return Some(Event::Drills),
         ["calm"] => return Some(Event::Calm),
         ["budgets"] => return Some(Event::Budgets),
         ["rate", rate] => return rate.parse().ok().filter(|rate| *rate > 0).map(Event::Rate),
