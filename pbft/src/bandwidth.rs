@@ -81,6 +81,11 @@ impl<K: Ord> Deliveries<K> {
         self.messages.get(key).is_some_and(|message| self.link.is_in_transit(now, *message))
     }
 
+    /// Whether any message may need more time than the ordinary timeouts give it.
+    pub(crate) fn is_busy(&self, now: Instant) -> bool {
+        self.link.is_in_transit(now, Offset(self.link.sent))
+    }
+
     /// Notes that a message is sent. Returns `false` instead if another copy may be in transit.
     pub(crate) fn begin(&mut self, now: Instant, key: K, bytes: usize) -> bool {
         let is_due = !self.is_in_transit(now, &key);

@@ -54,6 +54,7 @@ use crate::time::Instant;
 mod action;
 mod admission;
 mod allowance;
+mod arrivals;
 mod backlog;
 mod batch;
 mod checkpoint;
@@ -112,6 +113,7 @@ pub use task::{Finished, Task};
 
 use admission::Admission;
 use allowance::Allowances;
+use arrivals::Arrivals;
 use backlog::Backlog;
 use checkpoint::Checkpoints;
 use clock::Clocks;
@@ -187,6 +189,7 @@ pub struct Replica<S> {
     /// Large operations that may occupy the links.
     transit: Transit,
     repairs: Repairs,
+    arrivals: Arrivals,
     log: Log,
     voter_views: learner::VoterViews,
     /// Up to this batch, a backup expects the primary to leave it out.
@@ -263,6 +266,7 @@ impl<S: Service> Replica<S> {
             excuses: Excuses::default(),
             transit: Transit::default(),
             repairs: Repairs::new(&group),
+            arrivals: Arrivals::new(&group),
             left_out: Sequence(0),
             voter_views: BTreeMap::new(),
             succeeding: SuccessionState::default(),
@@ -451,6 +455,9 @@ impl<S: Service> Replica<S> {
             }
             (Principal::Replica(from), body) if self.group.knows(from) && from != self.me => {
                 self.health.hear(from, now);
+                if matches!(body, Message::PrePrepare(_) | Message::Body(_)) {
+                    self.arrivals.note_whole(now, from);
+                }
                 match body {
                     Message::PrePrepare(message) if self.is_learner() => {
                         self.follow_proposal(from, message, batch)
@@ -465,11 +472,7 @@ impl<S: Service> Replica<S> {
                     Message::Prepare(message) => self.on_prepare(from, message),
                     Message::Commit(message) => self.on_commit(from, message),
                     Message::Checkpoint(message) => self.on_checkpoint(from, &message),
-                    Message::Status(message) => {
-                        if self.hear_timing(from, &wire::added::timing_in_status(&bytes)) {
-                            self.on_status(from, &message);
-                        }
-                    }
+                    Message::Status(message) => self.on_encoded_status(from, &message, &bytes),
                     Message::Fetch(message) => self.on_fetch(from, &message),
                     Message::MetaData(message) => self.on_meta_data(from, message),
                     Message::Data(message) => self.on_data(from, message),

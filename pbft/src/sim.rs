@@ -89,6 +89,7 @@ struct Host {
 #[derive(Debug)]
 enum Event {
     Deliver { from: Principal, to: Principal, message: Box<Unverified<Message>> },
+    Arriving { from: Principal, to: ReplicaId },
     Processed { from: Principal, to: ReplicaId, message: Box<Unverified<Message>> },
     Synced { node: usize, life: u64, position: JournalPosition },
     Finish { node: usize, life: u64, task: Box<Task> },
@@ -450,6 +451,7 @@ impl<S: Service + Clone> Cluster<S> {
         self.now = self.now.max(at);
         match event {
             Event::Deliver { from, to, message } => self.deliver(from, to, *message),
+            Event::Arriving { from, to } => self.arrive(from, to),
             Event::Processed { from, to, message } => self.hear(from, to, *message),
             Event::Synced { node, life, position } => self.synced(node, life, position),
             Event::Finish { node, life, task } => self.finish(node, life, *task),
@@ -735,6 +737,7 @@ impl<S: Service + Clone> Cluster<S> {
             self.schedule(now + delay, Event::Deliver { from, to, message: Box::new(message.clone()) });
         }
         if let Some(delay) = first {
+            self.begin_arrival(from, to, bytes, (self.now + held_back + delay, now + delay));
             self.schedule(now + delay, Event::Deliver { from, to, message: Box::new(message) });
         }
     }

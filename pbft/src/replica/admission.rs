@@ -13,7 +13,7 @@ use super::turns::{OperationOrder, Since, Turns, order_of};
 use super::{Ignored, Replica, Settings};
 use bytes::Bytes;
 
-use crate::bandwidth::{Deliveries, Link, Offset, transit_time};
+use crate::bandwidth::{Deliveries, Link, Offset, is_large, transit_time};
 use crate::crypto::{Digest, Principal};
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Timestamp};
 use crate::message::{Answer, Batch, Busy, LeafPath, Message, Request, Seal, Unverified};
@@ -288,10 +288,27 @@ impl Admission {
         true
     }
 
-    /// For how long every correct primary could have ordered a request that waits here.
+    /// For how long every correct primary could have ordered a request that waits here. That is unknown for one that names its
+    /// operations and lacks VOUCHes, because replicas vouch for those only when their client retries.
     pub(super) fn waited(&self, now: Instant, request: &Unverified<Request>) -> Option<Duration> {
-        let found = self.find(request)?;
-        Some(if found.unvouched.is_none() { now.since(found.since) } else { Duration::ZERO })
+        match self.find(request)? {
+            Waiting { unvouched: None, since, .. } => Some(now.since(*since)),
+            _ => request.body.named.is_empty().then_some(Duration::ZERO),
+        }
+    }
+
+    /// Since when every correct primary could have ordered a request that takes no time on a link.
+    pub(super) fn small_expected_since(&self) -> Option<Instant> {
+        let is_small = |one: &&Waiting| one.unvouched.is_none() && !is_large(one.request.batched_bytes());
+        let lanes = self.turns.iter().map(|client| &self.clients[client.index()]);
+        let firsts =
+            lanes.filter(|lane| lane.is_expecting()).filter_map(|lane| lane.waiting.iter().find(is_small));
+        firsts.map(|one| one.since).min()
+    }
+
+    /// The size of all waiting requests in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.turns.iter().map(|client| self.clients[client.index()].waiting_bytes).sum()
     }
 
     /// A request to relay again, preferably one that every correct primary can order.

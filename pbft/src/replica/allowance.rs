@@ -46,6 +46,8 @@ pub(super) struct Allowances {
     pub(super) leave: Allowance,
     /// Its stamps that are echoed at once.
     pub(super) echo: Allowance,
+    /// Its claims that batches in transit are lost.
+    pub(super) idle: Allowance,
     /// Its invalid SUCCESSIONs.
     pub(super) wrong: Allowance,
 }

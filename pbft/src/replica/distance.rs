@@ -82,7 +82,12 @@ impl Distances {
         self.quorum
     }
 
-    /// The same, or the longest one.
+    /// The round trip to one replica, or the longest one.
+    pub(super) fn round_trip_to(&self, peer: ReplicaId) -> Duration {
+        self.peers[peer.index()].round_trip.unwrap_or(ROUND_TRIP_MAX)
+    }
+
+    /// The round trip to the nearest 2f other replicas, or the longest one.
     pub(super) fn round_trip(&self) -> Duration {
         self.quorum.unwrap_or(ROUND_TRIP_MAX)
     }
@@ -130,7 +135,7 @@ impl<S: Service> Replica<S> {
         Timing { clock_ms: Some(self.own_clock_ms()), stamp, echoes }
     }
 
-    /// Handles the timing of a STATUS; returns whether the rest of it has to be handled.
+    /// Handles the timing of a STATUS; returns whether it is the latest one of its sender.
     pub(super) fn hear_timing(&mut self, from: ReplicaId, timing: &Timing) -> bool {
         let (now, peer) = (self.now, &mut self.distances.peers[from.index()]);
         let last = peer.stamp.map(|(stamp, _)| stamp);
@@ -165,10 +170,10 @@ impl<S: Service> Replica<S> {
         if let Some(clock_ms) = timing.clock_ms {
             self.hear_clock(from, clock_ms, freshness);
         }
-        timing.clock_ms.is_some() || timing.stamp.is_none()
+        true
     }
 
-    /// Sends a replica a STATUS for its echo. Without a clock, the receiver looks at nothing else.
+    /// Sends a replica a STATUS for its echo. Without a clock, the receiver sends no missing messages for it.
     fn echo(&mut self, to: ReplicaId, has_clock: bool) {
         let (now, period) = (self.now, self.settings.status_period);
         if !self.is_halted() && self.allowances[to.index()].echo.take(now, period, 1, 2) {

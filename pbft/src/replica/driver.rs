@@ -1,6 +1,7 @@
 //! What passes between a replica and its driver.
 
 use super::{Action, Finished, Replica, Task};
+use crate::crypto::Principal;
 use crate::journal::{JournalPosition, PageAction};
 use crate::message::{Message, Unverified, Verified};
 use crate::service::Service;
@@ -16,6 +17,9 @@ pub enum Input {
     /// fail the check or have [no proof](crate::message::Form::Nothing) as [`Input::Message`], because replicas in
     /// different configurations find each other through them.
     Verified(Verified<Message>),
+    /// A part of a message above 64 KiB has arrived on a connection of this replica or client, and the rest is missing
+    /// ([`Start::arrivals`](super::Start::arrivals)). If clients share the connection, name any of them.
+    Arriving(Principal),
     /// The time of [`Replica::poll_timeout`] has come.
     Timeout,
     /// The system's clock shows this many nanoseconds since the Unix epoch. Pass it whenever the driver wakes up,
@@ -62,6 +66,7 @@ impl<S: Service> Replica<S> {
         match input {
             Input::Message(message) => self.on_message(now, message),
             Input::Verified(message) => self.on_verified(now, message),
+            Input::Arriving(from) => self.on_arriving(from),
             Input::Timeout => self.on_timeout(now),
             Input::Clock(unix) => self.on_clock(now, unix),
             Input::Durable(position) => self.on_synced(now, position),

@@ -189,6 +189,7 @@ table! {
     excuses:        stays,            stays,                      stays,                lost;
     transit:        forgotten,        forgotten,                  stays,                lost;
     repairs:        stays,            of_members,                 stays,                lost;
+    arrivals:       stays,            of_members,                 stays,                lost;
     left_out:       forgotten,        forgotten,                  stays,                lost;
     log:            Log::clear_votes, Log::renew,                 Log::follow,          kept;
     voter_views:    stays,            forgotten,                  stays,                lost;

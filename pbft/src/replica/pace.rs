@@ -29,7 +29,7 @@
 use std::time::Duration;
 
 use super::Replica;
-use crate::bandwidth::transit_time;
+
 use crate::group::{Sequence, View};
 use crate::message::Batch;
 use crate::service::Service;
@@ -54,11 +54,12 @@ pub(super) struct Pace {
     view: View,
     /// When the observation began.
     began: Instant,
-    /// The requests whose waiting time is known, how many of them were late, and how many are in batches with a
-    /// wrong time.
+    /// The requests that have arrived here, too, and how many of them are in batches with a wrong time.
     requests: u32,
-    late: u32,
     mistimed: u32,
+    /// Those whose waiting time is known, and how many of them were late. Too few of them count for the next observation.
+    timed: u32,
+    late: u32,
     /// The number of unfinished batches since the last change.
     unfinished: u32,
     since: Instant,
@@ -100,11 +101,14 @@ impl Pace {
         self.agreeing += waited * self.unfinished;
     }
 
-    /// The primary proposed a request after a known waiting time.
-    fn order(&mut self, waited: Duration, is_mistimed: bool) {
+    /// The primary proposed a request that has arrived here, too.
+    fn order(&mut self, waited: Option<Duration>, is_mistimed: bool) {
         self.requests = self.requests.saturating_add(1);
-        self.late += u32::from(waited > self.usual() * 2);
         self.mistimed += u32::from(is_mistimed);
+        if let Some(waited) = waited {
+            self.timed = self.timed.saturating_add(1);
+            self.late += u32::from(waited > self.usual() * 2);
+        }
     }
 
     /// The usual time of an agreement.
@@ -122,13 +126,17 @@ impl Pace {
         let most = self.requests / 2;
         let is_slower = self.before.is_none_or(|before| self.usual() > before * 2);
         let holds_up = self.awaited > self.busy * 3 / 4 && is_slower;
-        self.is_slow = self.late > most && could_do_more || self.mistimed > most || holds_up;
+        let is_late = self.timed >= REQUESTS && self.late > self.timed / 2;
+        self.is_slow = is_late && could_do_more || self.mistimed > most || holds_up;
         self.doublings = match self.is_slow {
             true => DOUBLINGS_MAX.min(self.doublings + 1),
             false => self.doublings.saturating_sub(1),
         };
         self.began = now;
-        (self.requests, self.late, self.mistimed) = (0, 0, 0);
+        (self.requests, self.mistimed) = (0, 0);
+        if self.timed >= REQUESTS {
+            (self.timed, self.late) = (0, 0);
+        }
         (self.waiting, self.agreeing, self.awaited, self.busy) = Default::default();
         self.agreed = (self.agreed.0 / 2, self.agreed.1 / 2);
     }
@@ -157,16 +165,16 @@ impl<S: Service> Replica<S> {
         }
         let is_mistimed = self.is_mistimed(sequence, batch.time);
         let in_flight = u32::try_from(self.settings.batches_in_flight).unwrap_or(u32::MAX);
-        let transit =
-            self.transit.longest(self.now).max(transit_time(batch.bytes.len()).saturating_mul(in_flight));
         for request in batch.requests.iter() {
-            if let Some(waited) = self.admission.waited(self.now, request) {
-                let was_excused = waited > self.now.since(self.excuses.latest());
-                self.pace.order(
-                    if was_excused { Duration::ZERO } else { waited.saturating_sub(transit) },
-                    is_mistimed,
-                );
+            if !self.admission.has(request) {
+                continue;
             }
+            let counted = self.admission.waited(self.now, request).map(|waited| {
+                let was_excused = waited > self.now.since(self.excuses.latest());
+                let transit = self.transit_share(request.batched_bytes(), batch.bytes.len(), waited);
+                if was_excused { Duration::ZERO } else { waited.saturating_sub(transit) }
+            });
+            self.pace.order(counted, is_mistimed);
         }
         self.pace.judge(self.now, self.shortest_view_timeout(), in_flight);
     }

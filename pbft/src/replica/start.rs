@@ -19,6 +19,7 @@ pub struct Start {
     pages: Option<StateCopy>,
     initial: Option<State>,
     has_tasks: bool,
+    has_arrivals: bool,
 }
 
 impl Start {
@@ -37,7 +38,17 @@ impl Start {
         records: impl IntoIterator<Item = (JournalPosition, Record)>,
     ) -> Self {
         let (records, settings) = (records.into_iter().collect(), Settings::default());
-        Self { chain, me, keychain, records, settings, pages: None, initial: None, has_tasks: false }
+        Self {
+            chain,
+            me,
+            keychain,
+            records,
+            settings,
+            pages: None,
+            initial: None,
+            has_tasks: false,
+            has_arrivals: false,
+        }
     }
 
     /// Replaces the default settings.
@@ -69,6 +80,13 @@ impl Start {
     pub fn tasks(self) -> Self {
         Self { has_tasks: true, ..self }
     }
+
+    /// Promises to pass [`Input::Arriving`](super::Input::Arriving) whenever a part of a long message arrives. A backup then waits
+    /// for a batch only while its bytes arrive, and the primary repeats a lost one at once. Otherwise both wait as long as the
+    /// largest batch could take.
+    pub fn arrivals(self) -> Self {
+        Self { has_arrivals: true, ..self }
+    }
 }
 
 impl<S: Service> Replica<S> {
@@ -90,8 +108,9 @@ impl<S: Service> Replica<S> {
     }
 
     pub(super) fn open_in_any_configuration(start: Start, service: S) -> Result<Self, RecoveryFailed> {
-        let Start { chain, me, keychain, records, settings, pages, initial, has_tasks } = start;
+        let Start { chain, me, keychain, records, settings, pages, initial, has_tasks, has_arrivals } = start;
         let mut replica = Self::begin(&chain, me, keychain, service, settings);
+        replica.arrivals.are_reported = has_arrivals;
         if pages.is_some() {
             replica.copies.use_store();
         }

@@ -10,7 +10,7 @@ use super::settings::Settings;
 use super::{Action, Ignored, Replica};
 use crate::crypto::Principal;
 use crate::group::{Group, ReplicaId, Sequence};
-use crate::message::wire::added::{self, Timing};
+use crate::message::wire::added::{self, Standing, Timing};
 use crate::message::{Commit, Committed, Message, Prepare, Progress, Status, Unverified};
 use crate::service::Service;
 use crate::time::Instant;
@@ -133,8 +133,12 @@ impl<S: Service> Replica<S> {
     /// This replica's STATUS, which all others can check.
     pub(super) fn status_with(&self, timing: &Timing) -> Unverified<Message> {
         let status = self.status();
-        let bytes = added::encode_status(&status, timing);
+        let bytes = added::encode_status(&status, timing, &self.standing());
         Message::Status(status).proven_as(bytes, &self.keychain, Principal::Replica(self.me))
+    }
+
+    fn standing(&self) -> Standing {
+        Standing { is_idle: self.is_idle(), ..Standing::default() }
     }
 
     /// Whether there is unfinished work.
@@ -165,13 +169,21 @@ impl<S: Service> Replica<S> {
     fn status(&self) -> Status {
         let executed = self.settled();
         let mut slots: Vec<u8> = (executed.0 + 1..=self.log.high().0)
-            .map(|place| self.log.slot(Sequence(place)).map_or(0, |slot| slot.progress() as u8))
+            .map(|place| self.log.slot(Sequence(place)).map_or(0, |slot| self.progress_to_tell(slot) as u8))
             .collect();
         while slots.last() == Some(&0) {
             slots.pop();
         }
         let (view, active, stable) = (self.wanted_view(), self.views.active(), self.log.low());
         Status { view, active, stable, executed, slots: Bytes::from(slots) }
+    }
+
+    /// A primary does not announce a batch that its disk has yet to write, because backups would wait for it.
+    fn progress_to_tell(&self, slot: &Slot) -> Progress {
+        match slot.progress() {
+            Progress::PrePrepared if self.is_leading() && !slot.proposal_durable => Progress::Empty,
+            progress => progress,
+        }
     }
 
     /// Fetches the state of a stable checkpoint after a time without progress, because all others may have
@@ -182,8 +194,24 @@ impl<S: Service> Replica<S> {
         }
     }
 
-    /// Handles a STATUS: sends the missing messages again that this replica may send.
-    pub(super) fn on_status(&mut self, from: ReplicaId, message: &Status) {
+    /// Handles a STATUS with the fields that its type lacks.
+    pub(super) fn on_encoded_status(&mut self, from: ReplicaId, message: &Status, bytes: &Bytes) {
+        let timing = added::timing_in_status(bytes);
+        if !self.hear_timing(from, &timing) {
+            return;
+        }
+        let standing = added::standing_in_status(bytes);
+        // One with a stamp and without a clock only responds to this replica.
+        if timing.clock_ms.is_some() || timing.stamp.is_none() {
+            if standing.is_some_and(|standing| standing.is_idle) {
+                self.hear_idle(from, message);
+            }
+            self.on_status(from, message);
+        }
+    }
+
+    /// Sends the missing messages again that this replica may send.
+    fn on_status(&mut self, from: ReplicaId, message: &Status) {
         let (halted, committed) = (self.is_halted(), self.committed());
         self.health.hear_progress(from, message.executed);
         self.hear_batches(from, message);

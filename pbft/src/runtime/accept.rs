@@ -290,6 +290,12 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
         }
     }
 
+    fn on_part(&mut self) {
+        if let Some(principal) = self.principals.first() {
+            self.shared.on_part(*principal);
+        }
+    }
+
     fn on_read(&mut self) -> Option<Instant> {
         let later = self.useful_share.pause(Instant::now());
         self.shared.on_read(later.is_some());

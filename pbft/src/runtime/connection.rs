@@ -287,6 +287,9 @@ pub(super) trait Reader {
     /// Handles a frame.
     fn on_frame(&mut self, frame: Frame) -> Result<(), Refusal>;
 
+    /// A part of a long frame has arrived.
+    fn on_part(&mut self) {}
+
     /// Called after all frames of a read. If it returns a time, nothing more is read until then.
     fn on_read(&mut self) -> Option<Instant>;
 
@@ -358,6 +361,9 @@ async fn keep_reading(
                 }
                 Err(refusal) => return Ended::Refused(refusal),
             }
+        }
+        if frame::is_long(&read) {
+            reader.on_part();
         }
         if let Some(later) = reader.on_read() {
             sleep_until(later).await;

@@ -48,6 +48,8 @@ pub(super) trait Dialler {
     /// Handles a message; returns whether it was useful.
     fn on_message(&self, message: Unverified<Message>) -> bool;
 
+    /// A part of a long message has arrived on a connection of this principal.
+    fn on_part(&self, _: Principal) {}
     /// Counts a message that this version does not know.
     fn on_unknown(&self) {}
 
@@ -218,6 +220,12 @@ impl<D: Dialler> Reader for DialledConnection<'_, D> {
             }
             Frame::Message(message) => self.follow(message),
             _ => Err(Refusal::Greeting),
+        }
+    }
+
+    fn on_part(&mut self) {
+        if self.greeted {
+            self.dialler.on_part(Principal::Replica(self.peer));
         }
     }
 

@@ -155,6 +155,11 @@ pub(super) fn take(read: &mut BytesMut, limit: usize) -> Result<Option<Frame>, R
     decode(frame).map(Some)
 }
 
+/// Whether the received bytes begin with a part of a long frame.
+pub(super) fn is_long(read: &[u8]) -> bool {
+    read.first_chunk().is_some_and(|header| u32::from_le_bytes(*header) as usize > LONG_BYTES)
+}
+
 fn decode(mut bytes: Bytes) -> Result<Frame, Refusal> {
     let length = bytes.len();
     let kind = bytes.try_get_u8().map_err(|_| Refusal::Kind)?;

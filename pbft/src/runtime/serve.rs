@@ -421,7 +421,7 @@ impl<S: Service> Shared<S> {
         let records = (first.0..).map(JournalPosition).zip(records);
         let began = std::time::Instant::now();
         let start = Start::new(chain.clone(), index, keychain, records).settings(settings);
-        let mut replica = Replica::open(start.pages(copy).initial(setup.state).tasks(), service)?;
+        let mut replica = Replica::open(start.pages(copy).initial(setup.state).tasks().arrivals(), service)?;
         if let (Some((journal, store)), Sequence(0)) = (&mut files, replica.committed()) {
             write_initial_state(&mut replica, clock.now(), journal, store)?;
         }
@@ -735,6 +735,10 @@ impl<S: Service> Dialler for Shared<S> {
         let before = inner.replica.wasted();
         inner.feed(&self.clock, Input::Message(message));
         inner.replica.wasted() == before
+    }
+
+    fn on_part(&self, from: Principal) {
+        self.inner.borrow_mut().replica.handle(self.clock.now(), Input::Arriving(from));
     }
 
     fn on_unknown(&self) {

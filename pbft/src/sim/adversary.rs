@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::crypto::{Domain, Keychain, Kind, Principal};
 use crate::group::{Configuration, ReplicaId};
-use crate::message::wire::added::{self, Timing};
+use crate::message::wire::added::{self, Standing, Timing};
 use crate::message::{
     Checkpoint, Message, Proof, Unverified, ViewChange, state_statement, wire::fields::Field as _,
 };
@@ -228,6 +228,8 @@ enum Outgoing {
     Padded(usize),
     /// It is a STATUS that is sent with another clock, in milliseconds.
     Clock(u64),
+    /// It is a STATUS that is sent with other claims about its sender.
+    Standing(Standing),
     /// It is sent later.
     Late(Duration),
     /// It is not sent.
@@ -348,6 +350,9 @@ impl Liars {
             Outgoing::Clock(clock_ms) => {
                 Some(spoken(with_clock(self.plot.keys(id), to, message, clock_ms), Duration::ZERO))
             }
+            Outgoing::Standing(standing) => {
+                Some(spoken(with_standing(self.plot.keys(id), to, message, &standing), Duration::ZERO))
+            }
             Outgoing::Nothing => None,
         };
         first.into_iter().chain(more).collect()
@@ -411,7 +416,20 @@ fn with_clock(
 ) -> Unverified<Message> {
     let Message::Status(status) = &message.body else { return message };
     let timing = Timing { clock_ms: Some(clock_ms), ..added::timing_in_status(&message.bytes) };
-    let bytes = added::encode_status(status, &timing);
+    let standing = added::standing_in_status(&message.bytes).unwrap_or_default();
+    let bytes = added::encode_status(status, &timing, &standing);
+    message.body.proven_as(bytes, keychain, to)
+}
+
+/// Changes what a STATUS tells about its sender's build, links and journal.
+fn with_standing(
+    keychain: &Keychain,
+    to: Principal,
+    message: Unverified<Message>,
+    standing: &Standing,
+) -> Unverified<Message> {
+    let Message::Status(status) = &message.body else { return message };
+    let bytes = added::encode_status(status, &added::timing_in_status(&message.bytes), standing);
     message.body.proven_as(bytes, keychain, to)
 }
 

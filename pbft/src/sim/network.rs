@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::Cluster;
 use super::byzzfuzz::Fuzz;
 use super::random::Random;
+use super::{Cluster, Event};
 use crate::bandwidth::is_large;
 use crate::crypto::Principal;
+use crate::group::ReplicaId;
+use crate::replica::Input;
 use crate::service::Service;
 use crate::time::Instant;
 
@@ -33,6 +35,9 @@ impl Weather {
     }
 }
 
+/// How often the receiver of a large message sees a part of it.
+const PART_PERIOD: Duration = Duration::from_millis(20);
+
 /// The links between principals, separately for each direction.
 #[derive(Debug)]
 pub(super) struct Network {
@@ -56,6 +61,8 @@ pub(super) struct Link {
     /// When all queued messages have left, and when the small ones have.
     empty: Instant,
     small_empty: Instant,
+    /// Until when parts of large messages keep arriving, if they do.
+    arrives_until: Option<Instant>,
     /// The bytes that it has carried, and the most that have waited at once.
     pub(super) bytes: u64,
     pub(super) queued_max: u128,
@@ -159,6 +166,36 @@ impl<S: Service + Clone> Cluster<S> {
     /// The most bytes that any link has carried since the last call.
     pub fn take_traffic(&mut self) -> u64 {
         self.network.links.values_mut().map(|link| std::mem::take(&mut link.bytes)).max().unwrap_or(0)
+    }
+
+    /// Notes when the first and the last byte of a message arrive.
+    pub(super) fn begin_arrival(
+        &mut self,
+        from: Principal,
+        to: Principal,
+        bytes: usize,
+        (first, last): (Instant, Instant),
+    ) {
+        if let (Principal::Replica(id), true) = (to, is_large(bytes) && first < last)
+            && let Some(link) = self.network.links.get_mut(&(from, to))
+            && link.arrives_until.replace(link.arrives_until.map_or(last, |until| until.max(last))).is_none()
+        {
+            self.schedule(first, Event::Arriving { from, to: id });
+        }
+    }
+
+    /// Shows a replica the next part of a large message.
+    pub(super) fn arrive(&mut self, from: Principal, to: ReplicaId) {
+        let ends = (from, Principal::Replica(to));
+        let link = self.network.links.entry(ends).or_default();
+        if link.arrives_until.take_if(|until| *until <= self.now).is_some() {
+            return;
+        }
+        let node = &mut self.nodes[to.index()];
+        if let Some(replica) = node.replica.as_mut().filter(|_| !self.network.is_cut(ends.0, ends.1)) {
+            replica.handle(node.clock.read(self.now), Input::Arriving(from));
+        }
+        self.schedule(self.now + PART_PERIOD, Event::Arriving { from, to });
     }
 
     /// Cuts the link from one principal to another.

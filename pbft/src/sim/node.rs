@@ -176,7 +176,7 @@ impl<S: Service + Clone> Cluster<S> {
         let (records, initial) =
             (place.disk.records(), place.cache.as_ref().or(self.state.as_ref()).cloned());
         let scope = origin.latest().scope();
-        let mut start = Start::new(origin, id, keys, records).settings(settings).initial(initial);
+        let mut start = Start::new(origin, id, keys, records).settings(settings).initial(initial).arrivals();
         if self.setup.seed % 2 == 1 {
             start = start.pages(place.disk.open_store(scope));
         }
@@ -231,7 +231,9 @@ impl<S: Service + Clone> Cluster<S> {
     /// When an event that is due at `at` happens, if its process is suspended.
     pub(super) fn held_up(&self, at: Instant, event: &Event) -> Option<Instant> {
         let node = match event {
-            Event::Deliver { to: Principal::Replica(id), .. } | Event::Processed { to: id, .. } => id.index(),
+            Event::Deliver { to: Principal::Replica(id), .. }
+            | Event::Processed { to: id, .. }
+            | Event::Arriving { to: id, .. } => id.index(),
             Event::Synced { node, .. } | Event::Finish { node, .. } | Event::WakeReplica { node, .. } => {
                 *node
             }

@@ -14,6 +14,9 @@ const CLOCK: u8 = 6;
 const EPOCH: u8 = 7;
 const MICROS: u8 = 8;
 const ECHOES: u8 = 9;
+const FLAGS: u8 = 10;
+const BEGAN: u8 = 11;
+const DURABLE: u8 = 12;
 /// The fields of a REPLY.
 const REMARK: u8 = 5;
 const READING: u8 = 6;
@@ -23,7 +26,7 @@ const PIN: u8 = 11;
 const REACHED: u8 = 2;
 
 /// The most echoes in a STATUS. With more, other builds would take it for padded.
-pub(crate) const ECHOES_MAX: usize = 6;
+pub(crate) const ECHOES_MAX: usize = 4;
 /// How often a replica tells a client that it is still reading or executing.
 pub(crate) const READING_PERIOD: Duration = Duration::from_millis(100);
 
@@ -46,6 +49,29 @@ pub(crate) struct Timing {
     pub(crate) echoes: Vec<(ReplicaId, u32)>,
 }
 
+/// What a STATUS tells about its sender's build, links and journal. Builds up to 0.1.4 send none of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Standing {
+    pub(crate) support: Support,
+    /// Whether nothing from the primary is on its way to the sender.
+    pub(crate) is_idle: bool,
+    /// The position of the last record in its journal when its process began, and of the last one that it has synced since.
+    pub(crate) began: u64,
+    pub(crate) durable: u64,
+}
+
+/// Whose builds may take early checkpoints, as far as a replica knows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Support {
+    #[default]
+    Nobody = 0,
+    Own = 1,
+    All = 2,
+}
+
+/// The flag that a sender is idle. The two lower bits are its [`Support`].
+const IDLE: u64 = 1 << 2;
+
 fn number(bytes: &Bytes, field: u8) -> Option<u64> {
     Reader::new("message", bytes).find(field)?.number("added field").ok()
 }
@@ -55,8 +81,8 @@ fn content<T: Encoded>(bytes: &Bytes, field: u8) -> Option<T> {
     fields.find(field)?.content("added field", &fields).and_then(T::read).ok()
 }
 
-/// The encoded body of a STATUS with its timing.
-pub(crate) fn encode_status(status: &Status, timing: &Timing) -> Bytes {
+/// The encoded body of a STATUS with its timing and its sender's standing.
+pub(crate) fn encode_status(status: &Status, timing: &Timing, standing: &Standing) -> Bytes {
     let mut out = status.encode().to_vec();
     timing.clock_ms.into_iter().for_each(|clock_ms| put_number(CLOCK, clock_ms, &mut out));
     if let Some(Stamp { epoch, micros }) = timing.stamp {
@@ -67,7 +93,22 @@ pub(crate) fn encode_status(status: &Status, timing: &Timing) -> Bytes {
         [u8::try_from(replica.0).expect("at most 127")].into_iter().chain(micros.to_be_bytes())
     };
     put_content(ECHOES, &timing.echoes.iter().flat_map(echo).collect::<Bytes>(), &mut out);
+    put_number(FLAGS, standing.support as u64 | if standing.is_idle { IDLE } else { 0 }, &mut out);
+    put_number(BEGAN, standing.began, &mut out);
+    put_number(DURABLE, standing.durable, &mut out);
     out.into()
+}
+
+/// The sender's standing in an encoded STATUS.
+pub(crate) fn standing_in_status(bytes: &Bytes) -> Option<Standing> {
+    let flags = number(bytes, FLAGS)?;
+    let support = match flags % IDLE {
+        0 => Support::Nobody,
+        1 => Support::Own,
+        _ => Support::All,
+    };
+    let is_idle = flags & IDLE != 0;
+    Some(Standing { support, is_idle, began: number(bytes, BEGAN)?, durable: number(bytes, DURABLE)? })
 }
 
 /// The timing in an encoded STATUS.

@@ -1,5 +1,5 @@
 //! Sends everything three times, votes for invalid batches at many sequence numbers, and permanently requests
-//! states, batches and retransmissions.
+//! states, batches and retransmissions. It always claims that nothing is on its way to it.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::crypto::{Digest, Principal, Signature};
 use crate::group::{Sequence, View};
 use crate::message::{
     Checkpoint, Commit, Committed, Fetch, Message, Prepare, Space, Status, Unverified, Want,
-    wire::FETCH_PLACES_MAX,
+    wire::{FETCH_PLACES_MAX, added::Standing},
 };
 
 #[derive(Debug, Default)]
@@ -59,7 +59,10 @@ impl Lie for Flood {
         for _ in 0..2 {
             voice.say(to, message.clone());
         }
-        Outgoing::Truth
+        match message {
+            Message::Status(_) => Outgoing::Standing(Standing { is_idle: true, ..Standing::default() }),
+            _ => Outgoing::Truth,
+        }
     }
 
     fn hears(&mut self, message: &Unverified<Message>, voice: &mut Voice<'_>) -> Incoming {

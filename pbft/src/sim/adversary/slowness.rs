@@ -1,13 +1,13 @@
 //! Is as slow as possible without being replaced. As primary, it delays its batches and NEW-VIEWs for nearly as
 //! long as others wait before they change the view. Or it delays its batches to one backup only, and does not vote, so
-//! that the others have to wait for that one. As backup, it delays its answers, but for less time than
+//! that the others have to wait for that one. It always announces more batches than it has. As backup, it delays its answers, but for less time than
 //! clients wait before they ask all replicas; and it answers at once whenever a client can compare it with all
 //! others, because the request came from the client itself.
 
 use super::{Incoming, Lie, Outgoing, Voice};
 use crate::crypto::Principal;
 use crate::group::{ClientId, Timestamp};
-use crate::message::{Message, Unverified};
+use crate::message::{Message, Progress, Status, Unverified};
 
 use super::super::random::Random;
 
@@ -39,6 +39,10 @@ impl Lie for Slowness {
             Message::Commit(_) if self.to_one && leads => Outgoing::Nothing,
             Message::PrePrepare(_) | Message::NewView(_) => {
                 Outgoing::Late(settings.view_timeout * self.share / 100)
+            }
+            Message::Status(status) if leads => {
+                let slots = [&status.slots[..], &[Progress::PrePrepared as u8]].concat().into();
+                Outgoing::Lie(Box::new(Message::Status(Status { slots, ..status.clone() })))
             }
             Message::Reply(reply) => {
                 let first = reply.answers.first().map(|answer| (reply.client, answer.timestamp));
