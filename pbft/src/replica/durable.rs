@@ -126,6 +126,7 @@ impl<S: Service> Replica<S> {
         if self.outbox.journal {
             self.outbox.last = self.outbox.last.next();
             self.copies.count(&record);
+            self.excuses.begin_sync(self.now);
             let append = Action::Append { position: self.outbox.last, record };
             match &mut self.outbox.held {
                 Some(held) => held.push(append),
@@ -154,7 +155,13 @@ impl<S: Service> Replica<S> {
 
     pub(super) fn on_durable(&mut self, position: JournalPosition) {
         assert!(position <= self.outbox.last, "only what was appended can be durable");
-        self.outbox.durable = self.outbox.durable.max(position);
+        if position > self.outbox.durable {
+            self.outbox.durable = position;
+            self.excuses.end_sync(self.now, self.views.timer());
+            if position < self.outbox.last {
+                self.excuses.begin_sync(self.now);
+            }
+        }
         while let Some((waits_for, then)) = self.outbox.waiting.front().copied() {
             if waits_for > position {
                 break;

@@ -1,4 +1,4 @@
-//! The time that a backup does not count against the primary, because operations take long.
+//! The time that a backup does not count against the primary, because operations or its own syncs take long.
 //!
 //! There is one rule: *the primary is excused while execution may hold it up, for as long as a replica with a third of the
 //! backup's speed would need, and only while it is heard.* Execution holds a primary up if it runs on the replica's thread,
@@ -7,6 +7,10 @@
 //! So a primary that has crashed is replaced at the latest two idle periods and one view timeout after its last message,
 //! plus the longest call of the service that has blocked the backup. That also limits the time for large operations
 //! (`transit`). A primary that pretends to be busy gains at most twice the time that a window of batches really takes.
+//!
+//! A backup also does not count its own disk against the primary: *while the next batch is here, the view timer runs longer by
+//! twice the slowest sync since its start, and by at most the longest view timeout.* A batch needs two syncs. Only the slowest
+//! one counts, because a primary could otherwise gain any time by keeping the disks busy.
 
 use std::time::Duration;
 
@@ -16,6 +20,8 @@ use crate::time::Instant;
 
 /// How much longer than this replica a correct primary may execute, as a multiple of this replica's time.
 const SLOWER: u32 = 2;
+/// The syncs of a backup for one batch.
+const SYNCS: u32 = 2;
 /// Executing without a task counts if it takes this part of the shortest view time-out.
 const NOTICEABLE: u32 = 4;
 
@@ -34,6 +40,10 @@ pub(super) struct Excuses {
     inline_until: Instant,
     /// The longest of these steps since a message of the primary, and when that was heard.
     deaf: (Instant, Duration),
+    /// Since when this replica's disk has been at its current sync.
+    syncs_since: Option<Instant>,
+    /// When the slowest sync since the start of the view timer has ended, and how long it took.
+    slowest_sync: (Instant, Duration),
 }
 
 impl Excuses {
@@ -46,6 +56,20 @@ impl Excuses {
     pub(super) fn task_took(&mut self, now: Instant, took: Duration, window: u64) {
         self.tasks = self.tasks - self.tasks / u32::try_from(window).unwrap_or(u32::MAX) + took;
         self.tasks_until = self.tasks_until.max(now + self.tasks.saturating_mul(SLOWER));
+    }
+
+    /// A record waits for the disk.
+    pub(super) fn begin_sync(&mut self, now: Instant) {
+        self.syncs_since.get_or_insert(now);
+    }
+
+    /// A sync has ended, while the view timer has been running since `timer`.
+    pub(super) fn end_sync(&mut self, now: Instant, timer: Option<Instant>) {
+        let took = self.syncs_since.take().map_or(Duration::ZERO, |since| now.since(since));
+        let (ended, slowest) = self.slowest_sync;
+        if took >= slowest || timer.is_none_or(|timer| ended <= timer) {
+            self.slowest_sync = (now, took);
+        }
     }
 
     /// The current step calls the service. The next one tells how long that took.
@@ -78,6 +102,19 @@ impl<S: Service> Replica<S> {
             && committed.0.saturating_sub(reached.0) >= limits.window;
         let Excuses { inline_until, tasks_until, .. } = self.excuses;
         if may_be_closed || self.boundary().is_some() { inline_until.max(tasks_until) } else { inline_until }
+    }
+
+    /// How much longer a view timer runs that was started at this time, because this backup has waited for its own disk.
+    pub(super) fn disk_extension(&self, since: Instant) -> Duration {
+        let next = self.log.slot(self.committed().next());
+        if self.is_primary() || !next.is_some_and(|slot| slot.proposal.is_some() || slot.is_settled()) {
+            return Duration::ZERO;
+        }
+        let running =
+            self.excuses.syncs_since.map_or(Duration::ZERO, |began| self.now.since(began.max(since)));
+        let (ended, took) = self.excuses.slowest_sync;
+        let slowest = running.max(took.min(ended.since(since)));
+        slowest.saturating_mul(SYNCS).min(self.settings.view_timeout_max)
     }
 
     /// When all excuses end, unless the primary is heard before. A correct one sends a STATUS in each idle period.

@@ -46,6 +46,8 @@ pub(super) struct Leaving {
     /// For each replica that has left for a later view: since when it has been alone, and how often the
     /// others have followed it.
     alone: BTreeMap<ReplicaId, (Instant, u32)>,
+    /// The last view that this replica has wanted by itself, and why.
+    reason: Option<(View, &'static str)>,
 }
 
 impl Leaving {
@@ -75,10 +77,22 @@ impl<S: Service> Replica<S> {
         self.leaving.wanted.get(&self.me).copied().unwrap_or_default().max(self.view)
     }
 
+    /// The latest view that this replica has asked for or gone to, and the reason in words; `None` while it is content with the
+    /// first one. A view changes when f+1 replicas ask for it.
+    #[must_use]
+    pub fn view_change_reason(&self) -> Option<(View, &'static str)> {
+        let view = Some(self.wanted_view()).filter(|view| *view > View(0))?;
+        let own = self.leaving.reason.filter(|(wanted, _)| *wanted == view);
+        own.or(Some((view, "other replicas have asked for it")))
+    }
+
     /// Announces that this replica wants the next view.
-    pub(super) fn want_next_view(&mut self) {
+    pub(super) fn want_next_view(&mut self, reason: &'static str) {
         let view = self.view.next();
         let is_news = self.leaving.note(self.me, view);
+        if is_news {
+            self.leaving.reason = Some((view, reason));
+        }
         self.leave_with_others();
         if is_news && self.view < view {
             self.retransmission.hurry(self.now);
@@ -123,7 +137,9 @@ impl<S: Service> Replica<S> {
             is_due
         };
         if self.leaving.alone.iter_mut().filter(|(who, _)| **who != self.me).any(waits_too_long) {
-            self.want_next_view();
+            self.want_next_view(
+                "another replica has left the view alone, and needs the next one to vote again",
+            );
         }
     }
 }

@@ -5,7 +5,7 @@
 //! * *when a backup has waited for the view time-out without any commit*, either for a batch or for a
 //!   request that is signed or has 2f+1 VOUCHes: want the next view. The same applies when the primary has
 //!   ignored a client for eight times as long (`turns`). The primary wants the next view, too, when its own
-//!   batches make no progress. Time that operations take does not count (`excuses`, `transit`).
+//!   batches make no progress. Time that operations or a backup's own syncs take does not count (`excuses`, `transit`).
 //! * *when f+1 replicas want later views or have left for them*: leave for the lowest of them (`leaving`).
 //!   Mark the clients that blocked this view (`marks`). Record and sign which batches were prepared and
 //!   pre-prepared, and send this as VIEW-CHANGE.
@@ -129,6 +129,11 @@ impl Views {
         self.active
     }
 
+    /// When the view timer was started.
+    pub(super) fn timer(&self) -> Option<Instant> {
+        self.timer
+    }
+
     /// The checkpoint that the NEW-VIEW began from.
     pub(super) fn base(&self) -> Sequence {
         self.base
@@ -212,7 +217,7 @@ impl<S: Service> Replica<S> {
         let timeout = self.view_timeout() * if self.is_primary() { PATIENCE / 2 } else { 1 };
         let excused = since.max(self.excuses.latest()) + self.transit_extension(since);
         let limit = if self.is_primary() { excused } else { since.max(self.primary_silent_from()) };
-        Some(excused.min(limit) + timeout)
+        Some(excused.min(limit) + timeout + self.disk_extension(since))
     }
 
     /// The view time-out before it doubles.
@@ -270,14 +275,14 @@ impl<S: Service> Replica<S> {
     pub(super) fn on_view_tick(&mut self) {
         let is_due = self.view_due().is_some_and(|due| due <= self.now);
         if self.has_slow_primary() && !self.is_changing() && !self.transfer.is_active() {
-            return self.want_next_view();
+            return self.want_next_view("the primary has been slow, or has given its batches wrong times");
         }
         if !is_due && !self.passes_somebody_over(self.view_timeout() * PATIENCE) {
             return;
         }
         self.views.timer = None;
         if self.is_changing() {
-            return self.want_next_view();
+            return self.want_next_view("the next primary has not begun its view in time");
         }
         if self.transfer.is_active() || self.left_behind().is_some() {
             // This replica lags, so it can't judge the primary.
@@ -285,7 +290,14 @@ impl<S: Service> Replica<S> {
             return self.start_view_timer();
         }
         if self.waits_for_primary() {
-            self.want_next_view();
+            let reason = if !is_due {
+                "the primary has passed over a client"
+            } else if self.log.is_free(self.committed().next()) {
+                "the primary has not proposed the next batch in time"
+            } else {
+                "a batch has not been committed in time"
+            };
+            self.want_next_view(reason);
         }
     }
 

@@ -74,6 +74,9 @@ pub struct ReplicaDetails {
     /// For how many more seconds the time that the service sees stands still, because the clocks were ahead
     /// ([`Replica::time_ahead`](crate::Replica::time_ahead)).
     pub time_ahead_s: u64,
+    /// The latest view that it has asked for or gone to, and why
+    /// ([`Replica::view_change_reason`](crate::Replica::view_change_reason)).
+    pub view_change_reason: Option<(View, &'static str)>,
 }
 
 /// The least change of a clock's offset that is shown. Messages may take as long.
@@ -131,7 +134,12 @@ impl<S: Service> Inner<S> {
         }
         let (view, was_changing) = (replica.view(), self.status.borrow().changing);
         if (view > self.status.borrow().view || was_changing) && !replica.is_changing() {
-            tracing::info!(replica = %replica.id(), %view, primary = %replica.primary(), "completed a view change");
+            let reason = replica.view_change_reason().map(|(_, reason)| reason);
+            tracing::info!(replica = %replica.id(), %view, primary = %replica.primary(), reason, "completed a view change");
+        } else if let Some((view, reason)) = replica.view_change_reason().filter(|(wanted, _)| *wanted > view)
+            && self.details.borrow().view_change_reason != Some((view, reason))
+        {
+            tracing::info!(replica = %replica.id(), %view, reason, "asking for a view change");
         }
         let connected = (0..).map(ReplicaId).zip(&self.routes.replicas);
         let status = ReplicaStatus {
@@ -158,6 +166,7 @@ impl<S: Service> Inner<S> {
             let before = details.clone();
             details.condition = replica.condition(now);
             details.missing_version = replica.missing_version();
+details.view_change_reason = replica.view_change_reason();
             details.oldest_version = replica.oldest_version();
             details.time_ahead_s = replica.time_ahead(now).as_secs();
             if let (0, ahead_s @ 1..) = (before.time_ahead_s, details.time_ahead_s) {
