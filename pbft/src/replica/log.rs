@@ -236,6 +236,14 @@ impl Slot {
         bound.or(self.doubted.as_ref().map(|doubted| doubted.digest))
     }
 
+    /// The batch that was learned here, or else the last accepted one.
+    pub(super) fn batch(&self) -> Option<&Batch> {
+        match &self.learned {
+            Learned::Written(batch) | Learned::Durable(batch) => Some(batch),
+            Learned::Nothing => self.stored.held(),
+        }
+    }
+
     /// Whether the batch is known to be committed.
     pub(super) fn is_settled(&self) -> bool {
         self.committed || self.learned != Learned::Nothing

@@ -61,8 +61,7 @@ impl<S: Service> Replica<S> {
             return self.put_aside(Ignored::Unproven);
         }
         let doubts = self.unproven(batch, doubts);
-        if !doubts.is_empty() || !batch.is_whole() || !self.is_computable(batch.version) || self.is_old(batch)
-        {
+        if !doubts.is_empty() || !batch.is_whole() || !self.accepts_version(batch) || self.is_old(batch) {
             return self.keep_back(message, digest, doubts);
         }
         self.accept(message, digest);

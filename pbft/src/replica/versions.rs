@@ -9,6 +9,8 @@
 //!   it back otherwise. So a vote for the batch promises that the voter can execute it, and a build without
 //!   the version refuses a journal with such a vote. With too few votes the batch is not prepared, and the
 //!   next view continues without it.
+//! * *while such a batch waits to be executed*: propose no other one, and hold any other one back. A step of migration that
+//!   panics would otherwise run again for each of them.
 //! * *upon a NEW-VIEW that adopts such a batch*: vote for it like for all others, because it may be
 //!   committed.
 //! * *upon executing such a batch*: let the service migrate its pages, and execute the batch with the new
@@ -172,7 +174,22 @@ impl<S: Service> Replica<S> {
             return 0; // the usual case
         }
         let newest = self.newest_of_quorum();
-        if newest > self.version() && self.execution.can_compute(newest) { newest } else { 0 }
+        let is_due = newest > self.version() && self.execution.can_compute(newest);
+        if is_due && !self.awaits_switch() { newest } else { 0 }
+    }
+
+    /// Whether a batch that switches versions is accepted or committed here, and not executed yet.
+    fn awaits_switch(&self) -> bool {
+        let mut waiting = self.log.slots().filter(|(sequence, _)| *sequence > self.executed());
+        waiting.any(|(sequence, slot)| {
+            let switches = slot.batch().is_some_and(|batch| batch.version > self.version());
+            switches && !self.failed_steps.0.contains_key(&sequence)
+        })
+    }
+
+    /// Whether this replica may vote for a proposed batch as far as its version is concerned.
+    pub(super) fn accepts_version(&self, batch: &Batch) -> bool {
+        batch.version <= self.version() || self.is_computable(batch.version) && !self.awaits_switch()
     }
 
     /// Whether this build supports the version of the next batch. A build without version 0 can start a new

@@ -339,7 +339,7 @@ impl<S: Service> Replica<S> {
             slot.proposed().is_some_and(|digest| slot.prepares.count(&digest) >= self.group.f());
         let obstacle = if !batch.is_whole() {
             Some(Ignored::Incomplete)
-        } else if !self.is_computable(batch.version) {
+        } else if !self.accepts_version(batch) {
             Some(Ignored::VersionAhead)
         } else {
             (self.is_old(batch) && !is_accepted).then_some(Ignored::TimeAhead)
