@@ -426,6 +426,7 @@ impl Client {
             (Principal::Replica(from), Message::Reply(reply)) if self.is_ours(reply.client) => {
                 if reply.answers.is_empty() && reply.incarnation == self.incarnation {
                     self.on_remark(from, &message.bytes);
+                    self.on_checkpoint(from, &message.bytes);
                     for (timestamp, position) in wire::added::reading_in_reply(&message.bytes) {
                         self.on_reading(from, timestamp, position);
                         self.on_executing(from, timestamp);

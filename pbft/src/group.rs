@@ -29,7 +29,8 @@ pub const REPLICAS_MAX: u32 = 127;
 /// The checkpoint period, the size of the window, and limits on sizes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// K: a checkpoint is taken after every batch whose sequence number is a multiple of it. Default: 128.
+    /// K: a checkpoint is taken after every batch whose sequence number is a multiple of it, and earlier if one is
+    /// [wanted](crate::Service::wants_checkpoint). Default: 128.
     pub checkpoint_period: u64,
     /// L: the high watermark is this far above the low one. At least twice `checkpoint_period`,
     /// so that ordering goes on while a checkpoint becomes stable (TOCS 4.3). Default: 256.

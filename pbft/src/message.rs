@@ -187,7 +187,8 @@ pub struct Batch {
     pub time: u64,
     /// Every replica signs the history's root after this batch, because a client requested a receipt.
     pub seal: bool,
-    /// The new version of the service from this batch on; 0 for no change.
+    /// The new version of the service from this batch on; 0 for no change, and [`Batch::CHECKPOINT`] for no change and an
+    /// early checkpoint.
     pub version: u32,
     /// The requests in order, as their clients sent them. They are shared, so that a batch is stored, sent
     /// and executed without copies.
@@ -195,6 +196,19 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// In place of a version, this says that replicas take a checkpoint after the batch. Builds up to 0.1.4 take it for a version
+    /// that they lack, so they neither vote for such a batch nor execute it.
+    pub const CHECKPOINT: u32 = u32::MAX - 1;
+
+    /// Whether it asks for an early checkpoint.
+    pub(crate) fn is_checkpoint(&self) -> bool {
+        self.version == Self::CHECKPOINT
+    }
+
+    /// The version of the service that it switches to; 0 for none.
+    pub(crate) fn switch(&self) -> u32 {
+        if self.is_checkpoint() { 0 } else { self.version }
+    }
     /// The digest that represents the batch in votes.
     #[must_use]
     pub fn digest(&self, scope: &Scope) -> Digest {

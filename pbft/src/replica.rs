@@ -14,7 +14,8 @@
 //! * *upon 2f matching PREPAREs of backups and the PRE-PREPARE*: record that, then send COMMIT.
 //! * *upon 2f+1 matching COMMITs*, including its own: execute in order, and reply. Slow operations wait in the
 //!   `backlog` while ordering goes on, and `reads` run beside them.
-//! * *upon executing a multiple of K*: record the state's digest, then send CHECKPOINT.
+//! * *upon executing a multiple of K*, or a batch that asks for an `early` checkpoint: record the state's digest, then send
+//!   CHECKPOINT.
 //! * *upon 2f+1 matching CHECKPOINTs*, including its own: the checkpoint is stable; move the low watermark
 //!   there and discard everything below it.
 //! * *upon the certificate of a checkpoint that it can no longer reach by executing batches*: fetch the
@@ -64,6 +65,7 @@ mod copy;
 mod distance;
 mod driver;
 mod durable;
+mod early;
 mod excuses;
 mod execution;
 #[cfg(feature = "sim")]
@@ -88,6 +90,7 @@ mod relay;
 mod repair;
 mod separate;
 mod settings;
+mod standings;
 mod start;
 mod status;
 mod stored_batch;
@@ -120,6 +123,7 @@ use clock::Clocks;
 use copy::Copies;
 use distance::Distances;
 use durable::Outbox;
+use early::Early;
 use excuses::Excuses;
 use execution::Execution;
 #[cfg(feature = "sim")]
@@ -132,6 +136,7 @@ use marks::Marks;
 use pace::Pace;
 use reads::Reads;
 use separate::LateClients;
+use standings::Standings;
 use status::Retransmission;
 use succession::SuccessionState;
 use task::Ticket;
@@ -214,9 +219,11 @@ pub struct Replica<S> {
     /// The last task, if the driver takes tasks.
     tickets: Option<Ticket>,
     checkpoints: Checkpoints,
+    early: Early,
     copies: Copies,
     transfer: Transfer,
     health: Health,
+    standings: Standings,
     /// The versions of the service that the other replicas support.
     abilities: PeerVersions,
     /// The batches whose step of migration panicked.
@@ -282,9 +289,11 @@ impl<S: Service> Replica<S> {
             reads: Reads::default(),
             tickets: None,
             checkpoints: Checkpoints::new(&configuration),
+            early: Early::default(),
             copies: Copies::default(),
             transfer: Transfer::default(),
             health: Health::new(&group),
+            standings: Standings::default(),
             abilities: PeerVersions::default(),
             failed_steps: FailedSteps::default(),
             reads_from: Sequence(0),
@@ -535,7 +544,7 @@ impl<S: Service> Replica<S> {
         }
         let others =
             self.transfer.due(self.now).into_iter().chain(self.view_due().filter(|_| !self.is_learner()));
-        let others = others.filter(|_| !self.is_halted());
+        let others = others.chain(self.next_mark()).filter(|_| !self.is_halted());
         others.chain(self.reads.due()).chain(self.backlog.notice_due).fold(self.status_due(), Instant::min)
     }
 

@@ -80,7 +80,7 @@ pub const REMARK_BYTES_MAX: usize = 16 << 10;
 /// | `permits` | The order is refused. |
 /// | `is_quick` | The operation counts as slow. |
 /// | `prepare`, `wants_checkpoint` | The panic is ignored. |
-/// | `versions` | The panic reaches the driver. The `runtime` stops the replica, and reports `ServeFailed::Panicked`. |
+/// | `versions`, `is_reversible` | The panic reaches the driver. The `runtime` stops the replica, and reports `ServeFailed::Panicked`. |
 pub trait Service {
     /// The versions of the service that this code supports. [`Context::version`] tells which one applies to
     /// an operation.
@@ -93,6 +93,15 @@ pub trait Service {
     /// state soon after the switch.
     fn versions(&self) -> RangeInclusive<u32> {
         0..=0
+    }
+
+    /// Whether the group has to stay able to run on version 0.1.4 of this crate, so that you can go back to a former build. The
+    /// replica asks once, at its start.
+    ///
+    /// While any member says so or runs that version, the group takes no [early checkpoints](Self::wants_checkpoint). After the
+    /// first one, that version refuses the journals or stops, whatever the members say from then on.
+    fn is_reversible(&self) -> bool {
+        false
     }
 
     /// Changes the pages when the group switches to another version, before its first operation. All
@@ -177,11 +186,12 @@ pub trait Service {
         let _ = operations;
     }
 
-    /// Whether the primary brings the next checkpoint forward when it orders this operation. Only the state at a checkpoint
-    /// has a proof ([`Replica::backup`](crate::Replica::backup)), so a client can ask for one in this way.
+    /// Whether the primary asks for an early checkpoint when it orders this operation. Only the state at a checkpoint has a
+    /// proof ([`Replica::backup`](crate::Replica::backup)), so a client can ask for one in this way. A faulty primary may
+    /// ignore the wish; [`Client::has_checkpoint`](crate::Client::has_checkpoint) tells whether it was granted.
     ///
-    /// The primary then proposes up to a period of empty batches at once, so say `true` only to clients that you trust. A
-    /// faulty primary may ignore the wish: the checkpoint exists when a later operation has been ordered behind it.
+    /// The checkpoint follows the operation's own batch, or a later one if there are more than 16 a second. A group that has to be
+    /// [reversible](Self::is_reversible) orders up to a period of empty batches for it instead.
     fn wants_checkpoint(&self, operation: &[u8]) -> bool {
         let _ = operation;
         false
@@ -193,6 +203,10 @@ pub trait Service {
 impl<S: Service + ?Sized> Service for Arc<S> {
     fn versions(&self) -> RangeInclusive<u32> {
         S::versions(self)
+    }
+
+    fn is_reversible(&self) -> bool {
+        S::is_reversible(self)
     }
 
     fn migrate(&self, from: u32, to: u32, state: &mut State) {

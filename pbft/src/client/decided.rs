@@ -1,6 +1,7 @@
-//! What a client keeps of operations after their outcomes: enough to check late answers, and the remarks.
+//! What a client keeps of operations after their outcomes: enough to check late answers, the remarks, and whether checkpoints
+//! follow them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use super::tally::Verdict;
 use super::{Client, ClientAction, RequestId};
 use crate::group::{ReplicaId, Sequence, Timestamp};
-use crate::message::{Answer, Content, outcome_digest};
+use crate::message::{Answer, Content, outcome_digest, wire};
 use crate::time::Instant;
 
 /// The number of outcomes that are kept in each way.
@@ -24,6 +25,8 @@ pub(super) struct Decided {
     /// The remarks that are not empty, oldest first: the last [`KEPT`], and those of all outcomes that the driver has not
     /// taken yet.
     remarks: VecDeque<(Timestamp, Bytes)>,
+    /// The last batch of which each replica has said that an early checkpoint follows it.
+    checkpoints: BTreeMap<ReplicaId, Sequence>,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +42,10 @@ fn index(timestamp: Timestamp) -> usize {
 }
 
 impl Decided {
+    /// Another configuration has begun, whose members may be others.
+    pub(super) fn forget_checkpoints(&mut self) {
+        self.checkpoints.clear();
+    }
     fn verdict(&self, timestamp: Timestamp) -> Option<Verdict> {
         let Place { last, sample, .. } = self.places.get(index(timestamp))?;
         last.iter().chain(sample).find(|(known, _)| *known == timestamp).map(|(_, verdict)| *verdict)
@@ -54,9 +61,25 @@ impl Client {
         found.map(|(_, remark)| remark.clone()).unwrap_or_default()
     }
 
+    /// Whether the replicas are known to take a checkpoint that includes the batch of an [outcome](super::Outcome::sequence),
+    /// without any further operation ([`wants_checkpoint`](crate::Service::wants_checkpoint)).
+    #[must_use]
+    pub fn has_checkpoint(&self, sequence: Sequence) -> bool {
+        let told = self.decided.checkpoints.iter().filter(|(_, last)| **last >= sequence);
+        let ends_period = sequence.0.is_multiple_of(self.configuration.limits.checkpoint_period);
+        sequence > Sequence(0) && (ends_period || told.count() >= self.group.weak_quorum() as usize)
+    }
+
+    /// Notes the early checkpoint in an encoded REPLY.
+    pub(super) fn on_checkpoint(&mut self, from: ReplicaId, bytes: &Bytes) {
+        if let Some(sequence) = wire::added::checkpoint_in_reply(bytes) {
+            self.decided.checkpoints.insert(from, sequence);
+        }
+    }
+
     /// Keeps the outcome of an operation.
     pub(super) fn keep(&mut self, timestamp: Timestamp, id: RequestId, verdict: Verdict, remark: Bytes) {
-        let Decided { places, remarks } = &mut self.decided;
+        let Decided { places, remarks, .. } = &mut self.decided;
         if places.len() <= index(timestamp) {
             places.resize_with(index(timestamp) + 1, Place::default);
         }

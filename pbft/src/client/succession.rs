@@ -92,6 +92,7 @@ impl Client {
             self.follow_size();
         }
         self.seeking = None;
+        self.decided.forget_checkpoints();
         for operation in self.window.ordered_mut() {
             operation.tally = Tally::default();
             operation.seals.clear();

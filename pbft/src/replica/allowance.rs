@@ -68,7 +68,12 @@ impl Allowance {
 
     /// Whether `most` is used up in the current period.
     pub(super) fn is_used_up(&self, now: Instant, period: Duration, most: u32) -> bool {
-        self.taken >= most && self.began.is_some_and(|began| now.since(began) < period)
+        self.used_up_until(now, period, most).is_some()
+    }
+
+    /// The end of the current period, if `most` is used up in it.
+    pub(super) fn used_up_until(&self, now: Instant, period: Duration, most: u32) -> Option<Instant> {
+        self.began.filter(|_| self.taken >= most).map(|began| began + period).filter(|end| now < *end)
     }
 }
 

@@ -178,7 +178,7 @@ impl<S: Service> Replica<S> {
     fn is_quick(&self, batch: &Batch) -> bool {
         let mut operations = batch.requests.iter().flat_map(|request| &request.body.operations);
         self.tickets.is_none()
-            || batch.version <= self.version() && operations.all(|one| self.runs_at_once(one))
+            || batch.switch() <= self.version() && operations.all(|one| self.runs_at_once(one))
     }
 
     /// Whether the client of a request in the batch that was just executed has sent it to this replica, too.
@@ -220,7 +220,7 @@ impl<S: Service> Replica<S> {
 
     /// Executes as much of the backlog as is needed to tell whether this build supports all of it.
     pub(super) fn replay_switches(&mut self) {
-        let switch = self.backlog.batches.iter().rposition(|(batch, _)| batch.version > self.version());
+        let switch = self.backlog.batches.iter().rposition(|(batch, _)| batch.switch() > self.version());
         self.replay_backlog(Sequence(self.executed().0 + switch.map_or(0, |index| index as u64 + 1)));
         if let Some((batch, _)) = self.backlog.batches.front() {
             self.execution.admits(batch);
@@ -286,7 +286,7 @@ impl<S: Service> Replica<S> {
             (!request.reconfigure).then(|| (one.client, request.operations[offset].clone()))
         };
         let work =
-            Work::Batch { version: batch.version, operations: fresh.iter().filter_map(operation).collect() };
+            Work::Batch { version: batch.switch(), operations: fresh.iter().filter_map(operation).collect() };
         let mut stage = self.execution.stage().fork();
         stage.advance(batch.time);
         let ticket = self.tickets.as_mut()?.draw();
@@ -304,10 +304,13 @@ impl<S: Service> Replica<S> {
         }
         let fresh = self.execution.execute(batch, done, &self.configuration, &self.keychain);
         let sequence = self.executed();
-        self.note_failed_step(sequence, batch.version);
+        self.note_failed_step(sequence, batch.switch());
         self.close_log();
         if !self.checkpoints.is_replaying() && !self.checkpoints.has_diverged() {
             if self.may_answer() {
+                if batch.is_checkpoint() {
+                    self.announce_checkpoint(&fresh);
+                }
                 self.reply(batch, &fresh);
             }
             if batch.seal {
@@ -321,7 +324,7 @@ impl<S: Service> Replica<S> {
             self.start_view_timer(); // the batch may have set a boundary
         }
         self.start_pinned_reads();
-        if sequence.0.is_multiple_of(self.configuration.limits.checkpoint_period) {
+        if batch.is_checkpoint() || sequence.0.is_multiple_of(self.configuration.limits.checkpoint_period) {
             self.take_checkpoint();
         }
         self.limit_kept_pages(sequence, was_task);

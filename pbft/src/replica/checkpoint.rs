@@ -22,15 +22,18 @@ use crate::service::Service;
 /// This replica's checkpoints, and the votes of others.
 #[derive(Debug)]
 pub(super) struct Checkpoints {
-    /// This replica's checkpoints, oldest first: the last two stable ones and all later ones. At most L / K +
-    /// 2.
+    /// This replica's checkpoints, oldest first: the last two stable ones and later ones. At most L / K + 2, and
+    /// [`EARLY_MAX`] more that are not at the end of a period.
     own: VecDeque<OwnCheckpoint>,
-    /// The votes for states; of each replica at most the `votes_max` highest.
+    /// The votes for states; of each replica at most the `votes_max` highest at the end of a period, and
+    /// [`EARLY_MAX`] others.
     votes: BTreeMap<Sequence, Ballot>,
     /// The signatures of other replicas.
     signatures: BTreeMap<(Sequence, ReplicaId), Signature>,
     /// L / K + 2: other replicas need no more checkpoints of a correct replica.
     votes_max: usize,
+    /// K.
+    period: u64,
     /// The number of replicas that vote. A learner takes checkpoints, too, but they count for nobody.
     voters: u32,
     /// The certificate of the low watermark; `None` for the initial state.
@@ -56,6 +59,10 @@ struct OwnCheckpoint {
     durable: bool,
 }
 
+/// The most early checkpoints that wait to become stable. A later one proves all that an earlier one does, and every correct
+/// replica takes it, so the latest ones are enough.
+const EARLY_MAX: usize = 4;
+
 /// The most bytes of pages in one record or DATA message.
 pub(super) const PAGES_BYTES: usize = 1 << 18;
 
@@ -68,6 +75,7 @@ impl Checkpoints {
             votes: BTreeMap::new(),
             signatures: BTreeMap::new(),
             votes_max: usize::try_from(kept).expect("L is at most 2^21"),
+            period: limits.checkpoint_period,
             voters: configuration.n(),
             stable: None,
             ahead: None,
@@ -84,6 +92,7 @@ impl Checkpoints {
 
     pub(super) fn set_replaying(&mut self, replaying: bool) {
         self.replaying = replaying;
+        self.limit_early();
     }
 
     /// The certificate of the low watermark; `None` for the initial state.
@@ -142,6 +151,30 @@ impl Checkpoints {
 
     fn push(&mut self, image: Image, durable: bool) {
         self.own.push_back(OwnCheckpoint { image, signatures: None, durable });
+        self.limit_early();
+    }
+
+    fn is_early(&self, sequence: Sequence) -> bool {
+        !sequence.0.is_multiple_of(self.period)
+    }
+
+    /// Discards the oldest early checkpoints that are not stable, if there are too many. A replay keeps them, because a later
+    /// record may say that one of them became stable.
+    fn limit_early(&mut self) {
+        let stable = self.stable.as_ref().map_or(Sequence(0), |stable| stable.sequence);
+        let later = self.images().rev().map(|image| image.sequence).take_while(|sequence| *sequence > stable);
+        let newest_surplus = later.filter(|sequence| self.is_early(*sequence)).nth(EARLY_MAX);
+        if let Some(last) = newest_surplus.filter(|_| !self.replaying) {
+            let (period, surplus) = (self.period, stable.next()..=last);
+            self.own.retain(|OwnCheckpoint { image, .. }| {
+                image.sequence.0.is_multiple_of(period) || !surplus.contains(&image.sequence)
+            });
+        }
+    }
+
+    /// The last batch after which this replica has taken a checkpoint.
+    pub(super) fn latest(&self) -> Sequence {
+        self.own.back().map_or(Sequence(0), |own| own.image.sequence)
     }
 
     /// Replaces all of this replica's checkpoints by the one of another state.
@@ -203,8 +236,11 @@ impl Checkpoints {
         let vote = self.votes.entry(sequence).or_default().record(voter, state);
         if vote == Vote::Counted {
             let theirs = self.votes.iter().filter(|(_, ballot)| ballot.has_voter(voter));
-            let theirs: Vec<_> = theirs.map(|(sequence, _)| *sequence).collect();
-            if theirs.len() > self.votes_max {
+            let is_early = self.is_early(sequence);
+            let alike = |other: &Sequence| self.is_early(*other) == is_early;
+            let theirs: Vec<_> = theirs.map(|(sequence, _)| *sequence).filter(alike).collect();
+            // One more, because the votes for the stable checkpoint stay.
+            if theirs.len() > if is_early { EARLY_MAX + 1 } else { self.votes_max } {
                 self.votes.entry(theirs[0]).or_default().withdraw(voter);
                 self.votes.retain(|_, ballot| !ballot.is_empty());
                 self.signatures.remove(&(theirs[0], voter));
@@ -386,7 +422,7 @@ impl<S: Service> Replica<S> {
     /// Counts a replica's CHECKPOINT.
     pub(super) fn on_checkpoint(&mut self, from: ReplicaId, message: &Checkpoint) {
         let sequence = message.sequence;
-        let period = self.configuration.limits.checkpoint_period;
+
         self.health.hear_checkpoint(from, sequence);
         let said = SignedState { state: message.state, signature: message.vote.clone() };
         if let Some(stable) = self.proven_stable().cloned() {
@@ -395,9 +431,7 @@ impl<S: Service> Replica<S> {
         if sequence <= self.log.low() && !self.checkpoints.has_diverged() {
             return self.put_aside(Ignored::OutsideWindow);
         }
-        if !sequence.0.is_multiple_of(period) {
-            return self.put_aside(Ignored::NotForUs);
-        }
+
         match self.checkpoints.record_signed(from, message) {
             Vote::Counted => {
                 self.retransmission.wake(self.now);
@@ -566,7 +600,7 @@ impl Checkpoints {
     pub(super) fn footprint(&self, n: u64) -> Vec<super::footprint::Held> {
         use super::footprint::Held;
         let votes: u32 = self.votes.values().map(|ballot| ballot.voters().count()).sum();
-        let most = self.votes_max as u64;
+        let most = (self.votes_max + EARLY_MAX + 1) as u64;
         vec![
             Held::new("own checkpoints", self.own.len(), most),
             Held::new("votes for checkpoints", votes as usize, n * most),

@@ -25,7 +25,6 @@
 //!   transfer that is complete waits until then.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
 use super::Replica;
 use super::checkpoint::PAGES_BYTES;
@@ -58,10 +57,6 @@ pub(super) struct Copies {
     running: Option<RunningCopy>,
     /// `None` if copies have their pages in the journal.
     store: Option<Store>,
-    /// Up to here, this replica orders empty batches if it is the primary.
-    hurried: Sequence,
-    /// The latest run of these batches.
-    fillers: Range<u64>,
 }
 
 #[derive(Debug)]
@@ -115,12 +110,6 @@ impl Copies {
             store.is_busy = false;
             store.actions.push_back(PageAction::Release);
         }
-    }
-
-    /// The primary has proposed an empty batch to bring a checkpoint forward.
-    pub(super) fn note_filler(&mut self, sequence: Sequence) {
-        let start = if self.fillers.end == sequence.0 { self.fillers.start } else { sequence.0 };
-        self.fillers = start..sequence.0 + 1;
     }
 
     /// Whether the page store can't take another copy yet.
@@ -189,32 +178,6 @@ impl<S: Service> Replica<S> {
         before.saturating_sub(now + now / 4) > self.settings.snapshot_bytes_min
     }
 
-    /// On the primary, orders empty batches up to the next checkpoint.
-    pub(super) fn hurry_to_next_checkpoint(&mut self) {
-        let next = Sequence(self.log.low().0 + self.configuration.limits.checkpoint_period);
-        if self.copies.hurried < next && !self.is_retired() {
-            self.copies.hurried = next;
-            self.propose();
-        }
-    }
-
-    /// Brings the first checkpoint forward that covers this batch.
-    pub(super) fn hurry_to_checkpoint_of(&mut self, sequence: Sequence) {
-        let checkpoint = Sequence(sequence.0.next_multiple_of(self.configuration.limits.checkpoint_period));
-        self.copies.hurried = self.copies.hurried.max(checkpoint);
-    }
-
-    /// Whether the batch belongs to a checkpoint that was brought forward.
-    pub(super) fn is_hurried(&self, sequence: Sequence) -> bool {
-        sequence <= self.copies.hurried
-    }
-
-    /// How many of the unfinished batches before this one are empty ones for such a checkpoint.
-    pub(super) fn fillers_in_flight(&self, next: Sequence) -> u64 {
-        let Range { start, end } = self.copies.fillers;
-        end.min(next.0).saturating_sub(start.max(self.committed().next().0))
-    }
-
     /// The service's state at the last stable checkpoint, with a proof that it is the group's state; `None`
     /// before the first checkpoint. This works on a halted replica, too, so that a new group can start with
     /// the state.
@@ -248,7 +211,8 @@ impl<S: Service> Replica<S> {
         let version = image.map(|image| image.version);
         let has_shrunk = image.is_some_and(|image| self.has_shrunk(self.copies.last, image.bytes()));
         let is_due = self.copies.asked || self.copies.since >= enough || version > Some(self.copies.version);
-        let round = stable.0 / self.configuration.limits.checkpoint_period;
+        let early = image.map_or(0, |image| image.early_checkpoints);
+        let round = stable.0 / self.configuration.limits.checkpoint_period + early;
         let is_turn = (round + u64::from(self.me.0)).is_multiple_of(self.group.n().into());
         let is_late = self.copies.since / 2 >= enough;
         if (is_due && (is_turn || is_late) || has_shrunk) && self.may_copy() {

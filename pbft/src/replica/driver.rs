@@ -39,7 +39,7 @@ pub enum Input {
     /// Begins a copy of the last stable checkpoint at once, unless another copy is being written, or the replica no
     /// longer has that state.
     CopyStateNow,
-    /// Brings the next checkpoint forward: a primary proposes the empty batches up to there at once. Only the state at a
+    /// Brings the next checkpoint forward, if this replica is the primary ([`Service::wants_checkpoint`]). Only the state at a
     /// checkpoint can be copied, so this helps if the operations since the last one took long.
     HurryCheckpoint,
 }

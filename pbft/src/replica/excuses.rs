@@ -98,8 +98,9 @@ impl<S: Service> Replica<S> {
             return self.now; // this replica has not finished the work itself
         }
         let reached = self.health.last_checkpoint(self.primary()).max(self.configuration.start);
-        let may_be_closed = committed.0.is_multiple_of(limits.checkpoint_period)
-            && committed.0.saturating_sub(reached.0) >= limits.window;
+        let ahead = committed.0.saturating_sub(reached.0);
+        let may_be_closed = ahead == limits.window
+            || ahead > limits.window && committed.0.is_multiple_of(limits.checkpoint_period);
         let Excuses { inline_until, tasks_until, .. } = self.excuses;
         if may_be_closed || self.boundary().is_some() { inline_until.max(tasks_until) } else { inline_until }
     }

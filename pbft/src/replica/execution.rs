@@ -31,6 +31,10 @@ pub(super) struct Execution<S> {
     stage: Stage,
     /// The group's current version, if this build does not support it.
     missing: Option<u32>,
+    /// What the service says about the builds that have to be able to follow.
+    is_reversible: bool,
+    /// The number of batches that have asked for an early checkpoint.
+    early_checkpoints: u64,
     table: Table,
     history: History,
     /// The last result with its digest, because many services often return the same.
@@ -52,11 +56,17 @@ pub(super) struct Image {
     pub(super) service: Snapshot,
     /// Of the service.
     pub(super) version: u32,
+    /// The number of early checkpoints up to here.
+    pub(super) early_checkpoints: u64,
     /// Of the history.
     pub(super) size: u64,
     /// Of the history.
     pub(super) root: Digest,
 }
+
+/// The protocol's page with the number of early checkpoints. It is empty until the first one, and released builds, which verify
+/// backups by the summary, do not read it.
+const EARLY_PAGE: u64 = 1;
 
 /// The most bytes of results that a batch keeps for its answers, besides those in the client table.
 const FRESH_BYTES_MAX: usize = 32 << 20;
@@ -89,6 +99,8 @@ impl NewlyExecuted {
 impl<S: Service> Execution<S> {
     pub(super) fn new(configuration: &Configuration, service: S) -> Self {
         Self {
+            is_reversible: service.is_reversible(),
+            early_checkpoints: 0,
             service,
             scope: configuration.scope(),
             limits: configuration.limits.clone(),
@@ -112,6 +124,14 @@ impl<S: Service> Execution<S> {
         self.stage.version()
     }
 
+    pub(super) fn is_reversible(&self) -> bool {
+        self.is_reversible
+    }
+
+    pub(super) fn early_checkpoints(&self) -> u64 {
+        self.early_checkpoints
+    }
+
     pub(super) fn missing_version(&self) -> Option<u32> {
         self.missing
     }
@@ -128,7 +148,7 @@ impl<S: Service> Execution<S> {
 
     /// Whether this build can execute a batch. If not, it can't execute any later batch either.
     pub(super) fn admits(&mut self, batch: &Batch) -> bool {
-        let (from, to) = (self.version(), batch.version.max(self.version()));
+        let (from, to) = (self.version(), batch.switch().max(self.version()));
         let executes = to > from || !batch.requests.is_empty();
         let migrates = to > from && self.stage.pages.bytes() > 0;
         let needed = [executes.then_some(to), migrates.then_some(from)];
@@ -200,11 +220,12 @@ impl<S: Service> Execution<S> {
             }
             None => {
                 self.stage.advance(batch.time);
-                self.stage.migrate(&self.service, batch.version);
+                self.stage.migrate(&self.service, batch.switch());
                 None
             }
         };
         self.pending.take_if(|(_, boundary)| *boundary < self.stage.sequence);
+        self.early_checkpoints += u64::from(batch.is_checkpoint());
         self.history.forget(); // only the paths of this batch's leaves are needed
         let (mut fresh, mut fresh_bytes) = (Vec::with_capacity(batch.requests.len()), 0usize);
         for (index, request) in batch.requests.iter().enumerate() {
@@ -321,6 +342,9 @@ impl<S: Service> Execution<S> {
             version: self.version(),
         };
         self.protocol.write(0, &summary.to_bytes());
+        if self.early_checkpoints > 0 {
+            self.protocol.write(EARLY_PAGE, &self.early_checkpoints.to_be_bytes());
+        }
         self.table.flush(&mut self.protocol);
         let (protocol, service) =
             (self.protocol.snapshot(&self.scope), self.stage.pages.snapshot(&self.scope));
@@ -332,6 +356,7 @@ impl<S: Service> Execution<S> {
             protocol: protocol.0,
             service: service.0,
             version: summary.version,
+            early_checkpoints: self.early_checkpoints,
             size: summary.operations,
             root: self.history.root(),
         }
@@ -389,6 +414,8 @@ impl<S: Service> Execution<S> {
         }
         let root = history.root();
         self.table = Table::read(configuration.clients.len(), &self.limits, &protocol)?;
+        let early_checkpoints = protocol.page(EARLY_PAGE).try_into().map_or(0, u64::from_be_bytes);
+        self.early_checkpoints = early_checkpoints;
         service.version = Some(version);
         (self.stage.sequence, self.stage.time, self.history) = (executed, time, history);
         (self.protocol, self.stage.pages, self.pending) = (protocol, service, order);
@@ -399,6 +426,6 @@ impl<S: Service> Execution<S> {
             self.replace_clients_by(configuration, &order);
         }
         let (protocol, service) = (parts.0.0, parts.1.0);
-        Some(Image { sequence, digest, next, protocol, service, version, size, root })
+        Some(Image { sequence, digest, next, protocol, service, version, early_checkpoints, size, root })
     }
 }

@@ -46,7 +46,7 @@ impl<S: Service> Replica<S> {
         let (configuration, settings) = (&self.configuration, &self.settings);
         let limits = &configuration.limits;
         let (n, window) = (self.group.members().len() as u64, limits.window);
-        let checkpoints = window / limits.checkpoint_period + 2;
+        let checkpoints = window + 2; // each batch may ask for one
         let mut held = self.log.footprint(configuration);
         held.extend(self.admission.footprint(configuration, settings));
         held.extend(self.checkpoints.footprint(n));

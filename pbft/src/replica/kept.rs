@@ -3,7 +3,7 @@
 //! The limit is an eighth of the state, and at least [`COPIES`] times
 //! [`snapshot_bytes_min`](crate::Settings::snapshot_bytes_min). The rules, as events:
 //!
-//! * *when more than that was replaced or written since the last checkpoint*: the primary brings the next one forward. The undo
+//! * *when more than that was replaced or written since the last checkpoint*: the primary asks for an `early` one. The undo
 //!   copy shares all other pages with that checkpoint.
 //! * *when a checkpoint becomes stable, and more than that was replaced since the stable one before*: release the former one,
 //!   unless a replica has just fetched pages. One that asks for it later is sent the new certificate.
@@ -31,10 +31,10 @@ impl<S: Service> Replica<S> {
         if is_time
             && self.is_primary()
             && !self.checkpoints.is_replaying()
-            && !self.is_hurried(sequence.next())
+            && !self.is_checkpoint_wanted(self.checkpoints.latest().next())
             && self.has_changed_too_much()
         {
-            self.hurry_to_checkpoint_of(sequence.next());
+            self.want_checkpoint(sequence);
         }
     }
 

@@ -50,7 +50,7 @@ impl<S: Service> Replica<S> {
     /// Accepts a batch if f+1 backups have prepared it; returns whether it did.
     pub(super) fn accept_prepared(&mut self, sequence: Sequence, digest: Digest, batch: &Batch) -> bool {
         let is_prepared = self.prepared_by_others(sequence).is_some_and(|(prepared, _)| prepared == digest);
-        let accepts = is_prepared && batch.is_whole() && self.is_computable(batch.version);
+        let accepts = is_prepared && batch.is_whole() && self.is_computable(batch.switch());
         if accepts {
             self.accept(PrePrepare { view: self.view, sequence, batch: batch.clone() }, digest);
         }

@@ -203,9 +203,11 @@ table! {
     reads:          stays,            forgotten,                  forgotten,            lost;
     tickets:        stays,            stays,                      stays,                given;
     checkpoints:    stays,            Checkpoints::forget_votes,  Checkpoints::restart, kept;
+    early:          stays,            forgotten,                  stays,                lost;
     copies:         stays,            Copies::stop,               stays,                lost;
     transfer:       stays,            Transfer::renew,            stays,                lost;
     health:         stays,            of_members,                 stays,                lost;
+    standings:      stays,            of_members,                 stays,                lost;
     abilities:      stays,            forgotten,                  stays,                lost;
     failed_steps:   stays,            stays,                      stays,                kept;
     reads_from:     stays,            stays,                      stays,                kept;

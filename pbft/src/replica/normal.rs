@@ -169,6 +169,7 @@ impl<S: Service> Replica<S> {
         let PrePrepare { view, sequence, .. } = pre_prepare;
         self.observe_proposal(sequence, &pre_prepare.batch);
         self.transit.begin(self.now, pre_prepare.batch.beside_bytes());
+        self.early.note_batch(self.now, &pre_prepare.batch);
         let (me, votes) = (self.me, !self.is_primary() || sequence <= self.views.decided());
         assert!(view == self.view && !self.is_changing(), "nothing is promised in a view that was left");
         let slot = self.log.slot_mut(sequence).expect("between the watermarks");

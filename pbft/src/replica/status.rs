@@ -130,6 +130,13 @@ impl<S: Service> Replica<S> {
         self.actions.push_back(Action::Broadcast { message });
     }
 
+    /// Sends a STATUS to all that asks for nothing.
+    pub(super) fn tell_standing(&mut self) {
+        let timing = Timing { clock_ms: None, ..self.timing() };
+        let message = self.status_with(&timing);
+        self.actions.push_back(Action::Broadcast { message });
+    }
+
     /// This replica's STATUS, which all others can check.
     pub(super) fn status_with(&self, timing: &Timing) -> Unverified<Message> {
         let status = self.status();
@@ -138,7 +145,7 @@ impl<S: Service> Replica<S> {
     }
 
     fn standing(&self) -> Standing {
-        Standing { is_idle: self.is_idle(), ..Standing::default() }
+        Standing { support: self.support(), is_idle: self.is_idle(), ..Standing::default() }
     }
 
     /// Whether there is unfinished work.
@@ -201,7 +208,9 @@ impl<S: Service> Replica<S> {
             return;
         }
         let standing = added::standing_in_status(bytes);
-        // One with a stamp and without a clock only responds to this replica.
+        self.standings.note(self.now, from, standing);
+        self.spread_support();
+        // One with a stamp and without a clock asks for nothing.
         if timing.clock_ms.is_some() || timing.stamp.is_none() {
             if standing.is_some_and(|standing| standing.is_idle) {
                 self.hear_idle(from, message);

@@ -145,9 +145,9 @@ impl<S: Service> Replica<S> {
         let Some((until, _)) = same.get(self.group.f() as usize) else { return };
         for sequence in (self.executed().next().0..=until.0.min(self.log.high().0)).map(Sequence) {
             if let Some(batch) = self.committed_batch(sequence)
-                && batch.version > self.version()
+                && batch.switch() > self.version()
             {
-                self.note_failed_step(sequence, batch.version);
+                self.note_failed_step(sequence, batch.switch());
                 self.backlog.leave_out_step(sequence.0 - self.executed().next().0);
                 self.execution.resume();
             }
@@ -182,13 +182,16 @@ impl<S: Service> Replica<S> {
     fn awaits_switch(&self) -> bool {
         let mut waiting = self.log.slots().filter(|(sequence, _)| *sequence > self.executed());
         waiting.any(|(sequence, slot)| {
-            let switches = slot.batch().is_some_and(|batch| batch.version > self.version());
+            let switches = slot.batch().is_some_and(|batch| batch.switch() > self.version());
             switches && !self.failed_steps.0.contains_key(&sequence)
         })
     }
 
     /// Whether this replica may vote for a proposed batch as far as its version is concerned.
     pub(super) fn accepts_version(&self, batch: &Batch) -> bool {
+        if batch.is_checkpoint() {
+            return self.accepts_early_checkpoint();
+        }
         batch.version <= self.version() || self.is_computable(batch.version) && !self.awaits_switch()
     }
 
@@ -207,7 +210,7 @@ impl<S: Service> Replica<S> {
     pub(super) fn promised_version(&self) -> u32 {
         let binding = self.log.slots().filter(|(sequence, _)| !self.failed_steps.0.contains_key(sequence));
         let stored = binding.filter_map(|(_, slot)| slot.stored.held());
-        stored.map(|batch| batch.version).max().unwrap_or(0)
+        stored.map(|batch| batch.switch()).max().unwrap_or(0)
     }
 
     /// A batch as it has to be executed: without its switch of versions, if that has failed before a restart.
@@ -220,7 +223,7 @@ impl<S: Service> Replica<S> {
         if version > self.version() {
             self.failed_steps.0 = self.failed_steps.0.split_off(&self.log.low());
             self.failed_steps.0.insert(sequence, false);
-            self.hurry_to_checkpoint_of(sequence);
+            self.want_checkpoint(sequence);
             if !self.checkpoints.is_replaying() {
                 self.record_failed_steps();
             }

@@ -88,14 +88,26 @@ pub struct Response {
     pub ending: Ending,
     /// The batch that executed the operation; 0 for a read that was not ordered.
     pub sequence: Sequence,
+    /// Whether the replicas are known to take a checkpoint that includes this batch, without any further operation
+    /// ([`Service::wants_checkpoint`](crate::Service::wants_checkpoint)).
+    pub has_checkpoint: bool,
     /// The replicas that sent matching responses; at least 2f+1.
     pub agreed: Voters,
     /// The replicas that contradicted them, which no correct one does.
     pub disagreed: Voters,
 }
 
+/// An outcome with what the client knows beside it.
+#[derive(Debug)]
+pub(super) struct Answered {
+    pub(super) outcome: Outcome,
+    pub(super) remark: Bytes,
+    pub(super) has_checkpoint: bool,
+}
+
 impl Response {
-    pub(super) fn of(outcome: Outcome, remark: Bytes, allows_failure: bool) -> Result<Self, ClientFailed> {
+    pub(super) fn of(answered: Answered, allows_failure: bool) -> Result<Self, ClientFailed> {
+        let Answered { outcome, remark, has_checkpoint } = answered;
         let Outcome { ending, content, sequence, agreed, disagreed, receipt, .. } = outcome;
         let result = match (ending, content) {
             (Ending::Done, Content::Full(result)) => result,
@@ -109,6 +121,7 @@ impl Response {
             remark,
             ending,
             sequence,
+            has_checkpoint,
             agreed,
             disagreed,
         })

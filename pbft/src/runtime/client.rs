@@ -9,9 +9,9 @@ use tokio::{
     time::timeout,
 };
 
-use super::{AddressBook, Call, Response, TransportSettings, link};
+use super::{AddressBook, Call, Response, TransportSettings, call::Answered, link};
 use crate::{
-    client::{ClientSettings, Options, Outcome, SubmitRefused},
+    client::{ClientSettings, Options, SubmitRefused},
     crypto::Identity,
     group::{ClientId, Configuration, Incarnation, InvalidConfiguration, ReplicaId, Sequence, Voters},
     membership::{Reconfigure, ReconfigureRefused, Succession},
@@ -310,9 +310,9 @@ impl Client {
     /// the client's window until the group has responded or other operations need the room.
     pub async fn call(&self, call: impl Into<Call>) -> Result<Response, ClientFailed> {
         let Call { operation, options, deadline, allows_failure } = call.into();
-        let (outcome, remark) =
+        let answered =
             self.ask(Invocation::Operation(operation, options), deadline.unwrap_or(self.deadline)).await?;
-        Response::of(outcome, remark, allows_failure)
+        Response::of(answered, allows_failure)
     }
 
     /// Submits the operator's order to replace members; returns the batch after which it takes effect.
@@ -320,16 +320,12 @@ impl Client {
     /// # Errors
     /// When there is no answer before the deadline, or the group refuses the order.
     pub async fn reconfigure(&self, order: Reconfigure) -> Result<Sequence, ClientFailed> {
-        let (outcome, remark) = self.ask(Invocation::Reconfigure(order.into()), self.deadline).await?;
-        Ok(Reconfigure::outcome(&Response::of(outcome, remark, false)?.result)?)
+        let answered = self.ask(Invocation::Reconfigure(order.into()), self.deadline).await?;
+        Ok(Reconfigure::outcome(&Response::of(answered, false)?.result)?)
     }
 
-    /// The outcome with the service's remark.
-    pub(super) async fn ask(
-        &self,
-        asks: Invocation,
-        deadline: Duration,
-    ) -> Result<(Outcome, Bytes), ClientFailed> {
+    /// Submits an operation, and waits for its outcome.
+    pub(super) async fn ask(&self, asks: Invocation, deadline: Duration) -> Result<Answered, ClientFailed> {
         let outcome = async {
             let permit = Arc::clone(&self.in_flight).acquire_owned().await;
             let permit = permit.expect("the semaphore is never closed");
@@ -337,7 +333,7 @@ impl Client {
             let order =
                 LinkCommand::Invoke { id: self.id, asks, waiting: Caller { answer, _permit: permit } };
             self.link.orders.send(order).map_err(|_| ClientFailed::Ended)?;
-            answered.await.map_err(|_| ClientFailed::Ended)?.map_err(ClientFailed::from)
+            answered.await.map_err(|_| ClientFailed::Ended)?
         };
         let outcome = timeout(deadline, outcome).await;
         outcome.map_err(|_| ClientFailed::Deadline(deadline))?
@@ -373,7 +369,7 @@ impl Invocation {
 /// A caller that waits for an outcome.
 #[derive(Debug)]
 pub(super) struct Caller {
-    pub(super) answer: oneshot::Sender<Result<(Outcome, Bytes), SubmitRefused>>,
+    pub(super) answer: oneshot::Sender<Result<Answered, ClientFailed>>,
     /// Released when the operation leaves the client's window, not when its caller gives up.
     _permit: OwnedSemaphorePermit,
 }

@@ -90,6 +90,6 @@ impl Client {
         options: Options,
         deadline: Duration,
     ) -> Result<Outcome, ClientFailed> {
-        self.ask(Invocation::Operation(operation, options), deadline).await.map(|(outcome, _)| outcome)
+        self.ask(Invocation::Operation(operation, options), deadline).await.map(|answered| answered.outcome)
     }
 }

@@ -17,6 +17,7 @@ use tokio::{
 
 use super::{
     AddressBook, Alarm, Clock, TransportSettings,
+    call::Answered,
     client::{Caller, ClientStatus, Invocation, LinkCommand, Suspicion},
     connection::ConnectionWriter,
     dial::{Dialler, accept_key, dial_all, same_group},
@@ -408,7 +409,9 @@ impl Inner {
                     self.in_flight -= 1;
                     if let Some(waiting) = member.waiting.remove(&outcome.request) {
                         let remark = member.client.remark(outcome.request);
-                        let _ = waiting.answer.send(Ok((outcome, remark))); // the caller may have given up
+                        let has_checkpoint = member.client.has_checkpoint(outcome.sequence);
+                        let answered = Answered { outcome, remark, has_checkpoint };
+                        let _ = waiting.answer.send(Ok(answered)); // the caller may have given up
                     }
                 }
             }
@@ -486,7 +489,7 @@ impl LinkClient {
                 }
                 Err(refused) => {
                     *in_flight -= 1;
-                    let _ = waiting.answer.send(Err(refused)); // the caller may have given up
+                    let _ = waiting.answer.send(Err(refused.into())); // the caller may have given up
                 }
             }
         }

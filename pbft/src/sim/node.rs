@@ -51,6 +51,8 @@ pub(super) struct Node<S> {
     pub(super) slowness: Option<u32>,
     /// The versions that its build supports; `None` for those of the cluster's service.
     pub(super) versions: Option<RangeInclusive<u32>>,
+    /// Whether its build keeps the group from taking early checkpoints, whatever the cluster's service says.
+    pub(super) is_reversible: bool,
 }
 
 /// The grace period of former session keys: longer than the delay of most messages.
@@ -79,6 +81,7 @@ impl<S: Service + Clone> Node<S> {
             impersonated: false,
             slowness: None,
             versions: None,
+            is_reversible: false,
         }
     }
 
@@ -90,7 +93,7 @@ impl<S: Service + Clone> Node<S> {
     pub(super) fn witness(&self, service: &S) -> Witness<S> {
         let (seen, strays) = (Rc::clone(&self.seen), Rc::clone(&self.strays));
         let versions = self.versions.clone().unwrap_or_else(|| service.versions());
-        Witness { service: service.clone(), seen, strays, versions }
+        Witness { service: service.clone(), seen, strays, versions, is_reversible: self.is_reversible }
     }
 
     /// Deletes the disk and all state. The next replica on this node starts from scratch.

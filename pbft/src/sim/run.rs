@@ -263,7 +263,7 @@ impl Run {
         let newest = events.iter().filter_map(|event| match event {
             Event::Step(_) | Event::Distance(_) | Event::Work(_) | Event::Calm => None,
             Event::Rate(_) | Event::Large { .. } | Event::Rot(_) | Event::Budgets => None,
-            Event::Processing(_) | Event::Drills => None,
+            Event::Processing(_) | Event::Drills | Event::Reversible(_) | Event::Hurry => None,
             Event::Build { newest, .. } => Some(*newest),
             _ => Some(0),
         });

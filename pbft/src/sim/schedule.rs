@@ -35,6 +35,8 @@
 //!                                Byzantine. Replicas 4 to 6 crash and restart together with 0 to 2
 //! replace c1                     the operator gives this client's index to another key, and registers one more client
 //! build 2 newest=1               this replica restarts with a build that has the service's versions up to this one
+//! reversible 2                   this replica restarts with a build that allows no early checkpoints
+//! hurry                          the drivers of all replicas ask for a checkpoint
 //! backup 2                       this replica's backup is checked
 //! begin 2                        all replicas end, and a new group begins with this replica's backup
 //! spoil c0 1,2                   from now on, this client's MACs for these replicas are wrong, but no others, and no
@@ -220,6 +222,10 @@ pub enum Event {
     Drills,
     /// From now on, replicas need this much processor time for a small message.
     Processing(Duration),
+    /// A replica restarts with a build that allows no early checkpoints.
+    Reversible(ReplicaId),
+    /// The drivers of all replicas ask for a checkpoint.
+    Hurry,
 }
 
 /// The parameters of a run's group.

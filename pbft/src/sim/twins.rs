@@ -220,7 +220,8 @@ impl Stage {
         let process = |id: ReplicaId| {
             let seen = Rc::default();
             let (seen_here, strays) = (Rc::clone(&seen), Rc::default());
-            let witness = Witness { service: Ledger, seen: seen_here, strays, versions: 0..=0 };
+            let witness =
+                Witness { service: Ledger, seen: seen_here, strays, is_reversible: false, versions: 0..=0 };
             let (configuration, keys) = (setup.configuration.clone(), keys(Principal::Replica(id)));
             let replica = Replica::open(
                 Start::new(Chain::new(configuration), id, keys, []).settings(setup.settings.clone()),

@@ -30,6 +30,7 @@ pub(super) struct Witness<S> {
     /// Whether the next operation is executed incorrectly.
     pub(super) strays: Rc<Cell<bool>>,
     pub(super) versions: RangeInclusive<u32>,
+    pub(super) is_reversible: bool,
 }
 
 /// A page that only incorrect executions write.
@@ -39,6 +40,10 @@ const STRAY_PAGE: u64 = (1 << 30) - 1;
 impl<S: Service> Service for Witness<S> {
     fn versions(&self) -> RangeInclusive<u32> {
         self.versions.clone()
+    }
+
+    fn is_reversible(&self) -> bool {
+        self.is_reversible || self.service.is_reversible()
     }
 
     fn migrate(&self, from: u32, to: u32, state: &mut State) {

@@ -20,6 +20,7 @@ const DURABLE: u8 = 12;
 /// The fields of a REPLY.
 const REMARK: u8 = 5;
 const READING: u8 = 6;
+const CHECKPOINT: u8 = 7;
 /// The field of a REQUEST.
 const PIN: u8 = 11;
 /// The field of VERSIONS.
@@ -143,6 +144,18 @@ pub(crate) fn encode_reading(reply: &Reply, reads: Vec<(Timestamp, Sequence)>) -
 /// The reads that the sender of an encoded REPLY is working on.
 pub(crate) fn reading_in_reply(bytes: &Bytes) -> Vec<(Timestamp, Sequence)> {
     content(bytes, READING).map(|(reads,)| reads).unwrap_or_default()
+}
+
+/// The encoded body of a REPLY which says that its sender takes an early checkpoint after a batch.
+pub(crate) fn encode_checkpoint(reply: &Reply, sequence: Sequence) -> Bytes {
+    let mut out = reply.encode().to_vec();
+    put_number(CHECKPOINT, sequence.0, &mut out);
+    out.into()
+}
+
+/// That batch in an encoded REPLY.
+pub(crate) fn checkpoint_in_reply(bytes: &Bytes) -> Option<Sequence> {
+    number(bytes, CHECKPOINT).map(Sequence)
 }
 
 /// The encoded body of a read that is to see the state after a batch.

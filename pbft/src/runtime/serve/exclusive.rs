@@ -29,6 +29,7 @@ pub struct Exclusive<S> {
     service: Mutex<S>,
     /// They never change, and asking must not wait for an operation.
     versions: RangeInclusive<u32>,
+    is_reversible: bool,
     /// How many quick calls are still missing.
     probation: AtomicU32,
 }
@@ -36,7 +37,12 @@ pub struct Exclusive<S> {
 impl<S: Service> Exclusive<S> {
     /// Wraps a service.
     pub fn new(service: S) -> Self {
-        Self { versions: service.versions(), service: Mutex::new(service), probation: AtomicU32::new(0) }
+        Self {
+            versions: service.versions(),
+            is_reversible: service.is_reversible(),
+            service: Mutex::new(service),
+            probation: AtomicU32::new(0),
+        }
     }
 
     /// The service, unless another thread is using it. The replica's own thread must not wait for that one.
@@ -64,6 +70,10 @@ impl<S: Service> Exclusive<S> {
 impl<S: Service> Service for Exclusive<S> {
     fn versions(&self) -> RangeInclusive<u32> {
         self.versions.clone()
+    }
+
+    fn is_reversible(&self) -> bool {
+        self.is_reversible
     }
 
     fn migrate(&self, from: u32, to: u32, state: &mut State) {

@@ -164,6 +164,16 @@ impl Run {
                 self.cluster.set_processing(*time);
                 "busy processors"
             }
+            Event::Reversible(id) => {
+                self.cluster.nodes[id.index()].is_reversible = true;
+                self.cluster.crash(*id);
+                self.restart(*id);
+                "reversible builds"
+            }
+            Event::Hurry => {
+                self.hurry_checkpoint();
+                "early checkpoints"
+            }
             Event::Budgets | Event::Drills => return Ok(()),
             Event::Renew(_) | Event::Resize { .. } if self.operator.waiting() >= WAITING_MAX => return Ok(()),
             Event::Rate(rate) => {

@@ -1,4 +1,4 @@
-//! Adds slow links, large operations, long suspensions, bit rot and processor time to a course, with random numbers of their own.
+//! Adds slow links, large operations, long suspensions, bit rot, processor time and early checkpoints to a course, with random numbers of their own.
 
 use std::time::Duration;
 
@@ -33,9 +33,25 @@ pub(super) fn add(course: &mut Course, spare: Option<ReplicaId>) {
     if random.chance(330) {
         course.events.insert(0, Event::Processing(Duration::from_micros(5 << random.below(6))));
     }
+    if random.chance(400) {
+        hurry(course, &mut random);
+    }
     course.events.push(Event::Budgets);
     if random.chance(50) {
         course.events.push(Event::Drills);
+    }
+}
+
+/// Asks for a checkpoint after some waits. In some runs, a member does not allow early ones.
+fn hurry(course: &mut Course, random: &mut Random) {
+    let chance = 1000 >> random.below(4);
+    for event in std::mem::take(&mut course.events) {
+        let follows = matches!(event, Event::Step(Step::Wait(_))) && random.chance(chance);
+        course.events.push(event);
+        course.events.extend(follows.then_some(Event::Hurry));
+    }
+    if random.chance(200) {
+        course.events.insert(0, Event::Reversible(ReplicaId(random.below_u32(3 * course.terms.f + 1))));
     }
 }
 

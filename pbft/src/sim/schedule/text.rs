@@ -56,6 +56,8 @@ impl fmt::Display for Event {
             Self::Distance(delay) => write!(f, "distance {}", Micros(*delay)),
             Self::Work(most) => write!(f, "work {}", Micros(*most)),
             Self::Processing(time) => write!(f, "processing {}", Micros(*time)),
+            Self::Reversible(id) => write!(f, "reversible {id}"),
+            Self::Hurry => write!(f, "hurry"),
             Self::Drills => write!(f, "drills"),
             Self::Calm => write!(f, "calm"),
             Self::Budgets => write!(f, "budgets"),
@@ -257,6 +259,7 @@ fn change(terms: &Terms, line: &str) -> Option<Event> {
             return Some(Event::Resize { f: f.parse().ok()?, has_liar: !liar.is_empty() });
         }
         ["processing", time] => return micros(time).map(Event::Processing),
+        ["hurry"] => return Some(Event::Hurry),
         ["drills"] => return Some(Event::Drills),
         ["calm"] => return Some(Event::Calm),
         ["budgets"] => return Some(Event::Budgets),
@@ -288,6 +291,7 @@ fn change(terms: &Terms, line: &str) -> Option<Event> {
     Some(match (*verb, rest) {
         ("replace", []) => Event::Replace(replica),
         ("renew", []) => Event::Renew(replica),
+        ("reversible", []) => Event::Reversible(replica),
         ("rot", []) => Event::Rot(replica),
         ("lose", []) => Event::Lose(replica),
         ("build", [newest]) => {
