@@ -19,7 +19,7 @@
 //! * *upon 2f+1 matching CHECKPOINTs*, including its own: the checkpoint is stable; move the low watermark
 //!   there and discard everything below it.
 //! * *upon the certificate of a checkpoint that it can no longer reach by executing batches*: fetch the
-//!   pages of that state that differ (see `transfer`).
+//!   pages of that state that differ (see `transfer`), and then the batches after it (`catching_up`).
 //! * *without progress*: send STATUS; the others send missing messages again.
 //! * *when the primary does not order a request that every correct primary could order*: change the view
 //!   (see `view_change`).
@@ -58,6 +58,7 @@ mod allowance;
 mod arrivals;
 mod backlog;
 mod batch;
+mod catching_up;
 mod checkpoint;
 mod clock;
 mod compat;
@@ -97,6 +98,7 @@ mod stored_batch;
 mod succession;
 mod table;
 mod task;
+mod trail;
 mod transfer;
 mod transit;
 mod turns;
@@ -118,6 +120,7 @@ use admission::Admission;
 use allowance::Allowances;
 use arrivals::Arrivals;
 use backlog::Backlog;
+use catching_up::CatchingUp;
 use checkpoint::Checkpoints;
 use clock::Clocks;
 use copy::Copies;
@@ -140,6 +143,7 @@ use standings::Standings;
 use status::Retransmission;
 use succession::SuccessionState;
 use task::Ticket;
+use trail::Trail;
 use transfer::Transfer;
 use transit::{Repairs, Transit};
 use versions::{FailedSteps, PeerVersions};
@@ -222,6 +226,8 @@ pub struct Replica<S> {
     early: Early,
     copies: Copies,
     transfer: Transfer,
+    catching_up: CatchingUp,
+    trail: Trail,
     health: Health,
     standings: Standings,
     /// The versions of the service that the other replicas support.
@@ -292,6 +298,8 @@ impl<S: Service> Replica<S> {
             early: Early::default(),
             copies: Copies::default(),
             transfer: Transfer::default(),
+            catching_up: CatchingUp::default(),
+            trail: Trail::default(),
             health: Health::new(&group),
             standings: Standings::default(),
             abilities: PeerVersions::default(),
@@ -485,15 +493,18 @@ impl<S: Service> Replica<S> {
                     Message::Fetch(message) => self.on_fetch(from, &message),
                     Message::MetaData(message) => self.on_meta_data(from, message),
                     Message::Data(message) => self.on_data(from, message),
-                    Message::Stable(certificate) => self.on_stable(certificate),
+                    Message::Stable(certificate) => self.on_stable(from, certificate),
                     Message::ViewChange(body) => {
                         self.on_view_change(from, Unverified { sender, body, bytes, proof });
                     }
                     Message::NewView(body) => {
                         self.on_new_view(from, Unverified { sender, body, bytes, proof });
                     }
-                    Message::Want(message) => self.on_want(from, message),
-                    Message::Body(message) => self.on_body(message),
+                    Message::Want(message) => match wire::added::source_in_want(&bytes) {
+                        Some(source) => self.on_want_run(from, message.sequence, source),
+                        None => self.on_want(from, message),
+                    },
+                    Message::Body(message) => self.on_body(from, message),
                     Message::Committed(message) => self.on_committed(from, message),
                     Message::Versions(message) => {
                         self.on_versions(from, message, wire::added::reached_in_versions(&bytes));
@@ -528,6 +539,7 @@ impl<S: Service> Replica<S> {
         self.on_backlog_tick();
         if !self.is_halted() {
             self.on_transfer_tick();
+            self.on_run_tick();
             if !self.is_learner() {
                 self.on_view_tick();
             }
@@ -544,7 +556,7 @@ impl<S: Service> Replica<S> {
         }
         let others =
             self.transfer.due(self.now).into_iter().chain(self.view_due().filter(|_| !self.is_learner()));
-        let others = others.chain(self.next_mark()).filter(|_| !self.is_halted());
+        let others = others.chain(self.next_mark()).chain(self.run_due()).filter(|_| !self.is_halted());
         others.chain(self.reads.due()).chain(self.backlog.notice_due).fold(self.status_due(), Instant::min)
     }
 
@@ -631,6 +643,8 @@ impl<S: Service> Replica<S> {
     /// Ends every step. Only here does a replica switch to the next configuration, because a step must not
     /// begin under one configuration and end under another.
     fn conclude(&mut self) {
+        self.follow_run();
+        self.send_runs();
         self.succeed_if_due();
         self.assert_invariants();
     }

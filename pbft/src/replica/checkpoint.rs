@@ -172,6 +172,16 @@ impl Checkpoints {
         }
     }
 
+    /// Whether the record of any checkpoint is not durable yet.
+    pub(super) fn awaits_record(&self) -> bool {
+        self.own.iter().any(|own| !own.durable)
+    }
+
+    /// The same for one of them.
+    pub(super) fn awaits_record_of(&self, sequence: Sequence) -> bool {
+        self.own.iter().any(|own| !own.durable && own.image.sequence == sequence)
+    }
+
     /// The last batch after which this replica has taken a checkpoint.
     pub(super) fn latest(&self) -> Sequence {
         self.own.back().map_or(Sequence(0), |own| own.image.sequence)
@@ -407,8 +417,10 @@ impl<S: Service> Replica<S> {
     /// Sends the certificate of the low watermark and all later checkpoints to a replica that lags.
     pub(super) fn send_checkpoints(&mut self, to: ReplicaId, above: Sequence) {
         let stable = self.log.low();
+        // A later certificate would tell a replica that the state is gone which it is fetching.
+        let leased = self.transfer.leases.above(to, above);
         if above < stable
-            && let Some(certificate) = self.proven_stable().cloned()
+            && let Some(certificate) = leased.unwrap_or(self.proven_stable()).cloned()
         {
             self.send(Principal::Replica(to), Message::Stable(certificate));
         }
@@ -473,10 +485,12 @@ impl<S: Service> Replica<S> {
     }
 
     /// Handles a certificate that 2f+1 replicas have a state.
-    pub(super) fn on_stable(&mut self, certificate: Certificate) {
+    pub(super) fn on_stable(&mut self, from: ReplicaId, certificate: Certificate) {
         if certificate.sequence <= self.log.low() && !self.checkpoints.has_diverged() {
             return self.put_aside(Ignored::Stale);
         }
+        self.catching_up.take_certificate(&certificate);
+        self.on_offer(from, &certificate);
         self.learn(certificate);
     }
 
@@ -494,7 +508,7 @@ impl<S: Service> Replica<S> {
                 self.retransmission.wake(self.now);
             }
             if needed && self.transfer.is_active() {
-                self.start_transfer(certificate); // others may soon discard the state that is being fetched
+                self.start_transfer(certificate); // in case nobody serves the state that is being fetched
             }
             return;
         };
@@ -550,9 +564,11 @@ impl<S: Service> Replica<S> {
     fn make_stable(&mut self, certificate: Certificate) {
         let sequence = certificate.sequence;
         self.append(Record::Stable(certificate.clone()), None);
+        self.extend_trail(&certificate);
         self.checkpoints.settle(certificate);
         let was_held_up = self.committed() >= self.log.high() && self.tickets.is_some();
         self.log.advance(sequence);
+        self.trim_trail();
         self.retransmission.moved();
         if was_held_up {
             // Faster replicas have gone on, and this one has ignored their messages. The primary must not be blamed

@@ -56,6 +56,8 @@ impl<S: Service> Replica<S> {
         held.extend(self.backlog.footprint(limits));
         held.extend(self.reads.footprint(limits));
         held.extend(self.transfer.footprint(n, self.execution.pages_bytes(), settings));
+        held.extend(self.trail_footprint());
+        held.extend(self.catching_up.footprint(self.configuration.message_bytes_max()));
         held.extend(self.succeeding.footprint(configuration));
         held.extend(self.vouching.footprint(n, configuration.clients.len() as u64));
         held.push(self.marks.footprint(configuration.clients.len() as u64));
@@ -72,7 +74,7 @@ impl<S: Service> Replica<S> {
         held.push(Held::new(
             "actions",
             self.actions.len(),
-            answers + passed_on + 4 * (window + n + checkpoints),
+            answers + passed_on + 3 * n * super::trail::RUN_BATCHES + 4 * (window + n + checkpoints),
         ));
         held
     }

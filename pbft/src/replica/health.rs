@@ -162,6 +162,11 @@ impl Health {
         self.signed[of.index()]
     }
 
+    /// The last batch that a replica is known to have executed.
+    pub(super) fn reached(&self, of: ReplicaId) -> Sequence {
+        self.signed[of.index()].max(self.heard[of.index()].1.unwrap_or_default())
+    }
+
     /// Notes the progress of a replica.
     pub(super) fn hear_progress(&mut self, from: ReplicaId, executed: Sequence) {
         self.heard[from.index()].1 = Some(executed);

@@ -5,13 +5,11 @@
 //!
 //! * *when more than that was replaced or written since the last checkpoint*: the primary asks for an `early` one. The undo
 //!   copy shares all other pages with that checkpoint.
-//! * *when a checkpoint becomes stable, and more than that was replaced since the stable one before*: release the former one,
-//!   unless a replica has just fetched pages. One that asks for it later is sent the new certificate.
+//! * *when a checkpoint becomes stable, and more than that was replaced since the stable one before*: release the former one.
+//!   A replica that is fetching it has a lease, and one that asks for it later is sent the new certificate (`transfer`).
 //!
 //! The batches that are already ordered come before the checkpoint, so their pages add to the limit. A faulty primary can
 //! leave out the checkpoint, and a replica then keeps the pages of up to a window of batches.
-
-use std::time::Duration;
 
 use super::Replica;
 use crate::group::Sequence;
@@ -21,9 +19,6 @@ use crate::service::{Service, Snapshot, State};
 const COPIES: u64 = 4;
 /// A comparison with a checkpoint takes longer than a batch of quick operations, so only each so many have one.
 const QUICK_BATCHES: u64 = 8;
-/// For how long after its last FETCH a replica counts as fetching.
-const FETCHING: Duration = Duration::from_secs(10);
-
 impl<S: Service> Replica<S> {
     /// Looks at the pages after a batch. `was_task`: its operations were not quick.
     pub(super) fn limit_kept_pages(&mut self, sequence: Sequence, was_task: bool) {
@@ -41,9 +36,7 @@ impl<S: Service> Replica<S> {
     /// A checkpoint has become stable.
     pub(super) fn release_former_checkpoint(&mut self, stable: Sequence) {
         let former = self.checkpoints.images().next().filter(|former| former.sequence < stable);
-        if former.is_some_and(|former| self.keeps_too_much(&former.service, 0))
-            && !self.transfer.has_served_within(self.now, FETCHING)
-        {
+        if former.is_some_and(|former| self.keeps_too_much(&former.service, 0)) {
             self.checkpoints.release_before(stable);
         }
     }

@@ -24,6 +24,9 @@ use crate::service::Service;
 impl<S: Service> Replica<S> {
     /// Handles a COMMITTED.
     pub(super) fn on_committed(&mut self, from: ReplicaId, message: Committed) {
+        if self.catching_up.take_committed(from, &message) {
+            return;
+        }
         let Committed { sequence, digest } = message;
         let committed = self.committed();
         let Some(slot) =

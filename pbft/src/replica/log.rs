@@ -236,12 +236,17 @@ impl Slot {
         bound.or(self.doubted.as_ref().map(|doubted| doubted.digest))
     }
 
-    /// The batch that was learned here, or else the last accepted one.
-    pub(super) fn batch(&self) -> Option<&Batch> {
+    /// The batch that was learned here.
+    pub(super) fn learned_batch(&self) -> Option<&Batch> {
         match &self.learned {
             Learned::Written(batch) | Learned::Durable(batch) => Some(batch),
-            Learned::Nothing => self.stored.held(),
+            Learned::Nothing => None,
         }
+    }
+
+    /// The same, or else the last accepted one.
+    pub(super) fn batch(&self) -> Option<&Batch> {
+        self.learned_batch().or(self.stored.held())
     }
 
     /// Whether the batch is known to be committed.

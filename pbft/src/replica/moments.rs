@@ -23,8 +23,8 @@ use std::collections::BTreeSet;
 
 use super::execution::Image;
 use super::{
-    Admission, Allowances, Checkpoints, Copies, Execution, Log, Marks, Outbox, Replica, Retransmission,
-    SuccessionState, Transfer, Views,
+    Admission, Allowances, CatchingUp, Checkpoints, Copies, Execution, Log, Marks, Outbox, Replica,
+    Retransmission, SuccessionState, Transfer, Views,
 };
 use crate::crypto::{Keychain, Principal};
 use crate::group::{Configuration, Group, ReplicaId, Sequence, View, Voters};
@@ -206,6 +206,8 @@ table! {
     early:          stays,            forgotten,                  stays,                lost;
     copies:         stays,            Copies::stop,               stays,                lost;
     transfer:       stays,            Transfer::renew,            stays,                lost;
+    catching_up:    stays,            CatchingUp::stop,           stays,                lost;
+    trail:          stays,            forgotten,                  forgotten,            lost;
     health:         stays,            of_members,                 stays,                lost;
     standings:      stays,            of_members,                 stays,                lost;
     abilities:      stays,            forgotten,                  stays,                lost;

@@ -195,8 +195,10 @@ impl<S: Service> Replica<S> {
 
     /// Fetches the state of a stable checkpoint after a time without progress, because all others may have
     /// discarded the batches below it.
-    fn check_left_behind(&mut self) {
-        if let Some(certificate) = self.left_behind() {
+    pub(super) fn check_left_behind(&mut self) {
+        if let Some(certificate) = self.left_behind()
+            && !self.catches_up()
+        {
             self.start_transfer(certificate);
         }
     }
@@ -224,6 +226,7 @@ impl<S: Service> Replica<S> {
         let (halted, committed) = (self.is_halted(), self.committed());
         self.health.hear_progress(from, message.executed);
         self.hear_batches(from, message);
+        self.trim_trail();
         if self.is_learner() && self.group.has(from) {
             self.voter_views.insert(from, message.active);
         }

@@ -14,17 +14,20 @@
 //! * *upon DATA*: compare each page with its digest, and store it.
 //! * *upon an answer that does not match its digest*: report the sender, and do not ask it again.
 //! * *when an answer is overdue*: ask another replica, and do not ask the slow one for a while.
-//! * *upon the certificate of a later state*: take that one as the target. The stored pages stay, because
-//!   they are still right where the two states are equal.
-//! * *when no pages are missing any more*: install the state, write a copy into the journal, and vote for
-//!   its checkpoint. If the page store is still busy with a copy, follow later states until it is free.
+//! * *after a wrong or missing answer*: ask the members that have not signed, too. Pages prove themselves.
+//! * *upon the certificate of a later state in place of an answer*: its sender offers that state, because the target is gone
+//!   there. Ask the others.
+//! * *when nobody serves the target any more*: take the earliest offer as the target, or else the latest certificate. The stored
+//!   pages stay, because they are still right where the two states are equal.
+//! * *when no pages are missing any more, and the page store is free*: install the state, write a copy into the journal, vote
+//!   for its checkpoint, and fetch the batches after it (`catching_up`).
 //!
 //! Nothing is written to the disk before the end. After a crash, the transfer starts again from the state on
-//! the disk. The others go on while the first copy is written, so further transfers may follow. With a page store, each
-//! of them writes only what it has fetched, and takes less time than the one before.
+//! the disk. If the others no longer have the batches after the state, further transfers follow. Each of them fetches only what
+//! has changed, with a page store also writes only that, and takes less time than the one before.
 //!
 //! * *upon FETCH*: answer with as many pages or partitions as fit into a message, if this replica still has
-//!   the state and its own state is not wrong. Otherwise, send the certificate of a later state. Each replica
+//!   the state and its own state is not wrong. Otherwise, offer a later state. Keep either for the sender (`leases`). Each replica
 //!   gets a limited number of bytes per second; further requests are ignored.
 //!
 //! # Where this differs from the paper
@@ -34,6 +37,7 @@
 //! * Any replica can send a partition's children, without a designated replier and witnesses, because the
 //!   digest proves whether an answer is right.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::allowance::{ByteRate, SERVING_BURST};
@@ -48,9 +52,11 @@ use crate::service::{Branch, LEVELS, Service, Snapshot, State};
 use crate::time::Instant;
 
 mod descent;
+mod leases;
 mod sources;
 
 use descent::{Descent, Found, NEXT, STATE_LEVEL, Want};
+use leases::Leases;
 use sources::Sources;
 
 /// The state of a transfer.
@@ -62,20 +68,42 @@ pub(super) struct Transfer {
     /// Statistics about the replicas that can serve the state.
     sources: Sources,
     /// The rate limits for serving others; at most one for each replica.
-    served: std::collections::BTreeMap<ReplicaId, ByteRate>,
+    served: BTreeMap<ReplicaId, ByteRate>,
+    pub(super) leases: Leases,
 }
 
 #[derive(Debug)]
 struct Active {
     /// The certificate of the target state.
     certificate: Certificate,
+    /// When the transfer began, whatever its target was then.
+    began: Instant,
     /// The replicas that have signed it, or all for the state that the group began with.
+    signers: Voters,
+    /// Those that may be asked: the signers and, once one of them has failed, all members; except those with an offer.
     holders: Voters,
+    /// Those whose last answer for this target is missing.
+    silent: Voters,
+    /// The later states that replicas have offered in place of the target; at most one of each.
+    offers: BTreeMap<ReplicaId, Certificate>,
     descent: Descent,
     /// At most `fetches_max`, and `fetches_per_source_max` for each source.
     asked: Vec<PendingFetch>,
     /// The state can't be installed, but perhaps a later one can.
     stuck: bool,
+}
+
+impl Active {
+    /// A replica has failed to serve the target, so any other member may be asked.
+    fn widen(&mut self, members: impl Iterator<Item = ReplicaId>) {
+        self.holders = members.filter(|id| !self.offers.contains_key(id)).collect();
+    }
+
+    /// Takes back all requests to a replica.
+    fn withdraw_from(&mut self, source: ReplicaId) {
+        let theirs = self.asked.extract_if(.., |asked| asked.source == source);
+        self.descent.give_back(theirs.flat_map(|asked| asked.wants));
+    }
 }
 
 /// A FETCH without an answer.
@@ -91,10 +119,15 @@ struct PendingFetch {
 /// The minimum cost of a FETCH in bytes, because looking up pages causes work, too.
 const FETCH_COST_MIN: u64 = 1 << 12;
 
+/// For how long after its last message a replica counts as waiting for a state or for batches.
+pub(super) const FETCHING: Duration = Duration::from_secs(10);
+
 impl Transfer {
-    /// Whether another replica has fetched something within this time.
-    pub(super) fn has_served_within(&self, now: Instant, time: Duration) -> bool {
-        self.served.values().any(|rate| now.since(rate.ready(Duration::ZERO)) < time)
+    /// Whether another replica may still send the target, and this one can install it.
+    fn is_served(&self, me: ReplicaId) -> bool {
+        self.active.as_ref().filter(|active| !active.stuck).is_some_and(|active| {
+            active.holders.iter().any(|id| id != me && !active.silent.has(id) && !self.sources.has_lied(id))
+        })
     }
 
     pub(super) fn is_active(&self) -> bool {
@@ -109,6 +142,7 @@ impl Transfer {
     /// A configuration begins. Stops the current transfer, and removes the data about replaced members.
     pub(super) fn renew(&mut self, next: &NextConfiguration<'_>) {
         self.stop();
+        self.leases = Leases::default();
         for replaced in next.replaced.iter() {
             self.sources.forget(replaced);
             self.served.remove(&replaced);
@@ -137,13 +171,17 @@ impl<S: Service> Replica<S> {
         self.transfer.cache = Some(pages.snapshot(&self.configuration.scope()).0);
     }
 
-    /// Starts to fetch a certified state, or makes it the new target. At least f+1 correct replicas have it.
+    /// Starts to fetch a certified state, or aims at a later one if nobody serves the target. At least f+1 correct replicas have it.
     pub(super) fn start_transfer(&mut self, certificate: Certificate) {
         let current = self.transfer.sequence();
-        if self.is_halted() || current.is_some_and(|current| current >= certificate.sequence) {
+        if self.is_halted() || current >= Some(certificate.sequence) || self.transfer.is_served(self.me) {
             return;
         }
+        // Whoever has made an offer keeps that state. A liar can't make the others forget theirs by offering ever later ones.
+        let offers = self.transfer.active.iter().flat_map(|active| active.offers.values());
+        let certificate = offers.min_by_key(|offer| offer.sequence).cloned().unwrap_or(certificate);
         let state = certificate.state;
+        let began = self.transfer.active.as_ref().map_or(self.now, |active| active.began);
         let mut descent = match self.transfer.active.take() {
             Some(active) if !active.stuck => active.descent,
             _ => {
@@ -154,10 +192,19 @@ impl<S: Service> Replica<S> {
             }
         };
         descent.aim(state);
-        let holders =
+        let signers =
             if certificate.votes.is_empty() { self.group.replicas().collect() } else { certificate.voters() };
-        self.transfer.active =
-            Some(Active { certificate, holders, descent, asked: Vec::new(), stuck: false });
+        self.transfer.active = Some(Active {
+            certificate,
+            began,
+            signers,
+            holders: signers,
+            silent: Voters::default(),
+            offers: BTreeMap::new(),
+            descent,
+            asked: Vec::new(),
+            stuck: false,
+        });
         self.ask();
     }
 
@@ -182,7 +229,7 @@ impl<S: Service> Replica<S> {
         }
         // Some of the signers are correct. If all of them gave wrong answers, the certificate itself was
         // wrong.
-        let hopeless = voters.iter().all(|id| id == me || sources.has_lied(id));
+        let hopeless = active.signers.iter().all(|id| id == me || sources.has_lied(id));
         if hopeless {
             self.transfer.stop();
         }
@@ -198,9 +245,26 @@ impl<S: Service> Replica<S> {
         let Some(active) = active else { return };
         for late in active.asked.extract_if(.., |asked| asked.due <= now) {
             sources.missed(late.source, now, timeout);
+            active.silent.insert(late.source);
             active.descent.give_back(late.wants);
         }
+        if active.silent.count() > 0 {
+            active.widen(self.group.members());
+        }
         self.ask();
+    }
+
+    /// Takes a later certificate from a replica that owes an answer for a sign that the target is gone there.
+    pub(super) fn on_offer(&mut self, from: ReplicaId, certificate: &Certificate) {
+        if let Some(active) = &mut self.transfer.active
+            && certificate.sequence > active.certificate.sequence
+            && active.asked.iter().any(|asked| asked.source == from)
+        {
+            active.withdraw_from(from);
+            active.holders.remove(from);
+            active.offers.insert(from, certificate.clone());
+            self.ask();
+        }
     }
 
     /// Handles a FETCH: serves parts of a stored checkpoint, or sends the certificate of a later one.
@@ -213,8 +277,18 @@ impl<S: Service> Replica<S> {
         if pace.ready(SERVING_BURST) > now {
             return self.put_aside(Ignored::TooOften);
         }
-        let image = self.checkpoints.image(message.sequence);
-        let answer = image.and_then(|image| image.answer(message));
+        let (sequence, leases) = (message.sequence, &mut self.transfer.leases);
+        let image = self.checkpoints.image(sequence).or(leases.image(sequence)).cloned();
+        let answer = image.as_ref().and_then(|image| image.answer(message));
+        let stable = self
+            .checkpoints
+            .stable()
+            .filter(|stable| stable.sequence > sequence.max(self.configuration.start));
+        match (image, stable.and_then(|stable| Some((self.checkpoints.image(stable.sequence)?, stable)))) {
+            (Some(image), _) => leases.renew(now, from, image),
+            (None, Some(stable)) => leases.offer(now, from, sequence, stable),
+            (None, None) => {}
+        }
         let cost = answer.as_ref().map_or(0, |(_, bytes)| *bytes).max(FETCH_COST_MIN);
         pace.charge(now, cost, rate);
         match answer {
@@ -266,12 +340,11 @@ impl<S: Service> Replica<S> {
         active.descent.give_back(rest);
         if right {
             sources.answered(from, now, now.since(at), bytes, rate);
+            active.silent.remove(from);
         } else {
             sources.lied(from);
-            let (theirs, others) =
-                active.asked.drain(..).partition::<Vec<_>, _>(|asked| asked.source == from);
-            active.asked = others;
-            active.descent.give_back(theirs.into_iter().flat_map(|asked| asked.wants));
+            active.withdraw_from(from);
+            active.widen(self.group.members());
             self.accuse(Misbehaviour::WrongState { replica: from, sequence });
         }
         self.go_on();
@@ -335,6 +408,7 @@ impl<S: Service> Replica<S> {
         self.prune_all_requests();
         self.adopt_chosen();
         self.execute_committed();
+        self.begin_catching_up(self.now.since(active.began));
         if self.is_learner() {
             self.tell_status(); // before the voters discard the next batches
         }
@@ -432,6 +506,7 @@ impl Transfer {
             // were fetched at once above it, and twice as many when requests come back unanswered.
             Held::new("wanted places", wanted, 2 * u64::from(STATE_LEVEL) * places * FAN_OUT as u64),
             Held::new("sources of states", self.sources.count(), n),
+            Held::new("leased states", self.leases.states().count(), n),
             Held::new("replicas that states were served to", self.served.len(), n),
         ]
     }

@@ -64,6 +64,9 @@ pub(super) struct FailedSteps(BTreeMap<Sequence, bool>);
 pub(super) const FAILED_STEP: Digest = Digest::ZERO;
 
 impl FailedSteps {
+    pub(super) fn has(&self, sequence: Sequence) -> bool {
+        self.0.contains_key(&sequence)
+    }
     /// The failed steps in a journal. Their records follow those that make a restart execute the batches.
     pub(super) fn of(records: &[(JournalPosition, Record)]) -> Self {
         let failed = records.iter().filter_map(|(_, record)| match record {

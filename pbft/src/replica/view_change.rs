@@ -681,9 +681,10 @@ impl<S: Service> Replica<S> {
     }
 
     /// Handles a BODY, which may or may not have been requested.
-    pub(super) fn on_body(&mut self, message: Body) {
+    pub(super) fn on_body(&mut self, from: ReplicaId, message: Body) {
         let Body { sequence, batch } = message;
         let digest = self.batch_digest(&batch);
+        self.catching_up.take_batch(self.now, from, sequence, digest, &batch);
         let attested = self.is_attested(sequence, &digest);
         if attested {
             self.learn_batch(sequence, digest, batch.clone());

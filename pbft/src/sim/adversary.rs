@@ -168,7 +168,7 @@ impl Adversary {
             Self::HalfTruths => Box::new(half_truths::HalfTruths),
             Self::WrongCheckpoints => Box::new(checkpoints::WrongCheckpoints::default()),
             Self::HiddenViewChanges => Box::new(view_changes::HidesFromSome),
-            Self::WrongPages => Box::new(pages::WrongPages),
+            Self::WrongPages => Box::new(pages::WrongPages::default()),
             Self::SelectiveTags => Box::new(tags::SelectiveTags),
             Self::Replay => Box::new(replay::Replay::default()),
             Self::ForgedCertificates => Box::new(certificates::ForgedCertificates::default()),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::fields::{Encoded, Reader, put_content, put_number};
 use crate::group::{ReplicaId, Sequence, Timestamp};
-use crate::message::{Reply, Request, Status, Versions};
+use crate::message::{Reply, Request, Status, Versions, Want};
 
 /// The fields of a STATUS.
 const CLOCK: u8 = 6;
@@ -23,6 +23,8 @@ const READING: u8 = 6;
 const CHECKPOINT: u8 = 7;
 /// The field of a REQUEST.
 const PIN: u8 = 11;
+/// The field of a WANT.
+const SOURCE: u8 = 3;
 /// The field of VERSIONS.
 const REACHED: u8 = 2;
 
@@ -168,6 +170,18 @@ pub(crate) fn encode_pinned(request: &Request, position: Sequence) -> Bytes {
 /// The batch that an encoded read is pinned to.
 pub(crate) fn pin_in_request(bytes: &Bytes) -> Option<Sequence> {
     number(bytes, PIN).map(Sequence)
+}
+
+/// The encoded body of a WANT for the run of batches from its own on, which one replica is to send.
+pub(crate) fn encode_run(want: &Want, source: ReplicaId) -> Bytes {
+    let mut out = want.encode().to_vec();
+    put_number(SOURCE, source.0.into(), &mut out);
+    out.into()
+}
+
+/// That replica in an encoded WANT.
+pub(crate) fn source_in_want(bytes: &Bytes) -> Option<ReplicaId> {
+    number(bytes, SOURCE)?.try_into().ok().map(ReplicaId)
 }
 
 /// The encoded body of VERSIONS with the last batch that its sender has executed, and the service's version after it.

@@ -1,14 +1,17 @@
 //! Sends everything three times, votes for invalid batches at many sequence numbers, and permanently requests
-//! states, batches and retransmissions. It always claims that nothing is on its way to it.
+//! states, batches, runs of them and retransmissions. It always claims that nothing is on its way to it.
 
 use bytes::Bytes;
 
 use super::{Incoming, Lie, Outgoing, Voice};
 use crate::crypto::{Digest, Principal, Signature};
-use crate::group::{Sequence, View};
+use crate::group::{ReplicaId, Sequence, View};
 use crate::message::{
     Checkpoint, Commit, Committed, Fetch, Message, Prepare, Space, Status, Unverified, Want,
-    wire::{FETCH_PLACES_MAX, added::Standing},
+    wire::{
+        FETCH_PLACES_MAX,
+        added::{self, Standing},
+    },
 };
 
 #[derive(Debug, Default)]
@@ -71,6 +74,14 @@ impl Lie for Flood {
         }
         let junk = self.junk(voice);
         voice.say_to_all(&junk);
+        if let Message::Want(want) = junk {
+            for to in voice.others() {
+                let source = ReplicaId(voice.random.below_u32(voice.plot.group.n()));
+                let run =
+                    junk.clone().proven_as(added::encode_run(&want, source), voice.plot.keys(voice.me), to);
+                voice.pass_on(to, run);
+            }
+        }
         Incoming::Truth
     }
 }

@@ -1,14 +1,17 @@
 //! Sends wrong pages in state transfers, or wrong digests to one half of the replicas, and wrong batches to
-//! replicas that request one.
+//! replicas that request one. It calls these batches committed, and offers its latest state to whoever fetches another one.
 
 use bytes::Bytes;
 
-use super::{Lie, Outgoing, Voice};
+use super::{Incoming, Lie, Outgoing, Voice};
 use crate::crypto::Principal;
-use crate::message::{Body, Message, Space, wire};
+use crate::message::{Body, Certificate, Committed, Message, Space, Unverified, wire};
 
-#[derive(Debug)]
-pub(super) struct WrongPages;
+#[derive(Debug, Default)]
+pub(super) struct WrongPages {
+    /// The last certificate that it has sent.
+    latest: Option<Certificate>,
+}
 
 impl Lie for WrongPages {
     fn says(&mut self, to: Principal, message: &Message, voice: &mut Voice<'_>) -> Outgoing {
@@ -31,9 +34,24 @@ impl Lie for WrongPages {
             }
             Message::Body(Body { sequence, .. }) => {
                 let batch = wire::batch(7, false, [].into());
+                let digest = voice.plot.digest(&batch);
+                voice.say(to, Message::Committed(Committed { sequence: *sequence, digest }));
                 Outgoing::Lie(Box::new(Message::Body(Body { sequence: *sequence, batch })))
+            }
+            Message::Stable(certificate) => {
+                self.latest = Some(certificate.clone());
+                Outgoing::Truth
             }
             _ => Outgoing::Truth,
         }
+    }
+
+    fn hears(&mut self, message: &Unverified<Message>, voice: &mut Voice<'_>) -> Incoming {
+        if let (Message::Fetch(fetch), Some(latest)) = (&message.body, &self.latest)
+            && latest.sequence > fetch.sequence
+        {
+            voice.say(message.sender, Message::Stable(latest.clone()));
+        }
+        Incoming::Truth
     }
 }
