@@ -89,6 +89,7 @@ mod reads;
 mod recovery;
 mod relay;
 mod repair;
+mod rewind;
 mod separate;
 mod settings;
 mod standings;
@@ -138,6 +139,7 @@ use log::Log;
 use marks::Marks;
 use pace::Pace;
 use reads::Reads;
+use rewind::Rewinds;
 use separate::LateClients;
 use standings::Standings;
 use status::Retransmission;
@@ -230,6 +232,7 @@ pub struct Replica<S> {
     trail: Trail,
     health: Health,
     standings: Standings,
+    rewinds: Rewinds,
     /// The versions of the service that the other replicas support.
     abilities: PeerVersions,
     /// The batches whose step of migration panicked.
@@ -302,6 +305,7 @@ impl<S: Service> Replica<S> {
             trail: Trail::default(),
             health: Health::new(&group),
             standings: Standings::default(),
+            rewinds: Rewinds::default(),
             abilities: PeerVersions::default(),
             failed_steps: FailedSteps::default(),
             reads_from: Sequence(0),
@@ -506,9 +510,10 @@ impl<S: Service> Replica<S> {
                     },
                     Message::Body(message) => self.on_body(from, message),
                     Message::Committed(message) => self.on_committed(from, message),
-                    Message::Versions(message) => {
-                        self.on_versions(from, message, wire::added::reached_in_versions(&bytes));
-                    }
+                    Message::Versions(message) => match wire::added::rewound_in_versions(&bytes) {
+                        Some(rewound) => self.on_rewound(from, rewound),
+                        None => self.on_versions(from, message, wire::added::reached_in_versions(&bytes)),
+                    },
                     Message::Request(_) | Message::Reply(_) | Message::Busy(_) | Message::Seal(_) => {
                         self.put_aside(Ignored::NotForUs);
                     }

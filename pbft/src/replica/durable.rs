@@ -37,6 +37,10 @@ pub(super) struct Outbox {
     journal: bool,
     /// The position of the last record.
     last: JournalPosition,
+    /// The position of the last record when this process began.
+    began: JournalPosition,
+    /// Whether durable records survive a crash of the machine. Otherwise only those up to `began` are known to.
+    pub(super) is_synced: bool,
     /// The last position that the driver has reported as durable.
     pub(super) durable: JournalPosition,
     /// The waiting actions, by position. However long the disk takes, there are at most:
@@ -59,6 +63,8 @@ impl Outbox {
         Self {
             journal,
             last: JournalPosition(0),
+            began: JournalPosition(0),
+            is_synced: true,
             durable: JournalPosition(0),
             waiting: VecDeque::new(),
             held: None,
@@ -78,7 +84,16 @@ impl Outbox {
 
     /// Continues after the existing records of a journal.
     pub(super) fn resume(&mut self, last: JournalPosition) {
-        self.last = last;
+        (self.began, self.last) = (last, last);
+    }
+
+    pub(super) fn began(&self) -> JournalPosition {
+        self.began
+    }
+
+    /// The last position that no crash can take.
+    pub(super) fn synced(&self) -> JournalPosition {
+        if self.is_synced { self.durable } else { self.durable.min(self.began) }
     }
 
     /// Discards all waiting actions, because another configuration has begun.

@@ -41,8 +41,9 @@ pub enum Readiness {
     /// It has executed all batches of its configuration and is waiting for 2f+1 replicas to certify the
     /// state. Then the next configuration begins, in which members are replaced.
     Crossing,
-    /// It can't go on: more than f replicas have diverged ([`Misbehaviour::Split`]), or the group uses a version
-    /// of the service that this build does not support ([`Replica::missing_version`]).
+    /// It can't go on: more than f replicas have diverged ([`Misbehaviour::Split`]), the group uses a version
+    /// of the service that this build does not support ([`Replica::missing_version`]), or its journal is an old copy
+    /// ([`Replica::is_rewound`]).
     Halted,
     /// A replica with another key has replaced it, or it was removed. It can be stopped once 2f+1 other replicas are in a later
     /// configuration.
@@ -266,6 +267,9 @@ impl<S: Service> Replica<S> {
             Readiness::Diverged if self.checkpoints.is_lost() => {
                 "fetching pages that were damaged on the disk"
             }
+            Readiness::Halted if self.is_rewound() => {
+                "halted: it was started from an old copy of its journal"
+            }
             Readiness::Halted if self.missing_version().is_some() => {
                 "outdated: the group runs a newer version of the service"
             }
@@ -281,7 +285,7 @@ impl<S: Service> Replica<S> {
 
     /// Whether this replica has halted.
     pub(super) fn is_halted(&self) -> bool {
-        self.health.halted || self.missing_version().is_some()
+        self.health.halted || self.missing_version().is_some() || self.is_rewound()
     }
 
     /// Updates since when something has been waiting for execution. Stops a state transfer that is no longer

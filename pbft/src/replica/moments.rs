@@ -210,6 +210,7 @@ table! {
     trail:          stays,            forgotten,                  forgotten,            lost;
     health:         stays,            of_members,                 stays,                lost;
     standings:      stays,            of_members,                 stays,                lost;
+    rewinds:        stays,            of_members,                 stays,                lost;
     abilities:      stays,            forgotten,                  stays,                lost;
     failed_steps:   stays,            stays,                      stays,                kept;
     reads_from:     stays,            stays,                      stays,                kept;

@@ -32,6 +32,6 @@ impl<S: Service> Replica<S> {
 
 /// Whether a replica without a state handles a message.
 pub(super) fn is_for_repair(message: &Message) -> bool {
-    use Message::{Checkpoint, Data, MetaData, Stable, Status, Want};
-    matches!(message, Status(_) | Checkpoint(_) | Stable(_) | MetaData(_) | Data(_) | Want(_))
+    use Message::{Checkpoint, Data, MetaData, Stable, Status, Versions, Want};
+    matches!(message, Status(_) | Checkpoint(_) | Stable(_) | MetaData(_) | Data(_) | Want(_) | Versions(_))
 }

@@ -20,6 +20,7 @@ pub struct Start {
     initial: Option<State>,
     has_tasks: bool,
     has_arrivals: bool,
+    is_synced: bool,
 }
 
 impl Start {
@@ -48,6 +49,7 @@ impl Start {
             initial: None,
             has_tasks: false,
             has_arrivals: false,
+            is_synced: true,
         }
     }
 
@@ -87,6 +89,12 @@ impl Start {
     pub fn arrivals(self) -> Self {
         Self { has_arrivals: true, ..self }
     }
+
+    /// Tells whether the journal is synced with each record, or only when it is opened.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn synced(self, is_synced: bool) -> Self {
+        Self { is_synced, ..self }
+    }
 }
 
 impl<S: Service> Replica<S> {
@@ -108,9 +116,21 @@ impl<S: Service> Replica<S> {
     }
 
     pub(super) fn open_in_any_configuration(start: Start, service: S) -> Result<Self, RecoveryFailed> {
-        let Start { chain, me, keychain, records, settings, pages, initial, has_tasks, has_arrivals } = start;
+        let Start {
+            chain,
+            me,
+            keychain,
+            records,
+            settings,
+            pages,
+            initial,
+            has_tasks,
+            has_arrivals,
+            is_synced,
+        } = start;
         let mut replica = Self::begin(&chain, me, keychain, service, settings);
         replica.arrivals.are_reported = has_arrivals;
+        replica.outbox.is_synced = is_synced;
         if pages.is_some() {
             replica.copies.use_store();
         }

@@ -145,7 +145,8 @@ impl<S: Service> Replica<S> {
     }
 
     fn standing(&self) -> Standing {
-        Standing { support: self.support(), is_idle: self.is_idle(), ..Standing::default() }
+        let (began, durable) = (self.outbox.began().0, self.outbox.synced().0);
+        Standing { support: self.support(), is_idle: self.is_idle(), began, durable }
     }
 
     /// Whether there is unfinished work.
@@ -211,6 +212,7 @@ impl<S: Service> Replica<S> {
         }
         let standing = added::standing_in_status(bytes);
         self.standings.note(self.now, from, standing);
+        standing.iter().for_each(|standing| self.hear_positions(from, standing));
         self.spread_support();
         // One with a stamp and without a clock asks for nothing.
         if timing.clock_ms.is_some() || timing.stamp.is_none() {

@@ -3,6 +3,7 @@
 mod crew;
 mod exclusive;
 mod replay;
+mod rewound;
 mod status;
 mod wall;
 
@@ -11,7 +12,9 @@ pub use self::{
     exclusive::Exclusive,
     status::{ReplicaDetails, ReplicaStatus},
 };
-use std::{cell::RefCell, collections::BTreeMap, io, rc::Rc, sync::Arc, thread, time::Duration};
+use std::{
+    cell::RefCell, collections::BTreeMap, io, path::PathBuf, rc::Rc, sync::Arc, thread, time::Duration,
+};
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -37,7 +40,7 @@ use crate::{
     crypto::{Digest, Identity, Keychain, NewKey, Principal, SeedRng},
     evidence::Evidence,
     group::{Configuration, InvalidConfiguration, ReplicaId, Sequence, Voters},
-    journal::{Journal, JournalFailed, JournalSetup, Opened, Owner},
+    journal::{Journal, JournalFailed, JournalSetup, Opened, Owner, SyncPolicy},
     membership::{Chain, InvalidSuccession, Succession},
     message::{Message, Unverified},
     replica::{
@@ -236,7 +239,8 @@ impl ReplicaHandle {
         backup.await.ok()?
     }
 
-    /// Waits until the replica stops by itself, because writing to its disk has failed or one of its tasks has panicked.
+    /// Waits until the replica stops by itself, because writing to its disk has failed, its journal has turned out to be an
+    /// [old copy](Replica::is_rewound), or one of its tasks has panicked.
     ///
     /// # Errors
     /// The reason why it stopped.
@@ -357,6 +361,8 @@ pub(super) struct Shared<S> {
     members: watch::Sender<Voters>,
     /// The digest of the group's genesis, or [`GENESIS_UNKNOWN`].
     pub(super) genesis: Digest,
+    /// The directory of the journal.
+    directory: Option<PathBuf>,
 }
 
 pub(super) struct Inner<S> {
@@ -397,6 +403,9 @@ impl<S: Service> Shared<S> {
         let listener = listener.into_std()?;
         let owner =
             Owner { group: configuration.group, configuration: configuration.digest(), replica: index };
+        let directory = journal.as_ref().map(|setup| setup.path.clone());
+        directory.as_deref().map_or(Ok(()), rewound::check)?;
+        let is_synced = journal.as_ref().is_some_and(|setup| setup.sync == SyncPolicy::Data);
         let opened = journal
             .map(|setup| Journal::open_with_pages(&setup, owner, configuration.scope()))
             .transpose()?;
@@ -420,7 +429,7 @@ impl<S: Service> Shared<S> {
         let count = records.len();
         let records = (first.0..).map(JournalPosition).zip(records);
         let began = std::time::Instant::now();
-        let start = Start::new(chain.clone(), index, keychain, records).settings(settings);
+        let start = Start::new(chain.clone(), index, keychain, records).settings(settings).synced(is_synced);
         let mut replica = Replica::open(start.pages(copy).initial(setup.state).tasks().arrivals(), service)?;
         if let (Some((journal, store)), Sequence(0)) = (&mut files, replica.committed()) {
             write_initial_state(&mut replica, clock.now(), journal, store)?;
@@ -463,7 +472,7 @@ impl<S: Service> Shared<S> {
         let first = chain.genesis();
         let genesis = if first.number == 0 { first.digest() } else { GENESIS_UNKNOWN };
         let (inner, fed) = (inner.into(), Notify::new());
-        let shared = Self { inner, fed, clock, transport, members, genesis };
+        let shared = Self { inner, fed, clock, transport, members, genesis, directory };
         Ok((shared, listener, peers))
     }
 }
@@ -534,6 +543,10 @@ async fn drive<S: Service + Send + Sync + 'static>(
             inner.replica.handle(now, input);
         }
         inner.step(now).into_iter().for_each(|task| crew.take(task));
+        if let Some(directory) = shared.directory.as_ref().filter(|_| inner.replica.is_rewound()) {
+            inner.publish(now);
+            return Err(rewound::mark(directory).into());
+        }
         if !inner.replica.is_retired() {
             let others = others(&inner.replica);
             shared.members.send_if_modified(|known| std::mem::replace(known, others) != others);

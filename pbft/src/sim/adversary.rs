@@ -370,7 +370,10 @@ impl Liars {
             return Hearing { message: Some(message), spoken: Vec::new(), forgets: false };
         };
         let mut voice = Voice::new(id, &mut self.plot, &mut liar.random, now, setup);
-        let heard = liar.lie.hears(&message, &mut voice);
+        // It goes on although it has forgotten its votes.
+        let is_told = matches!(message.body, Message::Versions(_))
+            && added::rewound_in_versions(&message.bytes).is_some();
+        let heard = if is_told { Incoming::Nothing } else { liar.lie.hears(&message, &mut voice) };
         let forgets = voice.forgets;
         let spoken = voice.end(&mut liar.allowance);
         liar.lies += spoken.len() as u64 + u64::from(forgets || !matches!(heard, Incoming::Truth));

@@ -25,8 +25,9 @@ const CHECKPOINT: u8 = 7;
 const PIN: u8 = 11;
 /// The field of a WANT.
 const SOURCE: u8 = 3;
-/// The field of VERSIONS.
+/// The fields of VERSIONS.
 const REACHED: u8 = 2;
+const REWOUND: u8 = 3;
 
 /// The most echoes in a STATUS. With more, other builds would take it for padded.
 pub(crate) const ECHOES_MAX: usize = 4;
@@ -61,6 +62,14 @@ pub(crate) struct Standing {
     /// The position of the last record in its journal when its process began, and of the last one that it has synced since.
     pub(crate) began: u64,
     pub(crate) durable: u64,
+}
+
+/// A process whose journal lacks records that its replica has announced as durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Rewound {
+    pub(crate) replica: ReplicaId,
+    /// As in its [`Standing`].
+    pub(crate) began: u64,
 }
 
 /// Whose builds may take early checkpoints, as far as a replica knows.
@@ -194,4 +203,16 @@ pub(crate) fn encode_versions(versions: &Versions, reached: (Sequence, u32)) -> 
 /// That batch and that version in encoded VERSIONS.
 pub(crate) fn reached_in_versions(bytes: &Bytes) -> Option<(Sequence, u32)> {
     content(bytes, REACHED)
+}
+
+/// The encoded body of VERSIONS that tell a process that its journal is an old copy.
+pub(crate) fn encode_rewound(versions: &Versions, rewound: Rewound) -> Bytes {
+    let mut out = versions.encode().to_vec();
+    put_content(REWOUND, &(rewound.replica, rewound.began), &mut out);
+    out.into()
+}
+
+/// That process in encoded VERSIONS.
+pub(crate) fn rewound_in_versions(bytes: &Bytes) -> Option<Rewound> {
+    content(bytes, REWOUND).map(|(replica, began)| Rewound { replica, began })
 }

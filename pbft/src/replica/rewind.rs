@@ -1,0 +1,70 @@
+//! A replica that runs on an old copy of its journal has forgotten votes, and could contradict them. It stops when it is told.
+//!
+//! The rules, as events:
+//!
+//! * *with every STATUS*: tell where the journal ended when this process began, and how far it is durable.
+//! * *upon the STATUS of a process that began before a position which its replica has announced as durable*: tell it so.
+//! * *upon f+1 replicas that say so*: halt.
+//!
+//! A crash takes no durable record, so a correct replica never says that of a journal that is whole, and f liars are too few. The
+//! others remember the positions only while they run, and do not know what was written since the last STATUS.
+
+use std::collections::BTreeMap;
+
+use super::moments::OfMembers;
+use super::{Action, Replica};
+use crate::crypto::Principal;
+use crate::group::{ReplicaId, Voters};
+use crate::message::wire::added::{self, Rewound, Standing};
+use crate::message::{Message, Versions};
+use crate::service::Service;
+
+/// How far the journals of the others have come, and who says that this one has come further before.
+#[derive(Debug, Default)]
+pub(super) struct Rewinds {
+    /// For each replica: where the journal of its latest process began, and the last position that it has made durable.
+    known: BTreeMap<ReplicaId, (u64, u64)>,
+    witnesses: Voters,
+    is_rewound: bool,
+}
+
+impl OfMembers for Rewinds {
+    fn forget(&mut self, replaced: ReplicaId) {
+        self.known.remove(&replaced);
+        self.witnesses.remove(replaced);
+    }
+}
+
+impl<S: Service> Replica<S> {
+    /// Whether this replica has halted because it was started from an old copy of its journal: f+1 others have seen it write
+    /// records that are missing. Start it from the latest journal, or replace it like one that has lost its disk.
+    #[must_use]
+    pub fn is_rewound(&self) -> bool {
+        self.rewinds.is_rewound
+    }
+
+    /// Compares the positions in the latest STATUS of a replica with the earlier ones.
+    pub(super) fn hear_positions(&mut self, from: ReplicaId, standing: &Standing) {
+        let Standing { began, durable, .. } = *standing;
+        let known = self.rewinds.known.entry(from).or_insert((began, durable));
+        // A process that began where the one before did may be that one.
+        let reach = if began == known.0 { began.max(durable) } else { began };
+        if reach >= known.1 {
+            *known = (began, durable.max(known.1));
+        } else if !self.is_learner() {
+            let versions = Versions { newest: self.execution.newest() };
+            let bytes = added::encode_rewound(&versions, Rewound { replica: from, began });
+            let to = Principal::Replica(from);
+            let message = Message::Versions(versions).proven_as(bytes, &self.keychain, to);
+            self.actions.push_back(Action::Send { to, message });
+        }
+    }
+
+    /// A replica says that a process began with an old journal. Anybody may have passed that message on.
+    pub(super) fn on_rewound(&mut self, from: ReplicaId, rewound: Rewound) {
+        if rewound == (Rewound { replica: self.me, began: self.outbox.began().0 }) {
+            self.rewinds.witnesses.insert(from);
+            self.rewinds.is_rewound |= self.rewinds.witnesses.count() >= self.group.weak_quorum();
+        }
+    }
+}
