@@ -20,6 +20,7 @@
 //! * *upon BUSY of f+1 replicas that ask for a signature*: sign this and all later requests of this
 //!   incarnation. Requests in this client's name had MACs that only some replicas could check, which blocked
 //!   a view.
+//! * *upon f+1 replicas that say that another process has taken over the key*: report that (`superseded`).
 //! * *when the group follows an order to replace members*: ask repeatedly until the new configuration is in
 //!   force.
 //! * *upon proof that members were replaced*: switch to the new members, discard the former answers, and send
@@ -60,6 +61,7 @@ mod seals;
 mod settings;
 mod shown;
 mod succession;
+mod superseded;
 mod tally;
 mod window;
 
@@ -218,6 +220,8 @@ pub struct Client {
     seeking: Option<(Instant, Duration)>,
     /// Replicas that require signatures from this client.
     unconvinced: Voters,
+    /// Replicas that say that another process has taken over its key.
+    superseded: Voters,
     repliers: Repliers,
     jitter: u64,
     shown: Shown,
@@ -303,6 +307,7 @@ impl Client {
             told: vec![None; group.n() as usize],
             seeking: None,
             unconvinced: Voters::default(),
+            superseded: Voters::default(),
             repliers: Repliers::new(&group),
             jitter: settings.seed,
             shown: Shown::default(),
@@ -424,6 +429,9 @@ impl Client {
         match (message.sender, message.body) {
             (Principal::Replica(from), _) if !self.group.has(from) => self.ignored += 1,
             (Principal::Replica(from), Message::Reply(reply)) if self.is_ours(reply.client) => {
+                if reply.answers.is_empty() {
+                    self.on_superseded(from, &reply, &message.bytes);
+                }
                 if reply.answers.is_empty() && reply.incarnation == self.incarnation {
                     self.on_remark(from, &message.bytes);
                     self.on_checkpoint(from, &message.bytes);

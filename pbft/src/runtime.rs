@@ -44,7 +44,9 @@ pub use self::compat::{serve, start, start_parallel};
 pub use self::serve::Twist;
 pub use self::{
     call::{Call, Response},
-    client::{Client, ClientFailed, ClientSetup, ClientStatus, Link, LinkSetup, Reply, Suspicion},
+    client::{
+        Client, ClientFailed, ClientSetup, ClientStatus, Link, LinkSetup, Reply, Superseded, Suspicion,
+    },
     identities::generate_identities,
     secure::{Broken, Protection, Secure, Session},
     serve::{Exclusive, ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed},

@@ -83,6 +83,9 @@ impl Client {
         };
         self.keychain.succeed(next.scope(), next.public_keys());
         self.keychain.set_voters(next.n());
+        if !self.is_superseded() {
+            self.superseded = Voters::default(); // they may have been replaced
+        }
         let is_resized = next.f != self.configuration.f;
         (self.group, self.configuration) = (Group::new(&next), next);
         self.views = vec![View(0); self.group.n() as usize];

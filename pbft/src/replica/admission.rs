@@ -10,13 +10,14 @@ use super::allowance::Allowance;
 use super::moments::NextConfiguration;
 use super::table::Known;
 use super::turns::{OperationOrder, Since, Turns, order_of};
-use super::{Ignored, Replica, Settings};
+use super::{Action, Ignored, Replica, Settings};
 use bytes::Bytes;
 
 use crate::bandwidth::{Deliveries, Link, Offset, is_large, transit_time};
 use crate::crypto::{Digest, Principal};
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Timestamp};
-use crate::message::{Answer, Batch, Busy, LeafPath, Message, Request, Seal, Unverified};
+use crate::message::wire::added::{self, Superseded};
+use crate::message::{Answer, Batch, Busy, LeafPath, Message, Reply, Request, Seal, Unverified};
 use crate::service::Service;
 use crate::time::Instant;
 
@@ -508,7 +509,7 @@ impl<S: Service> Replica<S> {
         let (mut answers, mut open, mut committed) = (Vec::new(), false, false);
         for timestamp in request.body.timestamps() {
             match self.backlog.look(self.execution.table(), &request.body, timestamp) {
-                Known::Closed => return self.put_aside(Ignored::OldIncarnation),
+                Known::Closed => return self.turn_away(client, incarnation),
                 Known::OutsideWindow => return self.put_aside(Ignored::OutsideClientWindow),
                 // Sends the full result, because the one from the designated replier may have been lost.
                 Known::Executed => answers.extend(self.execution.table().answer(client, timestamp, true)),
@@ -605,6 +606,27 @@ impl<S: Service> Replica<S> {
         let digest = needs_words.then(|| self.request_digest(&request));
         let unvouched = digest.filter(|digest| !self.may_be_waited_for(client, digest));
         self.admission.enqueue(self.now, request.detached(), unvouched)
+    }
+
+    /// Tells a client's process that a later incarnation has ended it.
+    fn turn_away(&mut self, client: ClientId, incarnation: Incarnation) {
+        self.put_aside(Ignored::OldIncarnation);
+        if self.may_answer() {
+            let message = self.superseded(client, incarnation, Superseded::Incarnation);
+            self.actions.push_back(Action::Send { to: Principal::Client(client), message });
+        }
+    }
+
+    /// The message that another process has taken over a client's key.
+    pub(crate) fn superseded(
+        &self,
+        client: ClientId,
+        incarnation: Incarnation,
+        how: Superseded,
+    ) -> Unverified<Message> {
+        let reply = Reply { view: self.views.active(), client, incarnation, answers: Vec::new() };
+        let bytes = added::encode_superseded(&reply, how);
+        Message::Reply(reply).proven_as(bytes, &self.keychain, Principal::Client(client))
     }
 
     /// Sends BUSY, which also tells the client whether to sign its request.

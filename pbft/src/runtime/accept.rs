@@ -191,7 +191,7 @@ impl<S: Service> IncomingConnection<'_, S> {
             self.outgoing.await_response();
             return Ok(());
         }
-        let news = inner.accept_key(&join.new_key)?;
+        let news = inner.accept_key_from(self.outgoing, &join.new_key)?;
         let keychain = inner.replica.keychain();
         keychain.check_tag(principal, frame::JOINING, nonce, join.tag).map_err(|_| Refusal::Unproven)?;
         if let Principal::Replica(peer) = principal {
@@ -253,7 +253,7 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
                 joined.map_err(|refusal| if self.other_genesis { Refusal::Genesis } else { refusal })
             }
             Frame::NewKey(new_key) if self.principals.contains(&new_key.sender) => {
-                self.shared.on_new_key(new_key)
+                self.shared.inner.borrow_mut().accept_key_from(self.outgoing, &new_key).map(drop)
             }
             Frame::NewKey(NewKey { sender, .. }) | Frame::Message(Unverified { sender, .. })
                 if self.outdated.contains(&sender) =>

@@ -1,6 +1,6 @@
 //! Clients of a group, and the connections that they share.
 
-use std::{collections::BTreeMap, io, sync::Arc, thread, time::Duration};
+use std::{collections::BTreeMap, fmt, io, sync::Arc, thread, time::Duration};
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -116,13 +116,50 @@ pub enum ClientFailed {
     /// The group refused the order to replace members.
     #[error("RECONFIGURE refused: {0}")]
     Reconfigure(#[from] ReconfigureRefused),
-    /// The operating system refused a thread or a socket.
-    #[error("client's thread: {0}")]
+    /// The operating system refused a thread or a socket, or another process has [taken over](Self::superseded) the client's key.
+    #[error(fmt = describe_io)]
     Io(#[from] io::Error),
     /// The operator has replaced or removed the client's key, or the link's thread has ended: it panicked, or
     /// the runtime is shutting down.
     #[error("the link to the group is closed, or the operator has replaced the client's key")]
     Ended,
+}
+
+impl ClientFailed {
+    /// The details, if the call has failed because another process has taken over the client's key.
+    #[must_use]
+    pub fn superseded(&self) -> Option<Superseded> {
+        let Self::Io(error) = self else { return None };
+        error.get_ref()?.downcast_ref().copied()
+    }
+}
+
+fn describe_io(error: &io::Error, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match error.get_ref().and_then(|inner| inner.downcast_ref::<Superseded>()) {
+        Some(superseded) => write!(out, "{superseded}"),
+        None => write!(out, "client's thread: {error}"),
+    }
+}
+
+/// Another process uses a client's key with a higher incarnation or a later session, so all further calls of this one fail.
+/// Give each process a key of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error(
+"another process has taken over the key of client {client}, or has used it with a higher incarnation; this operation {}",
+if *is_in_doubt { "may or may not be executed" } else { "was not sent" }
+)]
+#[non_exhaustive]
+pub struct Superseded {
+    /// The client.
+    pub client: ClientId,
+    /// Whether the operation had been sent, so that the group may have executed it, or may still do so.
+    pub is_in_doubt: bool,
+}
+
+impl From<Superseded> for ClientFailed {
+    fn from(superseded: Superseded) -> Self {
+        Self::Io(io::Error::other(superseded))
+    }
 }
 
 /// Answers of a replica that contradict a quorum.
@@ -372,4 +409,10 @@ pub(super) struct Caller {
     pub(super) answer: oneshot::Sender<Result<Answered, ClientFailed>>,
     /// Released when the operation leaves the client's window, not when its caller gives up.
     _permit: OwnedSemaphorePermit,
+}
+
+impl Caller {
+    pub(super) fn fail(self, error: impl Into<ClientFailed>) {
+        let _ = self.answer.send(Err(error.into())); // the caller may have given up
+    }
 }

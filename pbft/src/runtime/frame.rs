@@ -14,6 +14,8 @@
 //!   replica has answered it before: then the later key belongs to its successor.
 //! * A client sends it to a replica in place of its JOIN, and dials again.
 //!
+//! An acceptor that takes a client's key tells the client's other connections that they are superseded.
+//!
 //! In the last two cases, earlier builds close the connection, as they would have because of the key.
 //!
 //! A dialer that does not know the acceptor's key may be in an earlier configuration, in which another

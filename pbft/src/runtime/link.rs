@@ -18,7 +18,7 @@ use tokio::{
 use super::{
     AddressBook, Alarm, Clock, TransportSettings,
     call::Answered,
-    client::{Caller, ClientStatus, Invocation, LinkCommand, Suspicion},
+    client::{Caller, ClientStatus, Invocation, LinkCommand, Superseded, Suspicion},
     connection::ConnectionWriter,
     dial::{Dialler, accept_key, dial_all, same_group},
     frame::{self, Hello, Refusal},
@@ -93,6 +93,8 @@ struct Inner {
     rng: SeedRng,
     /// By index.
     clients: Vec<Option<Box<LinkClient>>>,
+    /// The clients that have ended because other processes have taken over their keys.
+    superseded: BTreeSet<ClientId>,
     /// By index.
     replicas: Vec<Option<ConnectedReplica>>,
     /// Since when a quorum has been connected. From then on, the link waits only briefly for the others.
@@ -146,6 +148,7 @@ impl Shared {
             rng: SeedRng::new(seed),
             clients: configuration.clients.iter().map(|_| None).collect(),
             replicas: configuration.replicas.iter().map(|_| None).collect(),
+            superseded: BTreeSet::new(),
             quorum_since: None,
             ready: false,
             touched: Vec::new(),
@@ -167,6 +170,7 @@ impl Shared {
         let other = inner.clients.iter_mut().flatten().next();
         let is_alone = other.map(|other| other.client.gather_answers(false)).is_none();
         let Some(slot @ None) = inner.clients.get_mut(id.index()) else { return };
+        inner.superseded.remove(&id);
         let (scope, keys) = (self.configuration.scope(), self.configuration.public_keys());
         let mut keychain = Keychain::new(scope, keys, Principal::Client(id), identity);
         keychain.renew(self.clock.epoch(), inner.rng.next_seed());
@@ -274,6 +278,9 @@ async fn drive(shared: &Shared, mut orders: mpsc::UnboundedReceiver<LinkCommand>
 
 impl Inner {
     fn invoke(&mut self, id: ClientId, asks: Invocation, waiting: Caller) {
+        if self.superseded.contains(&id) {
+            return waiting.fail(Superseded { client: id, is_in_doubt: false });
+        }
         // If the client could not be added, its operations are dropped, and the callers get the error
         // `Ended`.
         let Some(member) = self.clients.get_mut(id.index()).and_then(Option::as_mut) else { return };
@@ -379,7 +386,10 @@ impl Inner {
         let Some(member) = self.clients.get_mut(id.index()).and_then(Option::as_mut) else { return };
         member.touched = false;
         loop {
-            if self.ready {
+            if member.client.is_superseded() && !member.client.has_outcome() {
+                return self.end_superseded(id);
+            }
+            if self.ready && !member.client.is_superseded() {
                 member.submit(now, &mut self.in_flight);
             }
             let Some(action) = member.client.poll_action(now) else { break };
@@ -422,6 +432,19 @@ impl Inner {
             }
             self.due.insert((due, id));
         }
+    }
+
+    /// Ends a client whose key another process has taken over, and tells its callers.
+    fn end_superseded(&mut self, client: ClientId) {
+        let Some(member) = self.clients[client.index()].take() else { return };
+        tracing::warn!(%client, in_doubt = member.waiting.len(), "another process has taken over this client's key");
+        self.superseded.insert(client);
+        self.in_flight -= member.queue.len() + member.waiting.len();
+        member.waiting.into_values().for_each(|caller| caller.fail(Superseded { client, is_in_doubt: true }));
+        member
+            .queue
+            .into_iter()
+            .for_each(|(_, caller)| caller.fail(Superseded { client, is_in_doubt: false }));
     }
 
     fn publish(&mut self) {
@@ -489,7 +512,7 @@ impl LinkClient {
                 }
                 Err(refused) => {
                     *in_flight -= 1;
-                    let _ = waiting.answer.send(Err(refused.into())); // the caller may have given up
+                    waiting.fail(refused);
                 }
             }
         }
@@ -567,12 +590,20 @@ impl Dialler for Shared {
     fn on_former_key(&self, peer: Option<ReplicaId>, former: &NewKey) {
         let (Some(peer), Principal::Client(id)) = (peer, former.sender) else { return };
         let inner = &mut *self.inner.borrow_mut();
-        let member = inner.clients.get(id.index()).and_then(Option::as_ref);
-        let Some(member) = member.filter(|member| !member.answered.has(peer)) else { return };
-        if let Some(epoch) = member.client.keychain().epoch_after(former) {
+        let Some(member) = inner.clients.get_mut(id.index()).and_then(Option::as_mut) else { return };
+        let later = member.client.keychain().epoch_after(former);
+        if member.answered.has(peer) {
+            if later.is_some() {
+                member.client.note_superseded(peer);
+                inner.touch(id);
+                self.fed.notify_one();
+            }
+            return;
+        }
+        if let Some(epoch) = later {
             tracing::warn!(
                 client = %id,
-                "the clock was set back since an earlier start; replicas ignore a client with an earlier incarnation"
+                "the replicas know a later session of this client: another process uses its key, or the clock was set back"
             );
             inner.renew_key(id, epoch);
             self.fed.notify_one();
@@ -606,7 +637,7 @@ impl Dialler for Shared {
                 member.answered.insert(from);
             }
             member.client.handle_message(now, message);
-            if member.client.has_actions() || member.next_due().is_some() {
+            if member.client.has_actions() || member.next_due().is_some() || member.client.is_superseded() {
                 inner.touch(client);
             }
         }

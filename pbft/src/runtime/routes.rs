@@ -62,6 +62,16 @@ impl Routes {
         &mut routes[index]
     }
 
+    /// The incoming connections of a principal, except for one.
+    pub(super) fn beside(
+        &mut self,
+        principal: Principal,
+        this: &Rc<ConnectionWriter>,
+    ) -> Vec<Rc<ConnectionWriter>> {
+        let all = self.get_mut(principal).into_iter().flat_map(|route| route.came_in.iter().flatten());
+        all.filter(|other| !Rc::ptr_eq(other, this)).cloned().collect()
+    }
+
     /// Adds an incoming connection of a principal.
     pub(super) fn join(&mut self, principal: Principal, outgoing: &Rc<ConnectionWriter>) {
         let route = self.make(principal);

@@ -39,10 +39,10 @@ use crate::{
     backup::Backup,
     crypto::{Digest, Identity, Keychain, NewKey, Principal, SeedRng},
     evidence::Evidence,
-    group::{Configuration, InvalidConfiguration, ReplicaId, Sequence, Voters},
+    group::{Configuration, Incarnation, InvalidConfiguration, ReplicaId, Sequence, Voters},
     journal::{Journal, JournalFailed, JournalSetup, Opened, Owner, SyncPolicy},
     membership::{Chain, InvalidSuccession, Succession},
-    message::{Message, Unverified},
+    message::{Message, Unverified, wire::added::Superseded},
     replica::{
         Action, Input, JournalPosition, Misbehaviour, Output, Readiness, Record, RecoveryFailed, Replica,
         Settings, Start, Task,
@@ -579,6 +579,27 @@ impl<S: Service> Inner<S> {
     /// Accepts a peer's session key; returns whether it was new.
     pub(super) fn accept_key(&mut self, new_key: &NewKey) -> Result<bool, Refusal> {
         accept_key(self.replica.keychain_mut(), new_key)
+    }
+
+    /// The same for a key that has come on an incoming connection. A client's other connections belong to former processes,
+    /// which could not check any message from now on, so it tells them with their last session.
+    pub(super) fn accept_key_from(
+        &mut self,
+        connection: &Rc<ConnectionWriter>,
+        new_key: &NewKey,
+    ) -> Result<bool, Refusal> {
+        let Principal::Client(client) = new_key.sender else { return self.accept_key(new_key) };
+        let former = self.routes.beside(new_key.sender, connection);
+        let farewell = (!former.is_empty())
+            .then(|| self.replica.superseded(client, Incarnation::default(), Superseded::Session));
+        let is_new = self.accept_key(new_key)?;
+        if let Some(farewell) = farewell.filter(|_| is_new) {
+            for outgoing in former {
+                outgoing.put(|out| frame::put_message(out, &farewell));
+                outgoing.flush();
+            }
+        }
+        Ok(is_new)
     }
 
     /// Replaces this replica's session key, and announces the next one on all connections.

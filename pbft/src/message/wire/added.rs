@@ -21,6 +21,7 @@ const DURABLE: u8 = 12;
 const REMARK: u8 = 5;
 const READING: u8 = 6;
 const CHECKPOINT: u8 = 7;
+const SUPERSEDED: u8 = 8;
 /// The field of a REQUEST.
 const PIN: u8 = 11;
 /// The field of a WANT.
@@ -167,6 +168,28 @@ pub(crate) fn encode_checkpoint(reply: &Reply, sequence: Sequence) -> Bytes {
 /// That batch in an encoded REPLY.
 pub(crate) fn checkpoint_in_reply(bytes: &Bytes) -> Option<Sequence> {
     number(bytes, CHECKPOINT).map(Sequence)
+}
+
+/// Why a replica no longer serves a client's process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Superseded {
+    /// The group has executed a request of a later incarnation than that of the REPLY.
+    Incarnation = 1,
+    /// Another process has announced a later session key than the one under which the REPLY is sent.
+    Session = 2,
+}
+
+/// The encoded body of a REPLY which says that another process has taken over the client's key.
+pub(crate) fn encode_superseded(reply: &Reply, how: Superseded) -> Bytes {
+    let mut out = reply.encode().to_vec();
+    put_number(SUPERSEDED, how as u64, &mut out);
+    out.into()
+}
+
+/// How an encoded REPLY says that this has happened.
+pub(crate) fn superseded_in_reply(bytes: &Bytes) -> Option<Superseded> {
+    let how = number(bytes, SUPERSEDED)?;
+    [Superseded::Incarnation, Superseded::Session].into_iter().find(|known| *known as u64 == how)
 }
 
 /// The encoded body of a read that is to see the state after a batch.
