@@ -294,7 +294,7 @@ impl Client {
         mut keychain: Keychain,
         settings: ClientSettings,
     ) -> Self {
-        configuration.validate().expect("the caller validates its configuration");
+        configuration.validate_ranges().expect("the caller validates its configuration");
         assert_eq!(keychain.me(), Principal::Client(me), "the keychain is this client's");
         let group = Group::new(&configuration);
         keychain.set_voters(group.n());

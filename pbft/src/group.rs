@@ -1,6 +1,7 @@
 //! The members of a group: identifiers, the configuration, quorum sizes, the primary of a view, and sets of
 //! voters.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -132,7 +133,7 @@ pub enum InvalidConfiguration {
         limit: usize,
     },
     /// A limit is out of its range.
-    #[error("{field} is {value}, but must be from {min} to {max}")]
+    #[error("{field} is {value}, but must be {}", if min == max { min.to_string() } else { format!("from {min} to {max}") })]
     Limit {
         /// The name of the field.
         field: &'static str,
@@ -210,11 +211,23 @@ impl Configuration {
         Self { permutation, ..Self::genesis(group, keys(0, 3 * f + 1), keys(1000, clients)) }
     }
 
-    /// Checks everything that the protocol relies on.
+    /// Checks everything that the protocol relies on, and that each replica has a key of its own.
     ///
     /// # Errors
     /// Returns the field that is out of range, with its value and the limits.
     pub fn validate(&self) -> Result<(), InvalidConfiguration> {
+        self.validate_ranges()?;
+        let count = self.replicas.len() as u64;
+        let value = self.replicas.iter().collect::<HashSet<_>>().len() as u64;
+        if value < count {
+            let field = "the number of different keys of replicas";
+            return Err(InvalidConfiguration::Limit { field, value, min: count, max: count });
+        }
+        Ok(())
+    }
+
+    /// The same for a group that exists. Its replicas may share a key, and its data has to stay readable.
+    pub(crate) fn validate_ranges(&self) -> Result<(), InvalidConfiguration> {
         if self.f == 0 || 3 * u64::from(self.f) + 1 > u64::from(REPLICAS_MAX) {
             return Err(InvalidConfiguration::Faults { f: self.f });
         }
@@ -409,7 +422,7 @@ impl Configuration {
             history,
             limits,
         };
-        configuration.validate()?;
+        configuration.validate_ranges()?;
         Ok(configuration)
     }
 

@@ -240,7 +240,7 @@ impl Reconfigure {
         if replicas.chain(clients).any(|key| known.contains(key) || !fresh.insert(key)) {
             return Err(Refused::KnownKey);
         }
-        self.apply(configuration, Sequence(1)).validate().map_err(|_| Refused::Count)
+        self.apply(configuration, Sequence(1)).validate_ranges().map_err(|_| Refused::Count)
     }
 
     /// Whether new learners follow the last member without a gap, only learners are removed, and a new f is the only

@@ -267,7 +267,7 @@ impl<S: Service> Replica<S> {
         service: S,
         settings: Settings,
     ) -> Self {
-        configuration.validate().expect("the caller validates its configuration");
+        configuration.validate_ranges().expect("the caller validates its configuration");
         let group = Group::new(&configuration);
         assert!(group.knows(me), "replica {me} is not in a group of {}", group.members().len());
         keychain.set_voters(group.n());

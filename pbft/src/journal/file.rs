@@ -26,6 +26,8 @@ const SEGMENT_BYTES: u64 = 1 << 23;
 /// without writing zeros would not help, because its first use also changes the inode.
 const ZEROS_BYTES: u64 = 1 << 18;
 const EXTENSION: &str = "journal";
+/// The width of the numbers in the names of files.
+const POSITION_DIGITS: usize = 20;
 /// An empty file with this extension has the name of the newest segment, whose loss would otherwise leave a valid journal.
 /// It is created after its segment, so it may name an earlier one. A journal may lack it until its second segment begins.
 const NEWEST: &str = "newest";
@@ -496,7 +498,8 @@ fn segments(directory: &Path) -> Result<Vec<PathBuf>, JournalFailed> {
     files(directory, EXTENSION)
 }
 
-/// The files of a directory that have an extension, by their names.
+/// The files of a directory that have an extension and are named after positions, by their names. Other programs add files with
+/// the same extensions, such as `._00000000000000000001.journal` on a Mac, or `… copy.journal`.
 fn files(directory: &Path, wanted: &str) -> Result<Vec<PathBuf>, JournalFailed> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
@@ -506,7 +509,14 @@ fn files(directory: &Path, wanted: &str) -> Result<Vec<PathBuf>, JournalFailed> 
     let mut paths = Vec::new();
     for entry in entries {
         let path = entry.map_err(io_at(directory))?.path();
-        if path.extension().is_some_and(|extension| extension == wanted) {
+        let is_position = |number: &str| {
+            number.len() == POSITION_DIGITS && number.bytes().all(|digit| digit.is_ascii_digit())
+        };
+        let is_ours = path
+            .file_stem()
+            .and_then(|stem| stem.to_str())
+            .is_some_and(|stem| stem.split('-').all(is_position));
+        if is_ours && path.extension().is_some_and(|extension| extension == wanted) {
             paths.push(path);
         }
     }

@@ -45,7 +45,7 @@ impl Chain {
     /// When `first` is invalid.
     #[must_use]
     pub fn trusting(first: Configuration) -> Self {
-        first.validate().expect("the caller validates its configuration");
+        first.validate_ranges().expect("the caller validates its configuration");
         Self { head: None, configurations: vec![first], successions: Vec::new() }
     }
 

@@ -245,7 +245,7 @@ impl Link {
 
     fn start(setup: LinkSetup, thread: mpsc::UnboundedSender<link::Start>) -> Result<Self, ClientFailed> {
         let LinkSetup { configuration, peers, seed, transport } = setup;
-        configuration.validate()?;
+        configuration.validate_ranges()?;
         let configuration = Arc::new(configuration);
         let (orders, orders_in) = mpsc::unbounded_channel();
         let (status_out, status) = watch::channel(ClientStatus::default());

@@ -274,7 +274,7 @@ pub(super) fn launch(
     if cfg!(panic = "abort") {
         return Err(ServeFailed::Abort);
     }
-    setup.configuration.validate()?;
+    setup.configuration.validate_ranges()?;
     if setup.configuration.number > 0 && setup.successions.is_empty() {
         return Err(ServeFailed::Genesis(setup.configuration.number));
     }
@@ -422,6 +422,9 @@ impl<S: Service> Shared<S> {
             }
             None => Default::default(),
         };
+        if records.is_empty() && configuration.number == 0 {
+            configuration.validate()?; // the group is new
+        }
         let cut_bytes = files.as_ref().map_or(0, |(journal, _)| journal.cut_bytes());
         if cut_bytes > 0 {
             tracing::warn!(replica = %index, cut_bytes, "ignoring an incomplete record at the end of the journal");
