@@ -33,6 +33,8 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use thiserror::Error;
 
 #[cfg(feature = "file-journal")]
+pub(crate) use self::file::open_stopped;
+#[cfg(feature = "file-journal")]
 pub use self::file::{
     Journal, JournalFailed, JournalSetup, Opened, PageFolder, SyncPolicy, cached_state, create_journal,
 };

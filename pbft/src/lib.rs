@@ -64,6 +64,8 @@
 //! | replace a member, resize a group, or run proactive recovery | [`membership`] |
 //! | upgrade a running service | [`Service::versions`] |
 //! | back up a state, or start another group from it | [`Backup`] |
+//! | rescue the data of a group that no longer runs | [`salvage`] |
+//! | find out whether a service is deterministic | [`service::Twice`] |
 //! | verify a receipt offline | [`receipt`] |
 //! | prove to others that a replica is Byzantine | [`evidence`] |
 //! | test a service under faults | `sim` |
@@ -155,6 +157,7 @@ pub use group::{
 };
 #[cfg(feature = "sim")]
 pub use replica::Held;
+pub use replica::salvage;
 pub use replica::{
     Action, Finished, Ignored, Input, JournalPosition, Misbehaviour, Output, Readiness, Record,
     RecoveryFailed, Replica, Settings, Stall, Start, Task,

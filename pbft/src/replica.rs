@@ -90,6 +90,7 @@ mod recovery;
 mod relay;
 mod repair;
 mod rewind;
+pub mod salvage;
 mod separate;
 mod settings;
 mod standings;

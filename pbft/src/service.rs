@@ -9,10 +9,12 @@ use crate::group::{ClientId, Configuration, Sequence};
 
 pub mod map;
 mod state;
+mod twice;
 
 pub use map::SortedMap;
 pub use state::{Branch, PAGE_BYTES_MAX, Snapshot, State};
 pub(crate) use state::{FAN_OUT, LEVELS, Outline, page_digest};
+pub use twice::Twice;
 
 /// The input of a service besides its state and the operation. A deterministic service may use nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +47,8 @@ pub const REMARK_BYTES_MAX: usize = 16 << 10;
 /// checkpointed, transferred and recovered.
 ///
 /// All correct replicas must compute the same results and states. So use no clock, no random numbers, no
-/// iteration over hash maps, no threads, no floating point whose result depends on the machine.
+/// iteration over hash maps, no threads, no floating point whose result depends on the machine. Test with
+/// [`Twice`], which finds most of these mistakes.
 ///
 /// ```
 /// use bytes::Bytes;

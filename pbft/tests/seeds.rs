@@ -57,6 +57,7 @@ fn agree_and_lose_nothing_under_faults(seeds: std::ops::Range<u64>) {
         "restarts of clients",
         "reversible builds",
         "runs on real keys",
+        "salvages",
         "skewed clocks",
         "slow disks",
         "slow links",

@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use thiserror::Error;
 
+pub(crate) use self::pages::open_stopped;
 pub use self::pages::{Opened, PageFolder, cached_state};
 use super::{
     Damage, FORMAT, FORMAT_WITH_STORE, JournalPosition, MAGIC, Owner, Record, Segment, encode_header_in,

@@ -116,7 +116,6 @@ impl Chain {
     }
 
     /// As [`Chain::extend`], with the latest configuration's signatures in a form that `keys` can check.
-    #[cfg(feature = "sim")]
     pub(crate) fn extend_by(
         &mut self,
         succession: Succession,

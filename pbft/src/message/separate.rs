@@ -113,7 +113,7 @@ impl Batch {
     }
 
     /// Whether no operations are missing and all match their digests.
-    pub(super) fn is_as_named(&self, scope: &Scope) -> bool {
+    pub(crate) fn is_as_named(&self, scope: &Scope) -> bool {
         self.requests.iter().all(|request| request.body.is_as_named(scope))
     }
 

@@ -119,6 +119,12 @@ impl Checkpoints {
         self.move_up(certificate);
     }
 
+    /// The replay has reached another state than this replica signed before. It must not sign this one, or any after it.
+    pub(super) fn disown(&mut self, sequence: Sequence) {
+        self.own.retain(|own| own.image.sequence < sequence);
+        self.diverged = Some(sequence);
+    }
+
     /// The votes for states after a batch.
     pub(super) fn standings(&self, sequence: Sequence) -> &[(Digest, Voters)] {
         self.votes.get(&sequence).map_or(&[], Ballot::standings)

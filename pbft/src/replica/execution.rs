@@ -6,12 +6,12 @@ use super::moments::NextConfiguration;
 use super::table::{Executed, Known, Table};
 use super::task::{Served, Stage};
 use super::versions::initial_version;
-use crate::crypto::{Digest, Keychain, PublicKey, Scope};
+use crate::crypto::{Digest, PublicKey, Scope};
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp};
 use crate::history::History;
 use crate::membership::{Reconfigure, ReconfigureRefused};
 use crate::message::{
-    Answer, Batch, Certificate, Content, Ending, Leaf, Request, operation_digest, outcome_digest,
+    Answer, Batch, Certificate, Content, Ending, Leaf, Request, Signatures, operation_digest, outcome_digest,
     state_digest,
 };
 use crate::service::{Service, Snapshot, State};
@@ -191,7 +191,7 @@ impl<S: Service> Execution<S> {
         self.replace_clients_by(next.configuration, &next.succession.reconfigure);
     }
 
-    fn replace_clients_by(&mut self, configuration: &Configuration, order: &Reconfigure) {
+    pub(super) fn replace_clients_by(&mut self, configuration: &Configuration, order: &Reconfigure) {
         let replaced: Vec<_> = order.clients.iter().map(|(client, _)| *client).collect();
         self.table.begin_configuration(configuration.clients.len(), &replaced);
     }
@@ -208,7 +208,7 @@ impl<S: Service> Execution<S> {
         batch: &Batch,
         done: Option<(Stage, Vec<Served>)>,
         configuration: &Configuration,
-        keychain: &Keychain,
+        keychain: &impl Signatures,
     ) -> Vec<NewlyExecuted> {
         // A task has executed all operations of the batch before the first order, so orders see the state before it.
         let before = batch.requests.iter().any(|request| request.body.reconfigure).then(|| self.stage.fork());
@@ -314,7 +314,7 @@ impl<S: Service> Execution<S> {
         (client, operation): (ClientId, &[u8]),
         before: &Stage,
         configuration: &Configuration,
-        keychain: &Keychain,
+        keychain: &impl Signatures,
     ) -> Result<Sequence, ReconfigureRefused> {
         let order = Reconfigure::admit(operation, self.pending.is_some(), configuration, keychain)?;
         let Limits { window, checkpoint_period, .. } = self.limits;

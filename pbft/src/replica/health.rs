@@ -9,13 +9,14 @@
 //!   so nobody can tell which state is right. A replica that has halted orders, executes and answers nothing.
 //!   It only sends its CHECKPOINTs to replicas that ask for its progress, so that all of them halt, including
 //!   those that restart after a crash.
+//! * *when the replay of the journal reaches another state than a checkpoint had that was not stable*: start as diverged.
 //!
-//! The operator decides which state is right, and starts a new group with it.
+//! The operator of a halted group starts a new one with its last stable state, or with what [`salvage`](super::salvage) finds.
 
 use std::fmt;
 
 use super::moments::{OfMembers, reset};
-use super::{Misbehaviour, Replica};
+use super::{Misbehaviour, RecoveryFailed, Replica};
 use crate::group::{Group, ReplicaId, Sequence};
 use crate::service::Service;
 use crate::time::Instant;
@@ -123,6 +124,8 @@ pub(super) struct Health {
     halted: bool,
     /// The last one that its journal had as committed. It is of no use to clients before it has executed that again.
     pub(super) replayed: Sequence,
+    /// How the replay of its journal differed from a checkpoint that was not stable, until it has fetched a state.
+    pub(super) unrepeatable: Option<RecoveryFailed>,
     /// The last committed batch.
     committed: Sequence,
     /// Since when requests or batches have been waiting for execution.
@@ -140,6 +143,7 @@ impl Health {
             halted: false,
             committed: Sequence(0),
             replayed: Sequence(0),
+            unrepeatable: None,
             waits_since: None,
         }
     }
@@ -175,7 +179,7 @@ impl Health {
 
     /// A state was fetched. The others may have gone on, so their reports from before that state do not count.
     pub(super) fn begin_again(&mut self, fetched: Sequence) {
-        (self.started, self.fetched) = (false, true);
+        (self.started, self.fetched, self.unrepeatable) = (false, true, None);
         self.heard.iter_mut().for_each(|(_, executed)| _ = executed.take_if(|executed| *executed < fetched));
     }
 
@@ -264,6 +268,9 @@ impl<S: Service> Replica<S> {
         match self.readiness(now) {
             Readiness::Transferring if !self.lacks_state() && self.health.fetched => "catching up",
             Readiness::Transferring if !self.lacks_state() => "starting",
+            Readiness::Diverged if self.health.unrepeatable.is_some() => {
+                "diverged: its journal leads to another state than before; the service has changed or is not deterministic"
+            }
             Readiness::Diverged if self.checkpoints.is_lost() => {
                 "fetching pages that were damaged on the disk"
             }

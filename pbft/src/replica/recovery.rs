@@ -41,8 +41,8 @@ pub enum RecoveryFailed {
         /// The last batch in the state.
         sequence: Sequence,
     },
-    /// Executing the batches again led to another state. The service is not deterministic, or it is not the
-    /// one that wrote the journal.
+    /// Executing the batches again led to another state than 2f+1 replicas had. The service is not deterministic, or it is not
+    /// the one that wrote the journal.
     #[error("state after batch {sequence} is {now:?}, but was {before:?}: the service has changed")]
     Diverged {
         /// The last batch in the state.
@@ -253,8 +253,14 @@ impl<S: Service> Replica<S> {
             Record::Checkpoint { .. } if position < copied => {}
             Record::Checkpoint { sequence, state } => {
                 self.replay_backlog(sequence);
-                self.compare_image(sequence, state)?;
-                self.replay_checkpoint(sequence, &state);
+                match self.compare_image(sequence, state) {
+                    Ok(()) => self.replay_checkpoint(sequence, &state),
+                    // The replica can still give the last stable state, and can fetch a later one.
+                    Err(failed) => {
+                        self.checkpoints.disown(sequence);
+                        self.health.unrepeatable = Some(failed);
+                    }
+                }
             }
             Record::Stable(certificate) => {
                 let sequence = certificate.sequence;
@@ -263,6 +269,7 @@ impl<S: Service> Replica<S> {
                     if sequence > self.executed() && !self.checkpoints.is_lost() {
                         return Err(RecoveryFailed::MissingBatch { position, sequence });
                     }
+                    self.health.unrepeatable.map_or(Ok(()), Err)?;
                     self.compare_image(sequence, certificate.state)?;
                     self.checkpoints.settle(certificate);
                     self.log.advance(sequence);

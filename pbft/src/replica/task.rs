@@ -215,7 +215,7 @@ impl Stage {
         }
     }
 
-    fn context(&self, client: ClientId) -> Context {
+    pub(super) fn context(&self, client: ClientId) -> Context {
         Context { client, time: self.time, sequence: self.sequence, version: self.version() }
     }
 

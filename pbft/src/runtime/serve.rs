@@ -440,6 +440,9 @@ impl<S: Service> Shared<S> {
         let replayed = began.elapsed();
         let (executed, view) = (replica.executed(), replica.view());
         tracing::info!(replica = %index, %executed, %view, records = count, took = ?replayed, "starting the replica");
+        if replica.readiness(clock.now()) == Readiness::Diverged {
+            tracing::warn!(replica = %index, condition = replica.condition(clock.now()), "this replica needs the state of the others");
+        }
         status.send_modify(|status| (status.view, status.primary) = (view, replica.primary()));
         let disk = files.map(|(journal, store)| Disk::start(journal, store)).transpose()?;
 

@@ -22,6 +22,7 @@ use bytes::Bytes;
 
 use crate::crypto::{Digest, Domain, Kind, Scope};
 
+mod difference;
 mod loan;
 mod outline;
 mod sharing;
@@ -116,6 +117,11 @@ struct PageSlot {
 impl State {
     /// The most pages in a state; indexes are below this.
     pub const PAGES_MAX: u64 = PAGES_MAX;
+
+    /// Whether a page with these bytes can be written at this index.
+    pub(crate) fn fits(index: u64, bytes: &[u8]) -> bool {
+        index < PAGES_MAX && bytes.len() <= PAGE_BYTES_MAX
+    }
 
     /// The bytes of a page; empty if it was never written.
     #[must_use]

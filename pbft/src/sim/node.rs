@@ -11,7 +11,9 @@ use super::disk::Disk;
 use super::{Cluster, Event, Executed, Witness, keys};
 use crate::crypto::{Keychain, NewKey, Principal};
 use crate::group::{Configuration, ReplicaId};
+use crate::journal::StateCopy;
 use crate::membership::Chain;
+use crate::replica::salvage::Remains;
 use crate::replica::{RecoveryFailed, Replica, Start};
 use crate::service::{Service, State};
 use crate::time::Instant;
@@ -190,6 +192,18 @@ impl<S: Service + Clone> Cluster<S> {
             Err(RecoveryFailed::Version { .. }) => None,
             started => Some(started.expect("a replica reads what it wrote")),
         };
+    }
+
+    /// What is on a replica's disk now.
+    pub(super) fn remains(&self, id: ReplicaId) -> Remains {
+        let Node { origin, disk, .. } = &self.nodes[id.index()];
+        let has_store = self.setup.seed % 2 == 1;
+        let pages = if has_store {
+            disk.duplicate().open_store(origin.latest().scope())
+        } else {
+            StateCopy::default()
+        };
+        Remains::new(origin.latest(), id, disk.records().map(|(_, record)| record).collect(), pages)
     }
 
     /// Restarts a replica with a build that supports these versions of the service.

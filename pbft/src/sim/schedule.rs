@@ -37,7 +37,7 @@
 //! build 2 newest=1               this replica restarts with a build that has the service's versions up to this one
 //! reversible 2                   this replica restarts with a build that allows no early checkpoints
 //! hurry                          the drivers of all replicas ask for a checkpoint
-//! backup 2                       this replica's backup is checked
+//! backup 2                       this replica's backup is checked, and a salvage from all journals
 //! begin 2                        all replicas end, and a new group begins with this replica's backup
 //! spoil c0 1,2                   from now on, this client's MACs for these replicas are wrong, but no others, and no
 //!                                signatures

@@ -94,10 +94,19 @@ impl Journal {
 /// # Errors
 /// When the journal is missing, damaged or in use. The newcomer then starts without a cache.
 pub fn cached_state(path: &Path, joined: &Configuration, replica: ReplicaId) -> Result<State, JournalFailed> {
+    let [_, service] = open_stopped(path, joined, replica)?.copy.spaces;
+    Ok(service.into())
+}
+
+/// Reads the journal of a replica whose process has ended.
+pub(crate) fn open_stopped(
+    path: &Path,
+    joined: &Configuration,
+    replica: ReplicaId,
+) -> Result<Opened, JournalFailed> {
     let setup = JournalSetup { path: path.to_owned(), sync: SyncPolicy::Process, create: false };
     let owner = Owner { group: joined.group, configuration: joined.digest(), replica };
-    let [_, service] = Journal::open_with_pages(&setup, owner, joined.scope())?.copy.spaces;
-    Ok(service.into())
+    Journal::open_with_pages(&setup, owner, joined.scope())
 }
 
 impl PageFolder {

@@ -3,15 +3,18 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use std::rc::Rc;
 use std::time::Duration;
 
+use super::super::keys;
 use super::super::schedule::Event;
 use super::{Cluster, Ledger, Reason, Run};
 use crate::backup::Backup;
 use crate::client::{Outcome, RequestId};
 use crate::crypto::Principal;
 use crate::group::{ClientId, ReplicaId};
-use crate::membership::Reconfigure;
+use crate::membership::{Chain, Reconfigure};
+use crate::replica::salvage::{Salvage, salvage_by};
 use crate::replica::{Input, Replica};
 use crate::service::Service;
 
@@ -231,6 +234,7 @@ impl Run {
             }
             Event::Backup(id) => {
                 self.backup(*id);
+                self.salvage();
                 self.hurry_checkpoint(); // for the next backup
                 "backups"
             }
@@ -275,6 +279,38 @@ impl Run {
             assert_eq!(count, 1, "the backup of replica {id} has operation {name} of client {client}");
         }
         Some(backup)
+    }
+
+    /// A salvage from the disks as they are must have all that was acknowledged, or say that something is unproven.
+    fn salvage(&mut self) {
+        let whole = self.cluster.replica_ids().filter(|id| !self.operator.lost.contains(id));
+        let journals: Vec<_> = whole.map(|id| self.cluster.remains(id)).collect();
+        let mut service = self.cluster.nodes[0].witness(&Ledger);
+        (service.seen, service.strays, service.versions) =
+            (Rc::default(), Rc::default(), 0..=self.newest.unwrap_or(0));
+        let (chain, real) =
+            (Chain::new(self.cluster.setup.configuration.clone()), self.cluster.setup.real_keys);
+        let found = salvage_by(&chain, &journals, service, |configuration| keys::silent(real, configuration));
+        let Some(Salvage { state, .. }) = found.ok().filter(|found| found.unproven.is_none()) else {
+            let is_whole = self.good().count() == journals.len()
+                && self.operator.number == 0
+                && self.operator.waiting() == 0;
+            assert!(
+                !is_whole
+                    || self.report.faults.0.contains_key("flipped bits")
+                    || self.cluster.state.is_some(),
+                "the journals of all replicas prove nothing"
+            );
+            return;
+        };
+        self.report.faults.add("salvages", 1);
+        for (client, name, _) in &self.done {
+            assert_eq!(
+                Ledger::count(&state, *client, *name),
+                1,
+                "a salvage has operation {name} of client {client}"
+            );
+        }
     }
 
     /// Brings the next checkpoint forward on all replicas, as their drivers do if operations are slow.
