@@ -4,6 +4,7 @@ mod history;
 mod http;
 mod pages;
 mod race;
+mod seen;
 mod votes;
 
 pub use history::Lookup;
@@ -15,9 +16,9 @@ use crate::{
     Call, Card, Directory, Error, GroupFile, Key, NotExecuted, Outcome, Receipt, Report, Request, Status,
     call::{LOG, STATUS, WINDOW_S, WITH_CHARTER},
     directory::Listing,
-    disk::{FILE_BYTES_MAX, read_json, write_file},
+    disk::{FILE_BYTES_MAX, read_json},
     receipt::Relayed,
-    text::{now_ms, pretty},
+    text::now_ms,
 };
 use bytes::Bytes;
 use futures::future::join_all;
@@ -26,6 +27,7 @@ use quorate_pbft::{
     crypto::SeedRng,
     receipt::{Receipt as Proof, Verifier},
 };
+use seen::Seen;
 use std::{
     path::{Path, PathBuf},
     sync::{
@@ -81,6 +83,7 @@ pub struct Client {
     refreshed: Mutex<Instant>,
     /// The edition that it has last fetched. A member's may differ from its own because the member knows less.
     consulted: Mutex<Option<String>>,
+    seen: Mutex<Seen>,
 }
 
 impl Client {
@@ -99,10 +102,11 @@ impl Client {
             offset_ms: 0.into(),
             refreshed: Instant::now().into(),
             consulted: Mutex::default(),
+            seen: Mutex::default(),
         }
     }
 
-    /// A client of the group in this file. It remembers the members beside it, in a file that ends with `.seen`.
+    /// A client of the group in this file. It remembers the members and the end of the log beside it, in a file that ends with `.seen`.
     ///
     /// # Errors
     /// When the group file is invalid.
@@ -110,11 +114,18 @@ impl Client {
         Ok(Self::new(GroupFile::read(path)?).remembering(seen_beside(path)))
     }
 
-    /// Keeps the latest members in a file, so that former ones can't answer in the group's name. What the file says is checked.
+    /// Keeps the latest members in a file, so that former ones can't answer in the group's name, and the end of the log, so that
+    /// members who have gone back to old copies of their disks are noticed. What the file says about the members is checked.
     #[must_use]
-    pub fn remembering(self, path: PathBuf) -> Self {
-        self.recall(&path);
-        Self { memory: Some(path), ..self }
+    pub fn remembering(mut self, path: PathBuf) -> Self {
+        if let Ok(listing) = read_json::<Listing>(&path, "a directory") {
+            if listing.group == self.directory().name() {
+                lock(&self.seen).head = listing.head;
+            }
+            self.learn(|directory| directory.merge(listing));
+        }
+        self.memory = Some(path);
+        self
     }
 
     /// Takes what is proven from a file in which another client or a member keeps the members, if there is one.
@@ -126,14 +137,16 @@ impl Client {
 
     /// Also asks this `host:port` who the members are, in case none of the known ones is left.
     #[must_use]
-    pub fn via(self, address: Option<String>) -> Self {
-        Self { via: address, ..self }
+    pub fn via(mut self, address: Option<String>) -> Self {
+        self.via = address;
+        self
     }
 
     /// Sets how long a call may take. Default: 60 s.
     #[must_use]
-    pub fn timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
     }
 
     /// Asks the member at this place of [`Directory::members`] first, for instance the nearest one.
@@ -173,10 +186,10 @@ impl Client {
             let is_news = next != **known;
             if let Some(path) = self.memory.as_ref().filter(|_| is_news) {
                 // Another process may have learnt more meanwhile.
-                next.merge(read_json(path, "a directory").unwrap_or_default());
-                if let Err(error) = write_file(path, pretty(&next.listing()).as_bytes(), true) {
-                    tracing::warn!(%error, "can't remember the group's members");
-                }
+                let stored: Listing = read_json(path, "a directory").unwrap_or_default();
+                let head = stored.head.filter(|_| stored.group == next.name());
+                next.merge(stored);
+                seen::write(path, &Listing { head, ..next.listing() });
             }
             if is_news {
                 *known = Arc::new(next);
@@ -277,16 +290,19 @@ impl Client {
     /// executed, too.
     ///
     /// # Errors
-    /// When no member answers in time, or the call's time does not fit the group's.
+    /// When no member answers in time, or the call's time does not fit the group's. [`Error::Unproven`] if the members' log does not
+    /// continue the one that this client has seen.
     pub async fn send(&self, call: &Call) -> Result<Receipt, Error> {
         // The members may need a second for each 512 KiB, and another member would send it over the same links again.
         let patience = PATIENCE * (1 + u32::try_from(call.signed.len() >> 19).unwrap_or(0));
+        let before = lock(&self.seen).head;
         let (mut receipt, ()) =
             tokio::join!(self.race(patience, |member| self.relay(member, call)), self.refresh_if_due());
         if let Err(Error::TimedOut { call: open, .. }) = &mut receipt {
             *open = (!call.request.is_read).then(|| call.clone().into());
         }
         let receipt = receipt?;
+        self.follow(before, receipt.verdict().head).await?;
         let (expires_ms, group_ms) = (call.expires.saturating_mul(1000), receipt.verdict().time_ms);
         let Outcome::NotExecuted(why) = receipt.verdict().outcome else { return Ok(receipt) };
         Err(match why {

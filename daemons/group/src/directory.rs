@@ -1,7 +1,7 @@
 //! Who the members are now, where they are, and who has lied. All of it carries its own proof, so it may come from anybody.
 
 use crate::{
-    Card, GroupFile, MEMBERS_MAX, Verdict,
+    Card, GroupFile, Head, MEMBERS_MAX, Verdict,
     debut::Debut,
     seal::Seal,
     text::{as_base64, sha256},
@@ -37,6 +37,9 @@ pub(crate) struct Listing {
     pub(crate) seal: Option<Seal>,
     #[serde(default)]
     pub(crate) debuts: Vec<Debut>,
+    /// In a client's own file: the longest log that it has seen. Nothing proves it, so it is taken from nowhere else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) head: Option<Head>,
 }
 
 /// The proof that a member has signed what no correct one signs.
@@ -187,6 +190,7 @@ impl Directory {
             lies: self.lies().cloned().collect(),
             seal: self.seal.clone(),
             debuts: self.debuts.clone(),
+            head: None,
         }
     }
 

@@ -9,6 +9,7 @@ mod front;
 mod history;
 mod liar;
 mod parties;
+mod rewound;
 mod second;
 mod table;
 mod upgrade;

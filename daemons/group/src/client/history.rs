@@ -102,7 +102,7 @@ impl Client {
         match self.mark(claimed.index()).await? {
             (Some((_, digest)), end) if digest == Some(claimed.digest()) => Ok(end),
             _ => Err(Error::Unproven(format!(
-                "the receipt is forged: it does not match entry {} of the log of the present members",
+                "the receipt is forged: it does not match entry {} of the log of the present members, unless most of them have gone back to old copies of their disks",
                 claimed.index()
             ))),
         }
@@ -139,7 +139,11 @@ impl Client {
     }
 
     /// The answer that f + 1 members give.
-    async fn poll<T: Encoded>(&self, question: Question, ticket: Option<&[u8]>) -> Result<T, Error> {
+    pub(super) async fn poll<T: Encoded>(
+        &self,
+        question: Question,
+        ticket: Option<&[u8]>,
+    ) -> Result<T, Error> {
         let (directory, mut attempts) = (self.directory(), Attempts::default());
         let latest = directory.chain().latest();
         // Any number of learners may lie.

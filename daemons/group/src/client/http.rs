@@ -99,6 +99,7 @@ impl Connections {
             status,
             StatusCode::BAD_REQUEST
                 | StatusCode::FORBIDDEN
+                | StatusCode::NOT_FOUND
                 | StatusCode::GONE
                 | StatusCode::PAYLOAD_TOO_LARGE
         );
