@@ -55,6 +55,10 @@ impl<S: Service> Service for Liar<S> {
         self.service.versions()
     }
 
+    fn is_reversible(&self) -> bool {
+        self.service.is_reversible()
+    }
+
     fn migrate(&self, from: u32, to: u32, state: &mut State) {
         self.service.migrate(from, to, state);
     }

@@ -8,7 +8,7 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_dag::BuiltIn;
-use quorate_formats::state::RULES;
+use quorate_formats::state::{RULES, RULES_OF_CHECKPOINTS};
 use quorate_formats::{
     environment::Environment,
     function::{Answer, Call, Function, Operation, answer_of},
@@ -294,6 +294,10 @@ impl Program {
 impl Service for Program {
     fn versions(&self) -> RangeInclusive<u32> {
         0..=self.rules
+    }
+
+    fn is_reversible(&self) -> bool {
+        matches!(self.code, Code::State(_)) && self.rules < RULES_OF_CHECKPOINTS
     }
 
     fn migrate(&self, from: u32, _: u32, state: &mut State) {

@@ -192,14 +192,8 @@ async fn serve_as(
         Ok::<_, ReplicaError>(setup.start(service).await?)
     };
     let mut handle = match started.await {
-        Err(error) if error.is_damage() => {
-            tracing::error!(%error, "this replica can't use its journal");
-            send(&FromPod::Damaged { reason: error.to_string() });
-            // The report must not be overtaken by that of its end.
-            let _ = ended.wait_for(|ended| *ended).await;
-            return Err(error);
-        }
-        started => started?,
+        Err(error) => return Err(report_damage(error, &send, &mut ended).await),
+        Ok(handle) => handle,
     };
     let (reporter, health) = tonic_health::server::health_reporter();
     send(&listening);
@@ -223,7 +217,7 @@ async fn serve_as(
     let (mut server, mut reporting) =
         (pin!(server), pin!(report(reporter, spec.probe.as_deref(), handle.status())));
     let mut engine = pin!(OptionFuture::from(program.as_ref().map(|program| program.report_engine(&send))));
-    loop {
+    let served = loop {
         let answer = tokio::select! {
             Some(()) = &mut engine, if program.is_some() => break Ok(()),
             served = &mut server => break served.map_err(ReplicaError::Server),
@@ -239,8 +233,28 @@ async fn serve_as(
         };
         // If nobody waits for it any more, it is not needed.
         let _ = answer.send(handle.backup().await);
-    }?;
+    };
+    if let Err(error) = served {
+        // A journal that fails while it is written may be whole, unlike one that has turned out to be an old copy.
+        let is_outdated = handle.details().borrow().is_rewound;
+        return Err(if is_outdated { report_damage(error, &send, &mut ended).await } else { error });
+    }
     handle.shutdown().await.map_err(ReplicaError::Served)
+}
+
+/// Tells the cluster service if the replica's own files are the cause of an error, and then waits to be ended.
+async fn report_damage(
+    error: ReplicaError,
+    send: &impl Fn(&FromPod),
+    ended: &mut watch::Receiver<bool>,
+) -> ReplicaError {
+    if error.is_damage() {
+        tracing::error!(%error, "this replica can't use its journal");
+        send(&FromPod::Damaged { reason: error.to_string() });
+        // The report must not be overtaken by that of its end.
+        let _ = ended.wait_for(|ended| *ended).await;
+    }
+    error
 }
 
 /// Waits until the replica with this status is ready; `None` without a status, or if the replica has stopped.

@@ -142,6 +142,9 @@ impl Replay<'_> {
         let (links, mut segments) = (tempfile::tempdir()?, BTreeSet::new());
         for file in fs::read_dir(path.canonicalize()?)? {
             let file = file?;
+            if file.file_name().as_encoded_bytes().starts_with(b".") {
+                continue; // a Mac adds such files
+            }
             let link = links.path().join(file.file_name());
             std::os::unix::fs::symlink(file.path(), &link)?;
             segments.extend(Some(link).filter(|link| link.extension().is_some_and(|it| it == "journal")));

@@ -389,7 +389,7 @@ fn a_state_of_version_0_goes_on_with_its_entries_and_answers() {
 fn another_rule_for_fuel_needs_another_version_of_the_service() {
     // A replica that lacks a rule refuses what the others install. So `Service::versions` has to make all replicas of a
     // group accept a new one from the same batch on.
-    assert_eq!((quorate_formats::state::RULES, Rule::NEWEST), (5, Rule::Third));
+    assert_eq!((quorate_formats::state::RULES, Rule::NEWEST), (6, Rule::Third));
 }
 
 #[test]

@@ -133,14 +133,15 @@ impl Replicas {
         Ok(Self { status, client, checkpoint_period, members, wrong })
     }
 
-    /// Asks for a checkpoint after all earlier operations, and returns its batch. A faulty primary, or one of an earlier
-    /// release, does not bring it forward, so this submits operations without an effect until one of them has reached it.
+    /// Asks for a checkpoint after all earlier operations, and returns a batch that it includes. A faulty primary, or one that
+    /// keeps to earlier rules, may not bring it forward, so this submits operations without an effect until one of them has one.
     pub(super) async fn checkpoint(&self) -> Result<Sequence, ClientFailed> {
-        let nothing = || self.client.call(Bytes::from_static(&[0]));
-        let first = self.client.call(Bytes::from_static(CHECKPOINT_WANTED)).await?.sequence;
-        let checkpoint = Sequence(first.0.next_multiple_of(self.checkpoint_period));
-        while nothing().await?.sequence < checkpoint {}
-        Ok(checkpoint)
+        let mut last = self.client.call(Bytes::from_static(CHECKPOINT_WANTED)).await?;
+        let end = Sequence(last.sequence.0.next_multiple_of(self.checkpoint_period));
+        while !last.has_checkpoint && last.sequence < end {
+            last = self.client.call(Bytes::from_static(&[0])).await?;
+        }
+        Ok(last.sequence.min(end))
     }
 
     /// The replicas whose answers differed from those of 2f+1 others.

@@ -27,7 +27,7 @@ use ring::digest::{Context, SHA256};
 
 /// The newest version of the service. Every change of what an order writes or answers, also of fuel and imports, needs
 /// another one.
-pub const RULES: u32 = 5;
+pub const RULES: u32 = 6;
 
 /// The first version of the service that has alarms and the import `previous`.
 pub const RULES_OF_ALARMS: u32 = 2;
@@ -47,6 +47,9 @@ pub const RULES_OF_STEPS: u32 = 5;
 
 /// The first version of the service that executes an [`Edit`].
 pub const RULES_OF_EDITS: u32 = 5;
+
+/// The first version of the service whose replicas take early checkpoints, which earlier releases cannot follow.
+pub const RULES_OF_CHECKPOINTS: u32 = 6;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.
 pub const MODULE_PART_BYTES_MAX: usize = 8 << 20;

@@ -336,12 +336,18 @@ impl Identities {
         let Ok(folders) = fs::read_dir(&self.folder) else { return Ok(()) };
         for folder in folders.filter_map(|entry| Some(entry.ok()?.path())) {
             let function = folder.file_name().and_then(|name| name.to_str()?.rsplit_once('-'));
-            if function.is_none_or(|(function, _)| !is_over(function)) {
+            if !folder.is_dir() || function.is_none_or(|(function, _)| !is_over(function)) {
                 continue;
             }
             let files =
                 fs::read_dir(&folder).map_err(file(&folder))?.filter_map(|entry| Some(entry.ok()?.path()));
-            for private in files.filter(|path| path.extension().is_some_and(|extension| extension == "der")) {
+            // A Mac adds a hidden file with the same extension beside each key.
+            let is_hidden =
+                |path: &Path| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+            let is_key = |path: &PathBuf| {
+                path.extension().is_some_and(|extension| extension == "der") && !is_hidden(path)
+            };
+            for private in files.filter(is_key) {
                 load_public(private.clone())?;
                 fs::remove_file(&private).map_err(file(&private))?;
             }

@@ -77,6 +77,8 @@ pub struct ReplicaDetails {
     /// The latest view that it has asked for or gone to, and why
     /// ([`Replica::view_change_reason`](crate::Replica::view_change_reason)).
     pub view_change_reason: Option<(View, &'static str)>,
+    /// Whether it has stopped because its journal is an old copy ([`Replica::is_rewound`](crate::Replica::is_rewound)).
+    pub is_rewound: bool,
 }
 
 /// The least change of a clock's offset that is shown. Messages may take as long.
@@ -167,6 +169,7 @@ impl<S: Service> Inner<S> {
             details.condition = replica.condition(now);
             details.missing_version = replica.missing_version();
 details.view_change_reason = replica.view_change_reason();
+details.is_rewound = replica.is_rewound();
             details.oldest_version = replica.oldest_version();
             details.time_ahead_s = replica.time_ahead(now).as_secs();
             if let (0, ahead_s @ 1..) = (before.time_ahead_s, details.time_ahead_s) {
