@@ -86,13 +86,14 @@
 //!   vote ([`Action::Append`]). So every result that a client received survives a crash of all replicas at
 //!   once. A replica that has lost its disk must not rejoin; the operator replaces it with one that has
 //!   another key ([`membership`]). One with damaged pages of its state fetches them from the others.
+//!   One that starts from an old copy of its disk stops when the others tell it so ([`Replica::is_rewound`]).
 //! * **Liveness**: the group makes progress while 2f+1 correct replicas are running and the network delivers
 //!   messages in time. The other replicas replace a primary that crashes, hangs, lies, ignores a client or
 //!   delays its batches (a view change), and the next primary continues with all committed and prepared
 //!   batches. They replace a silent primary after [`Settings::view_timeout`] (250 ms). This timeout doubles
 //!   with each view without progress, up to [`Settings::view_timeout_max`] (8 s). It is longer if network or
-//!   disk latency requires it, and the execution time of operations does not count towards it, unless the primary has
-//!   been silent for two seconds. A primary that
+//!   disk latency requires it, and a backup's own slow syncs do not count towards it. Nor does the execution time of
+//!   operations, unless the primary has been silent for two seconds. A primary that
 //!   delays its batches or gives them a wrong timestamp is replaced after some seconds. A faulty client whose
 //!   requests only some replicas can authenticate causes at most one view change. A replica that was paused
 //!   or disconnected takes part again as soon as it receives messages. Clocks may be wrong, and may be set at

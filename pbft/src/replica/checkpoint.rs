@@ -423,10 +423,10 @@ impl<S: Service> Replica<S> {
     /// Sends the certificate of the low watermark and all later checkpoints to a replica that lags.
     pub(super) fn send_checkpoints(&mut self, to: ReplicaId, above: Sequence) {
         let stable = self.log.low();
-        // A later certificate would tell a replica that the state is gone which it is fetching.
-        let leased = self.transfer.leases.above(to, above);
+        let (leases, when) = (&self.transfer.leases, (self.now, self.settings.status_idle));
         if above < stable
-            && let Some(certificate) = leased.unwrap_or(self.proven_stable()).cloned()
+            && let Some(certificate) =
+                self.proven_stable().and_then(|own| leases.certificate((to, above), own, when)).cloned()
         {
             self.send(Principal::Replica(to), Message::Stable(certificate));
         }
@@ -578,9 +578,10 @@ impl<S: Service> Replica<S> {
         self.retransmission.moved();
         if was_held_up {
             // Faster replicas have gone on, and this one has ignored their messages. The primary must not be blamed
-            // for that.
+            // for that. They answer one STATUS in a period, and the next one waits for a period without progress.
             self.retransmission.hurry(self.now);
             self.tell_status();
+            self.excuses.await_repetition(self.now + 2 * self.status_period());
         }
         self.release_former_checkpoint(sequence);
         self.copy_if_due(sequence);

@@ -3,6 +3,7 @@
 //! There is one rule: *the primary is excused while execution may hold it up, for as long as a replica with a third of the
 //! backup's speed would need, and only while it is heard.* Execution holds a primary up if it runs on the replica's thread,
 //! if it has not reached the checkpoint that opens the window, or if it has not reached an order that sets a boundary.
+//! A backup whose own window opens late has ignored the next batches, so it also waits until the others can have repeated them.
 //!
 //! So a primary that has crashed is replaced at the latest two idle periods and one view timeout after its last message,
 //! plus the longest call of the service that has blocked the backup. That also limits the time for large operations
@@ -38,6 +39,8 @@ pub(super) struct Excuses {
     inline_since: Option<Instant>,
     /// When a correct primary has finished the same.
     inline_until: Instant,
+    /// When the others have repeated the messages that this replica has ignored while its own window was closed.
+    repeated_until: Instant,
     /// The longest of these steps since a message of the primary, and when that was heard.
     deaf: (Instant, Duration),
     /// Since when this replica's disk has been at its current sync.
@@ -72,6 +75,11 @@ impl Excuses {
         }
     }
 
+    /// This replica's window has opened late, and the others need this long to repeat what it has missed.
+    pub(super) fn await_repetition(&mut self, until: Instant) {
+        self.repeated_until = until;
+    }
+
     /// The current step calls the service. The next one tells how long that took.
     pub(super) fn execute_inline(&mut self, now: Instant) {
         self.inline_since = Some(now);
@@ -101,8 +109,9 @@ impl<S: Service> Replica<S> {
         let ahead = committed.0.saturating_sub(reached.0);
         let may_be_closed = ahead == limits.window
             || ahead > limits.window && committed.0.is_multiple_of(limits.checkpoint_period);
-        let Excuses { inline_until, tasks_until, .. } = self.excuses;
-        if may_be_closed || self.boundary().is_some() { inline_until.max(tasks_until) } else { inline_until }
+        let Excuses { inline_until, repeated_until, tasks_until, .. } = self.excuses;
+        let always = inline_until.max(repeated_until);
+        if may_be_closed || self.boundary().is_some() { always.max(tasks_until) } else { always }
     }
 
     /// How much longer a view timer runs that was started at this time, because this backup has waited for its own disk.
@@ -111,6 +120,11 @@ impl<S: Service> Replica<S> {
         if self.is_primary() || !next.is_some_and(|slot| slot.proposal.is_some() || slot.is_settled()) {
             return Duration::ZERO;
         }
+        self.own_syncs(since)
+    }
+
+    /// How long a batch may have waited for this replica's own disk since this time.
+    pub(super) fn own_syncs(&self, since: Instant) -> Duration {
         let running =
             self.excuses.syncs_since.map_or(Duration::ZERO, |began| self.now.since(began.max(since)));
         let (ended, took) = self.excuses.slowest_sync;

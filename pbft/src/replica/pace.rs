@@ -216,7 +216,7 @@ mod tests {
         while now < start + Duration::from_secs(1000) {
             now = now + Duration::from_millis(delay);
             pace.wait(Duration::from_millis(delay));
-            pace.order(Duration::from_millis(delay), false);
+            pace.order(Some(Duration::from_millis(delay)), false);
             pace.pass(now, 1, false, longest);
             now = now + Duration::from_millis(10);
             pace.pass(now, 0, false, longest);

@@ -257,7 +257,10 @@ impl<S: Service> Replica<S> {
         self.observe_progress(true);
         self.prune_requests(batch);
         if !self.is_primary() {
-            self.admission.serve(self.now, fresh, self.view_timeout());
+            // A pause that the view timer allows must not let the primary pass over a client for ever.
+            let syncs = self.views.timer.map_or(Duration::ZERO, |since| self.own_syncs(since));
+            let allowed = self.view_timeout() + syncs + self.transit.longest(self.now);
+            self.admission.serve(self.now, fresh, allowed);
         }
         if self.is_changing() {
             return; // the timer belongs to the next view

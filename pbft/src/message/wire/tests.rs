@@ -341,17 +341,27 @@ fn fields_out_of_range_are_named() {
 
 #[test]
 fn a_status_tells_its_timing_in_fields_that_earlier_versions_skip() {
-    use added::{ECHOES_MAX, Stamp, Timing, encode_status, timing_in_status};
+    use added::{
+        ECHOES_MAX, Stamp, Standing, Support, Timing, encode_status, standing_in_status, timing_in_status,
+    };
     let (view, sequence) = (View(1), Sequence(2));
     let status = Status { view, active: view, stable: sequence, executed: sequence, slots: Bytes::new() };
     let stamp = Some(Stamp { epoch: 3, micros: 4 });
     let timing = Timing { clock_ms: Some(300), stamp, echoes: vec![(ReplicaId(5), 6)] };
-    let bytes = encode_status(&status, &timing);
-    assert_eq!(&bytes[..], [8, 1, 16, 2, 24, 2, 40, 1, 48, 172, 2, 56, 3, 64, 4, 74, 5, 5, 0, 0, 0, 6]);
+    let standing = Standing { support: Support::All, is_idle: true, began: 7, durable: 9 };
+    let bytes = encode_status(&status, &timing, &standing);
+    assert_eq!((standing_in_status(&bytes), standing_in_status(&status.encode())), (Some(standing), None));
+    assert_eq!(
+        &bytes[..],
+        [8, 1, 16, 2, 24, 2, 40, 1, 48, 172, 2, 56, 3, 64, 4, 74, 5, 5, 0, 0, 0, 6, 80, 6, 88, 7, 96, 9]
+    );
     assert_eq!((timing_in_status(&bytes), timing_in_status(&status.encode())), (timing, Timing::default()));
     let (stamp, echoes) =
         (Some(Stamp { epoch: u64::MAX, micros: u64::MAX }), vec![(ReplicaId(126), 0); ECHOES_MAX]);
-    let longest = encode_status(&status, &Timing { clock_ms: Some(u64::MAX / 1_000_000), stamp, echoes });
+    // A million records a second reach this position after 17 years.
+    let standing = Standing { began: (1 << 49) - 1, durable: (1 << 49) - 1, ..standing };
+    let longest =
+        encode_status(&status, &Timing { clock_ms: Some(u64::MAX / 1_000_000), stamp, echoes }, &standing);
     assert!(longest.len() <= status.length() + 64, "others would take it for padded");
     assert_eq!(decode_body(Kind::Status as u32, bytes), Ok(Message::Status(status)));
 }

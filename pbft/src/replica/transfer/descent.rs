@@ -194,6 +194,7 @@ mod tests {
             protocol: protocol.0,
             service: service.0,
             version: 0,
+            early_checkpoints: 0,
             size: 0,
             root: Digest::ZERO,
         }

@@ -2,6 +2,7 @@
 //! are in the `trail`. Otherwise a transfer that takes longer than two checkpoints would never end.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::FETCHING;
 use crate::group::{ReplicaId, Sequence};
@@ -47,9 +48,21 @@ impl Leases {
         self.0.insert(to, Lease { image, offer, renewed: now });
     }
 
-    /// If a replica has leased a state above this batch: the certificate that it was offered, if it was offered one.
-    pub(in crate::replica) fn above(&self, of: ReplicaId, above: Sequence) -> Option<Option<&Certificate>> {
-        self.0.get(&of).filter(|lease| lease.image.sequence > above).map(|lease| lease.offer.as_ref())
+    /// The certificate for a replica that has no stable state above `above`, if `stable` is the latest one here. A later one than
+    /// that of its lease would tell it that the state is gone which it is fetching. But after `pause`, it may have restarted.
+    pub(in crate::replica) fn certificate<'a>(
+        &'a self,
+        (of, above): (ReplicaId, Sequence),
+        stable: &'a Certificate,
+        (now, pause): (Instant, Duration),
+    ) -> Option<&'a Certificate> {
+        let is_behind =
+            |lease: &&Lease| above < lease.image.sequence && lease.image.sequence < stable.sequence;
+        match self.0.get(&of).filter(is_behind) {
+            Some(Lease { offer: Some(offer), .. }) => Some(offer),
+            Some(lease) if now.since(lease.renewed) < pause => None,
+            _ => Some(stable),
+        }
     }
 
     /// The last batches of all leased states.

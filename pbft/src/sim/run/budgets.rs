@@ -32,6 +32,10 @@ impl Run {
         if let Some(rate) = self.cluster.network.rate {
             self.check_traffic(rate)?;
         }
+        // A build that lacks the next version halts when the others switch to it.
+        if self.cluster.nodes.iter().any(|node| node.versions != self.cluster.nodes[0].versions) {
+            return self.check_failover();
+        }
         if has_drills {
             self.drill()?;
         }
