@@ -2,7 +2,8 @@
 //! a limited scope by breadth-first search. The model uses the real [`Replica`](quorate_pbft::Replica) and
 //! [`Client`](quorate_pbft::Client), so there is no second description of the protocol.
 //!
-//! Each scope has four replicas, one of which is faulty, a single sequence number, and one or two views. The
+//! Each scope has four replicas, one of which is faulty, one or two views, and a single sequence number; or the last two
+//! before a change of members. The
 //! network keeps all messages and can deliver each of them at any time, repeatedly or never. Therefore, the
 //! messages in the network follow from the states of the replicas, and the state of the group consists only
 //! of these (`model/locals.rs`). Two states are considered equal if everything that determines the future
@@ -21,9 +22,12 @@
 //! * The first batch that the first backup receives is called A, because both batches contain one operation
 //!   of a client. This does not apply if that backup crashes. (As a consequence, the order of the digests is
 //!   always the same if two batches have equal claims.)
+//! * A CHECKPOINT arrives when its receiver has that state. A batch arrives when the one before is committed.
 //! * The Q claims of the faulty replica contain all batches, because missing ones could only delay a view.
 //!
-//! The model does not include checkpoints, state transfer, membership changes, further sequence numbers,
+//! In the scopes with early checkpoints, the faulty replica confirms every CHECKPOINT of a correct one.
+//!
+//! The model does not include state transfer, further sequence numbers,
 //! batches that are received after leaving their view, slow disks of replicas that don't crash, STATUS
 //! messages (no message is lost forever), and liveness.
 //!
@@ -38,11 +42,12 @@ use bytes::Bytes;
 use quorate_pbft::{
     ClientAction, ClientId, Configuration, Instant, ReplicaId, Sequence, Settings, View,
     crypto::{Digest, Principal},
-    message::{Message, Unverified, ViewChange},
+    message::{Batch, Message, Unverified, ViewChange},
     sim::Setup,
 };
 use stateright::{Checker as _, Expectation, HasDiscoveries, Model, Property};
 
+mod checkpoints;
 mod locals;
 mod reduction;
 mod words;
@@ -66,12 +71,27 @@ enum Tongue {
     Forked,
 }
 
+/// What the batch A asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Wish {
+    Nothing,
+    /// An early checkpoint.
+    Checkpoint,
+    /// The same, as the last batch but one before the faulty replica is replaced.
+    CheckpointBeforeBoundary,
+}
+
+/// The last batch of the first members, after an order in batch 1.
+const BOUNDARY: Sequence = Sequence(6);
+const PERIOD: u64 = 2;
+
 /// The possible events.
 #[derive(Clone, Copy, Debug)]
 struct Scope {
     /// The faulty replica.
     liar: ReplicaId,
     tongue: Tongue,
+    wish: Wish,
     /// The last view that a replica can enter.
     views: u64,
     /// The replicas whose timers can expire once, as a bit set. The others leave a view after f+1 replicas
@@ -83,6 +103,13 @@ struct Scope {
     in_full: bool,
 }
 
+impl Scope {
+    /// The sequence number of the batches A, B and C.
+    fn place(&self) -> Sequence {
+        if self.wish == Wish::CheckpointBeforeBoundary { Sequence(BOUNDARY.0 - 1) } else { PLACE }
+    }
+}
+
 /// All replicas, as a bit set.
 const ALL: u32 = (1 << N) - 1;
 
@@ -90,6 +117,7 @@ const ALL: u32 = (1 << N) - 1;
 const ONE_VIEW: Scope = Scope {
     liar: ReplicaId(0),
     tongue: Tongue::Forked,
+    wish: Wish::Nothing,
     views: 0,
     may_leave: 0,
     may_crash: 0,
@@ -119,6 +147,8 @@ struct Pbft {
     configuration: Configuration,
     /// The messages of the faulty replica that don't depend on the state, and the requests of the clients.
     words: Messages,
+    /// The messages that lead to the first state.
+    prelude: Messages,
     /// The names of the batches.
     names: BTreeMap<Digest, &'static str>,
     table: Mutex<Table>,
@@ -128,32 +158,56 @@ struct Table {
     locals: Locals,
     /// The NEW-VIEWs of the faulty replica, by the VIEW-CHANGEs in them.
     forged: HashMap<Vec<MessageId>, Vec<MessageId>>,
+    /// The CHECKPOINTs of the faulty replica, by the one that they confirm.
+    confirmed: HashMap<MessageId, Vec<MessageId>>,
     /// The results that clients accept, by the replies.
     accepted: HashMap<Vec<MessageId>, BTreeSet<(Sequence, Bytes)>>,
 }
 
 impl Pbft {
     fn new(scope: Scope) -> Self {
-        let mut configuration = Setup::new(1, 3).configuration;
+        let mut setup = Setup::new(1, 4);
+        setup.with_operator();
+        let configuration = &mut setup.configuration;
         configuration.history = false;
-        configuration.limits.checkpoint_period = 2;
+        configuration.limits.checkpoint_period = PERIOD;
         configuration.limits.window = 4;
         configuration.limits.client_window = 8;
+        let configuration = configuration.clone();
         let mut locals = Locals::new(configuration.clone(), Settings::default(), scope.may_crash);
-        let batches = [0, 1, 2].map(|client| words::batch(&configuration, ClientId(client)));
+        locals.has_checkpoints = scope.wish > Wish::Nothing;
+        let version = |client| if client == 0 && scope.wish > Wish::Nothing { Batch::CHECKPOINT } else { 0 };
+        let batches = [0, 1, 2].map(|client| words::batch(&configuration, ClientId(client), version(client)));
         let [a, b, c] = batches.each_ref().map(|batch| batch.digest(&configuration.scope()));
         let null = words::null().digest(&configuration.scope());
         let proposed: Vec<_> =
             batches.iter().zip([a, b]).take(if scope.tongue == Tongue::Forked { 2 } else { 1 }).collect();
-        let liar = Liar { configuration: &configuration, me: scope.liar };
-        let mut words = Messages::default();
+        let liar = Liar { configuration: &configuration, me: scope.liar, place: scope.place() };
+        let (mut words, mut prelude) = (Messages::default(), Messages::default());
+        if scope.wish == Wish::CheckpointBeforeBoundary {
+            let order = words::order(setup, scope.liar);
+            for to in (0..N).map(ReplicaId).filter(|to| *to != scope.liar) {
+                for place in (1..scope.place().0).map(Sequence) {
+                    let batch = if place == PLACE { order.clone() } else { words::null() };
+                    prelude
+                        .insert(locals.name(1 << to.0, Liar { place, ..liar }.proposes(View(0), &batch, to)));
+                }
+                let last = Liar { place: BOUNDARY, ..liar };
+                let votes = [last.prepares(View(0), null, to), last.commits(View(0), null, to)];
+                let votes = votes.into_iter().filter(|_| scope.tongue > Tongue::Silent);
+                for message in votes.chain([last.proposes(View(0), &words::null(), to)]) {
+                    words.insert(locals.name(1 << to.0, message));
+                }
+            }
+        }
         let first = ReplicaId(u32::from(scope.liar == ReplicaId(0)));
         for to in (0..N).map(ReplicaId).filter(|to| *to != scope.liar) {
             let mut say = |message| words.insert(locals.name(1 << to.0, message));
             for view in (0..=scope.views).map(View) {
                 for (batch, digest) in proposed.iter().copied() {
                     // The first batch that the first backup receives is called A.
-                    let in_full = scope.in_full || scope.may_crash >> first.0 & 1 == 1;
+                    let in_full =
+                        scope.in_full || scope.may_crash >> first.0 & 1 == 1 || scope.wish > Wish::Nothing;
                     let in_order = in_full || view > View(0) || to != first || digest == a;
                     if reduction::primary(view) == scope.liar && in_order {
                         say(liar.proposes(view, batch, to));
@@ -185,13 +239,18 @@ impl Pbft {
                 words.insert(locals.name(1 << primary.0, words::client(&configuration, client).1));
             }
         }
-        let table = Table { locals, forged: HashMap::new(), accepted: HashMap::new() };
+        let table =
+            Table { locals, forged: HashMap::new(), confirmed: HashMap::new(), accepted: HashMap::new() };
         let names = BTreeMap::from([(a, "A"), (b, "B"), (c, "C"), (null, "null")]);
-        Self { scope, configuration, words, names, table: Mutex::new(table) }
+        Self { scope, configuration, words, prelude, names, table: Mutex::new(table) }
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().expect("nobody panicked")
+    }
+
+    fn liar(&self) -> Liar<'_> {
+        Liar { configuration: &self.configuration, me: self.scope.liar, place: self.scope.place() }
     }
 
     fn correct(&self) -> impl Iterator<Item = usize> + use<> {
@@ -205,12 +264,29 @@ impl Pbft {
         for replica in self.correct() {
             network.extend(&table.locals.facts(state.0[replica]).sent);
         }
+        if self.scope.wish > Wish::Nothing {
+            self.confirm(table, &mut network);
+        }
         for view in (1..=self.scope.views).map(View) {
             if reduction::primary(view) == self.scope.liar {
                 self.forge(table, &mut network, view);
             }
         }
         network
+    }
+
+    /// Adds a CHECKPOINT of the faulty replica for each one of a correct replica.
+    fn confirm(&self, Table { locals, confirmed, .. }: &mut Table, network: &mut Messages) {
+        for id in network.clone().iter() {
+            let Message::Checkpoint(checkpoint) = locals.message(id).body.clone() else { continue };
+            let named = confirmed.entry(id).or_insert_with(|| {
+                let others = (0..N).map(ReplicaId).filter(|to| *to != self.scope.liar);
+                others
+                    .map(|to| locals.name(1 << to.0, self.liar().confirms(checkpoint.clone(), to)))
+                    .collect()
+            });
+            named.iter().for_each(|id| network.insert(*id));
+        }
     }
 
     /// Adds NEW-VIEWs of the faulty replica for each quorum of VIEW-CHANGEs.
@@ -226,7 +302,7 @@ impl Pbft {
                 of[sender.index()].push(Some(id));
             }
         }
-        let liar = Liar { configuration: &self.configuration, me: self.scope.liar };
+        let liar = self.liar();
         for choice in 0..of.iter().map(Vec::len).product::<usize>() {
             let mut rest = choice;
             let pick = of.iter().filter_map(|of| {
@@ -267,10 +343,13 @@ impl Pbft {
     }
 
     fn answer(&self, answers: &[&Unverified<Message>]) -> BTreeSet<(Sequence, Bytes)> {
-        let liar = Liar { configuration: &self.configuration, me: self.scope.liar };
+        let liar = self.liar();
         let mut accepted = BTreeSet::new();
         for answer in answers {
             let Message::Reply(reply) = &answer.body else { continue };
+            if reply.client == words::OPERATOR {
+                continue;
+            }
             let (mut client, _) = words::client(&self.configuration, reply.client);
             client.handle_message(Instant(0), liar.answers(reply.clone()));
             answers.iter().for_each(|answer| client.handle_message(Instant(0), (*answer).clone()));
@@ -338,9 +417,23 @@ impl Model for Pbft {
 
     fn init_states(&self) -> Vec<Group> {
         let mut table = self.table();
-        vec![Group(std::array::from_fn(|index| {
-            table.locals.begin(ReplicaId(u32::try_from(index).expect("few")))
-        }))]
+        let locals = &mut table.locals;
+        let mut state =
+            Group(std::array::from_fn(|index| locals.begin(ReplicaId(u32::try_from(index).expect("few")))));
+        let mut network = self.prelude.clone();
+        loop {
+            let before = state;
+            for replica in self.correct() {
+                let local = &mut state.0[replica];
+                if let Some(first) = locals.hearable(*local, &network, |_, _| true).first() {
+                    *local = locals.step(*local, Input::Hear(*first));
+                }
+                network.extend(&locals.facts(*local).sent);
+            }
+            if state == before || self.scope.place() == PLACE {
+                return vec![before];
+            }
+        }
     }
 
     fn actions(&self, state: &Group, actions: &mut Vec<Step>) {
@@ -445,12 +538,15 @@ impl Model for Pbft {
                 model.all(state, |facts| facts.accused.iter().all(|culprit| *culprit == model.scope.liar))
             }),
             Property::sometimes("a batch is committed", |model, state| {
-                model.any(state, |facts| facts.committed.contains_key(&PLACE))
+                model.any(state, |facts| facts.committed.contains_key(&model.scope.place()))
             }),
             Property::sometimes("a client accepts an answer", |model, state| {
                 !model.accepted(&mut model.table(), state).is_empty()
             }),
         ];
+        if self.scope.wish > Wish::Nothing {
+            properties.extend(checkpoints::properties(&self.scope));
+        }
         if self.scope.views > 0 {
             properties.push(Property::sometimes("what was prepared is kept", |model, state| {
                 model.any(state, |facts| {
@@ -523,6 +619,24 @@ fn a_prepared_batch_is_kept_after_the_primary_fails() {
     holds(TWO_VIEWS, USUAL);
 }
 
+#[test]
+#[ignore = "slow: tests/all slow"]
+fn an_equivocating_primary_cannot_make_replicas_take_different_checkpoints() {
+    holds(Scope { wish: Wish::Checkpoint, ..ONE_VIEW }, USUAL);
+}
+
+#[test]
+#[ignore = "slow: tests/all seeds"]
+fn an_early_checkpoint_is_kept_after_the_primary_fails() {
+    holds(Scope { wish: Wish::Checkpoint, ..TWO_VIEWS }, 10 * USUAL);
+}
+
+#[test]
+#[ignore = "slow: tests/all slow"]
+fn an_early_checkpoint_does_not_move_a_change_of_members() {
+    holds(Scope { wish: Wish::CheckpointBeforeBoundary, tongue: Tongue::Silent, ..ONE_VIEW }, USUAL);
+}
+
 /// Explores only the beginning of each scope by default.
 #[test]
 #[ignore = "slow: tests/all slow"]
@@ -531,6 +645,7 @@ fn large_scopes() {
     let transitions_max = given.unwrap_or(2_000);
     for scope in [
         Scope { in_full: true, ..ONE_VIEW },
+        Scope { wish: Wish::CheckpointBeforeBoundary, ..ONE_VIEW },
         Scope { tongue: Tongue::Silent, may_leave: ALL, ..TWO_VIEWS },
         Scope { may_leave: ALL, ..TWO_VIEWS },
         Scope { tongue: Tongue::Forked, may_leave: ALL, ..TWO_VIEWS },

@@ -16,7 +16,7 @@ use quorate_pbft::{
     message::{Message, Status, Unverified},
 };
 
-use crate::fixtures::{keys, new_replica};
+use crate::fixtures::{actions, keys, new_replica};
 
 /// Longer than any timeout.
 const LONG: Duration = Duration::from_secs(1 << 20);
@@ -102,6 +102,12 @@ pub(crate) struct Facts {
     /// The batch that the replica voted for in each view and sequence number, and whether it claimed to have
     /// prepared it.
     pub(crate) said: BTreeMap<(View, Sequence), (Digest, bool)>,
+    /// The states that it has taken checkpoints of, and the last stable one.
+    pub(crate) checkpoints: BTreeMap<Sequence, Digest>,
+    pub(crate) stable: Sequence,
+    /// The checkpoint from which its view began, and the batch after which its configuration did.
+    pub(crate) base: Sequence,
+    pub(crate) start: Sequence,
     /// Whether the replica has left its view and the next one has not started.
     pub(crate) is_changing: bool,
     /// The replicas that it accused.
@@ -150,6 +156,8 @@ pub(crate) struct Locals {
     settings: Settings,
     /// The replicas with slow disks, because they can crash.
     may_crash: u32,
+    /// Whether the replicas begin by telling each other that they can take early checkpoints.
+    pub(crate) has_checkpoints: bool,
     locals: Vec<Local>,
     by_fingerprint: HashMap<Digest, LocalId>,
     live: VecDeque<LocalId>,
@@ -166,6 +174,7 @@ impl Locals {
             configuration,
             settings: Settings { status_period: LONG * 64, status_idle: LONG * 64, ..settings },
             may_crash,
+            has_checkpoints: false,
             locals: Vec::new(),
             by_fingerprint: HashMap::new(),
             live: VecDeque::new(),
@@ -291,6 +300,19 @@ impl Locals {
     }
 
     fn born(&self, me: ReplicaId) -> Life {
+        let mut life = self.born_alone(me);
+        for other in
+            (0..self.configuration.n()).map(ReplicaId).filter(|other| self.has_checkpoints && *other != me)
+        {
+            for action in actions(&mut self.born_alone(other).replica) {
+                let Action::Broadcast { message } = action else { continue };
+                life.replica.handle(life.now, quorate_pbft::Input::Message(message));
+            }
+        }
+        life
+    }
+
+    fn born_alone(&self, me: ReplicaId) -> Life {
         let (configuration, keys) =
             (self.configuration.clone(), keys(&self.configuration, Principal::Replica(me)));
         let mut replica = new_replica(configuration, me, keys, Notebook, self.settings.clone());
@@ -385,6 +407,8 @@ impl Locals {
                 operations.insert(Bytes::copy_from_slice(life.replica.state().page(sequence.0)));
             }
         }
+        life.facts.stable = life.replica.stable();
+        life.facts.start = life.replica.configuration().start;
         life.facts.view = life.replica.view();
         life.facts.is_changing = life.replica.is_changing();
         life.facts.unsafe_records =
@@ -412,6 +436,14 @@ impl Locals {
                     }
                     Record::Committed { view, sequence, digest } => {
                         life.facts.committed.entry(*sequence).or_default().insert((Some(*view), *digest));
+                    }
+                    Record::Checkpoint { sequence, state } => {
+                        _ = life.facts.checkpoints.insert(*sequence, *state)
+                    }
+                    Record::NewView(message) => {
+                        let stable =
+                            message.body.view_changes.iter().filter_map(|one| one.body.stable.as_ref());
+                        life.facts.base = stable.map(|stable| stable.sequence).max().unwrap_or_default();
                     }
                     Record::Learned { sequence, batch } => {
                         let digest = batch.digest(&self.configuration.scope());
@@ -441,8 +473,8 @@ impl Locals {
             }
             _ => {}
         }
-        // STATUS messages are always lost, because the requested messages are in the network anyway.
-        if !matches!(message.body, Message::Status(_)) {
+        // STATUS messages are always lost, because the requested messages are in the network anyway. So are those of a transfer.
+        if !matches!(message.body, Message::Status(_) | Message::Fetch(_)) {
             let id = self.name(to, message);
             life.facts.sent.insert(id);
         }

@@ -3,7 +3,7 @@
 //! This doesn't depend on how the code handles a message after it was received.
 
 use quorate_pbft::{
-    ReplicaId, View,
+    ReplicaId, Sequence, View,
     crypto::Principal,
     message::{Message, Unverified},
 };
@@ -30,6 +30,10 @@ impl Ear<'_> {
     pub(crate) fn wants(&self, message: &Unverified<Message>) -> bool {
         let facts = self.facts;
         match &message.body {
+            _ if facts.start > Sequence(0) => false,
+            Message::Checkpoint(it) => {
+                facts.checkpoints.contains_key(&it.sequence) && facts.stable < it.sequence
+            }
             // After a crash, a replica may not have the batch that it voted for.
             Message::PrePrepare(_) | Message::Prepare(_) | Message::Commit(_) if facts.crashes > 0 => true,
             Message::Request(_) => {
@@ -37,7 +41,9 @@ impl Ear<'_> {
                 primary(facts.view) == self.me && !facts.is_changing && is_free
             }
             Message::PrePrepare(it) => {
-                !facts.is_changing && !facts.said.contains_key(&(it.view, it.sequence))
+                let is_next =
+                    it.sequence == PLACE || facts.committed.contains_key(&Sequence(it.sequence.0 - 1));
+                is_next && !facts.is_changing && !facts.said.contains_key(&(it.view, it.sequence))
             }
             Message::Prepare(it) => facts.said.get(&(it.view, it.sequence)) == Some(&(it.digest, false)),
             Message::Commit(it) => {
@@ -68,6 +74,7 @@ pub(crate) fn first_votes<'a, I: Copy>(
         let same = kept.iter_mut().find(|(_, other)| match (&message.body, &other.body) {
             (Message::Prepare(a), Message::Prepare(b)) => a == b,
             (Message::Commit(a), Message::Commit(b)) => a == b,
+            (Message::Checkpoint(a), Message::Checkpoint(b)) => a == b,
             _ => false,
         });
         match same {
@@ -83,7 +90,7 @@ pub(crate) fn first_votes<'a, I: Copy>(
 /// delivered immediately.
 pub(crate) fn is_vote_of(liar: ReplicaId, to: ReplicaId, message: &Unverified<Message>) -> bool {
     let is_vote = match &message.body {
-        Message::Prepare(_) | Message::Commit(_) => true,
+        Message::Prepare(_) | Message::Commit(_) | Message::Checkpoint(_) => true,
         Message::ViewChange(it) => primary(it.view) != to,
         _ => false,
     };

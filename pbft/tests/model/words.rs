@@ -6,17 +6,21 @@ use quorate_pbft::{
     Sequence, View,
     crypto::{Digest, Domain, Kind, Principal},
     message::{
-        Batch, Claim, Commit, Message, NewView, PrePrepare, Prepare, Proof, Reply, Unverified, ViewChange,
-        wire,
+        Batch, Checkpoint, Claim, Commit, Message, NewView, PrePrepare, Prepare, Proof, Reply, Unverified,
+        ViewChange, wire,
     },
+    sim::{Cluster, Ledger, Setup, prove},
 };
 
 use crate::fixtures::keys;
 
-/// The only sequence number in the model.
+/// The first sequence number, which is the only one in most scopes.
 pub(crate) const PLACE: Sequence = Sequence(1);
 /// The operations of the clients.
 pub(crate) const OPERATIONS: [&str; 3] = ["a", "b", "c"];
+
+/// The client that orders a change of members.
+pub(crate) const OPERATOR: ClientId = ClientId(3);
 
 /// Returns a client that has submitted its operation, and the request.
 pub(crate) fn client(configuration: &Configuration, id: ClientId) -> (Client, Unverified<Message>) {
@@ -32,10 +36,23 @@ pub(crate) fn client(configuration: &Configuration, id: ClientId) -> (Client, Un
 }
 
 /// Returns the batch that contains only the operation of a client, as a primary proposes it whose clock shows 0.
-pub(crate) fn batch(configuration: &Configuration, id: ClientId) -> Batch {
+pub(crate) fn batch(configuration: &Configuration, id: ClientId, version: u32) -> Batch {
     let Unverified { sender, body, bytes, proof } = client(configuration, id).1;
     let Message::Request(body) = body else { panic!("a request") };
-    wire::batch(0, false, [Unverified { sender, body, bytes, proof }].into())
+    wire::batch_of_version(version, 0, false, [Unverified { sender, body, bytes, proof }].into())
+}
+
+/// Returns the batch with the operator's order to replace a replica.
+pub(crate) fn order(setup: Setup, replaced: ReplicaId) -> Batch {
+    let mut cluster = Cluster::new(setup, Ledger);
+    cluster.take_sent();
+    cluster.order_replacement(OPERATOR, &[replaced]).expect("its window is empty");
+    cluster.settle();
+    let proposed = cluster.take_sent().into_iter().find_map(|sent| match sent.message {
+        Message::PrePrepare(it) => Some(it.batch.requests),
+        _ => None,
+    });
+    wire::batch(0, false, proposed.expect("it is proposed"))
 }
 
 /// Returns the empty batch.
@@ -43,10 +60,12 @@ pub(crate) fn null() -> Batch {
     wire::batch(0, false, [].into())
 }
 
-/// The faulty replica and its keys.
+/// The faulty replica, its keys, and the sequence number that it speaks about.
+#[derive(Clone, Copy)]
 pub(crate) struct Liar<'a> {
     pub(crate) configuration: &'a Configuration,
     pub(crate) me: ReplicaId,
+    pub(crate) place: Sequence,
 }
 
 impl Liar<'_> {
@@ -56,15 +75,23 @@ impl Liar<'_> {
 
     /// Proposes this batch as primary of a view.
     pub(crate) fn proposes(&self, view: View, batch: &Batch, to: ReplicaId) -> Unverified<Message> {
-        self.says(Message::PrePrepare(PrePrepare { view, sequence: PLACE, batch: batch.clone() }), to)
+        self.says(Message::PrePrepare(PrePrepare { view, sequence: self.place, batch: batch.clone() }), to)
     }
 
     pub(crate) fn prepares(&self, view: View, digest: Digest, to: ReplicaId) -> Unverified<Message> {
-        self.says(Message::Prepare(Prepare { view, sequence: PLACE, digest }), to)
+        self.says(Message::Prepare(Prepare { view, sequence: self.place, digest }), to)
     }
 
     pub(crate) fn commits(&self, view: View, digest: Digest, to: ReplicaId) -> Unverified<Message> {
-        self.says(Message::Commit(Commit { view, sequence: PLACE, digest }), to)
+        self.says(Message::Commit(Commit { view, sequence: self.place, digest }), to)
+    }
+
+    pub(crate) fn confirms(&self, checkpoint: Checkpoint, to: ReplicaId) -> Unverified<Message> {
+        prove(
+            &keys(self.configuration, Principal::Replica(self.me)),
+            Principal::Replica(to),
+            Message::Checkpoint(checkpoint),
+        )
     }
 
     /// Sends the result of another replica to a client as its own.
@@ -81,7 +108,7 @@ impl Liar<'_> {
         prepared: Option<(View, Digest)>,
         heard: &[Digest],
     ) -> Unverified<Message> {
-        let claim = |view, digest| Claim { sequence: PLACE, view, digest };
+        let claim = |view, digest| Claim { sequence: self.place, view, digest };
         let before = View(view.0 - 1);
         let body = ViewChange {
             view,
