@@ -181,7 +181,7 @@ fn a_lost_operation_is_sent_again_after_its_transit_time() {
 fn a_lost_want_does_not_excuse_the_primary_later() {
     let mut group = Group::new(FAST);
     for backup in (1..4).map(replica) {
-        group.cluster.slow(CLIENT, backup, SECOND / 2);
+        group.cluster.slow(CLIENT, backup, SECOND / 5);
         group.cluster.cut(backup, replica(0));
     }
     group.submit(0, BYTES);

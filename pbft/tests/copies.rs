@@ -128,11 +128,10 @@ fn an_operation_that_wants_a_checkpoint_gets_one_in_its_own_round() {
     net.run_for(SECOND);
     assert!(net.replicas.iter().all(|replica| replica.backup().is_none()));
     net.ask(b"prove", SECOND).expect("the group answers");
-    let period = net.configuration.limits.checkpoint_period;
-    let is_proven = |replica: &Replica<Pages>| replica.stable() == Sequence(period);
+    let is_proven = |replica: &Replica<Pages>| replica.stable() == Sequence(2);
     assert!(net.run_until(2 * DELAY, |net| net.replicas.iter().all(is_proven)));
     operate(&mut net);
-    assert_eq!(net.replicas[0].executed(), Sequence(period + 1), "no further batch is empty");
+    assert_eq!(net.replicas[0].executed(), Sequence(3), "no batch is empty");
 }
 
 /// Replaces each of 64 pages of 1 KiB with each operation.
@@ -150,7 +149,7 @@ impl Service for Rewrite {
 fn replaced_pages_are_kept_only_up_to_a_limit() {
     let mut setup = Setup::new(1, 1);
     (setup.configuration.limits.checkpoint_period, setup.configuration.limits.window) = (32, 64);
-    for (snapshot_bytes_min, batches, checkpoints) in [(1 << 20, 72, 2), (1 << 10, 288, 1)] {
+    for (snapshot_bytes_min, batches, checkpoints) in [(1 << 20, 72, 2), (1 << 10, 79, 1)] {
         setup.settings = Settings { snapshot_bytes_min, ..Settings::default() };
         let mut net = Net::new(setup.clone(), [Rewrite; 4], None);
         for _ in 0..72 {
@@ -177,7 +176,7 @@ impl Service for Append {
 
 #[test]
 fn new_pages_that_only_an_undo_copy_would_keep_bring_a_checkpoint_forward() {
-    for (snapshot_bytes_min, stable) in [(1 << 20, 0), (64 << 10, 128)] {
+    for (snapshot_bytes_min, stable) in [(1 << 20, 0), (64 << 10, 9)] {
         let settings = Settings { snapshot_bytes_min, ..Settings::default() };
         let mut net = Net::new(Setup { settings, ..Setup::new(1, 1) }, [Append; 4], None);
         (0..8).for_each(|_| _ = net.ask(b"next", SECOND).expect("the group goes on"));

@@ -3,8 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking, as tests do")]
 
 mod damage;
+mod halted;
+mod old_copy;
 mod panics;
 mod refusals;
+mod takeover;
 
 use std::{fs, net::Ipv4Addr, path::PathBuf, sync::LazyLock, time::Duration};
 

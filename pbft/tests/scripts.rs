@@ -61,7 +61,7 @@ scripts! {
     equivocating_primary,
     lying_transfer,
     slow_transfer,
-    transfer_moves_on,
+    transfer_keeps_target, transfer_moves_on,
     diverged,
     split,
     view_change,

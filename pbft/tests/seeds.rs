@@ -223,7 +223,8 @@ fn replay() {
     }
 }
 
+/// The window of a slow backup opens twice within a status period, so the others repeat the batches that it has ignored only later.
 #[test]
-fn calm() {
-    succeeds(include_str!("schedules/calm.txt"));
+fn a_backup_whose_window_opens_late_does_not_blame_the_primary() {
+    succeeds(include_str!("schedules/two_checkpoints_in_a_period.txt"));
 }

@@ -262,6 +262,20 @@ fn a_transfer_continues_from_the_disk_after_a_crash() {
 }
 
 #[test]
+fn a_replica_that_restarts_during_a_transfer_is_told_of_a_later_state() {
+    let mut cluster = lag(setup(), vec![], vec![fill(2, 0, 400, 1)]);
+    while !cluster.take_sent().iter().any(|sent| matches!(sent.message, Message::Data(_))) {
+        assert!(cluster.step());
+    }
+    cluster.crash(LAGGARD);
+    run(&mut cluster, (0..4).map(|number| fill(3, number, 1, 1)));
+    cluster.restart(LAGGARD);
+    let restarted = cluster.now();
+    catch_up(&mut cluster);
+    assert!(cluster.now().since(restarted) < Duration::from_secs(3));
+}
+
+#[test]
 fn a_state_above_the_limit_is_reported_and_not_fetched() {
     let mut setup = setup();
     setup.settings.transfer_bytes_max = 1 << 20;

@@ -235,7 +235,11 @@ fn every_build_with_the_former_version_starts_after_a_failed_step() {
         let failure = net.journals[3].iter().find(|(_, record)| is_failure(record)).expect("it is recorded");
         let failure = *failure.0;
         net.journals[3].split_off(&failure);
-        net.restart(3, broken);
+        // The others have to forget how long that journal was.
+        net.filter(|_, _, _| false);
+        net.run_for(2 * DELAY);
+        net.filter(|_, _, _| true);
+        (0..4).for_each(|id| net.restart(id, broken.clone()));
         net.run_for(3 * SECOND);
         for (id, versions) in (0..4).flat_map(|id| [0..=0, 0..=1, 0..=2].map(|versions| (id, versions))) {
             let started = net.recover(id, sum(versions), &net.journals[id]).expect("it has version 0");

@@ -76,3 +76,15 @@ async fn a_wrong_key_configuration_or_version_deletes_no_pages() {
     assert_eq!(group.files(3, "pages"), pages);
     group.restart(3, Pages).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_new_group_with_one_key_for_several_replicas_is_refused() {
+    let mut group = Loopback::new();
+    group.genesis.replicas[2] = group.genesis.replicas[0].clone();
+    let text = "the number of different keys of replicas is 3, but must be 4";
+    assert_eq!(group.genesis.validate().unwrap_err().to_string(), text);
+    let mut setup = group.setup(0).await;
+    setup.journal.iter_mut().for_each(|journal| journal.create = true);
+    let refused = setup.start(Pages).await.unwrap_err();
+    assert!(refused.to_string().contains(text), "{refused}");
+}

@@ -124,9 +124,14 @@ async fn a_restart_repeats_few_operations_if_they_are_slow() {
     cluster.replay_max = Duration::ZERO;
     cluster.start_all().await;
     let client = cluster.client(0);
+    let mut stable = Sequence(0);
     for sum in 1..6 {
         assert_eq!(add(&client, 1).await, sum);
-        cluster.until(0, |status| status.stable == Sequence(16 * sum)).await;
+        let is_executed = || cluster.executed[0].load(Ordering::Relaxed) == sum;
+        let is_proven = |status: &quorate_pbft::runtime::ReplicaStatus| {
+            status.stable > stable && status.stable == status.last_executed
+        };
+        stable = cluster.until(0, |status| is_executed() && is_proven(status)).await.stable;
     }
     cluster.stop(0).await;
     cluster.start_replica(0, false).await;
