@@ -38,6 +38,8 @@ pub(crate) use self::file::open_stopped;
 pub use self::file::{
     Journal, JournalFailed, JournalSetup, Opened, PageFolder, SyncPolicy, cached_state, create_journal,
 };
+#[cfg(feature = "sim")]
+pub(crate) use self::pages::has_later_format;
 pub use self::pages::{PageAction, PageFile, PageFiles, PageStore, StateCopy};
 use crate::{
     crypto::Digest,

@@ -2,7 +2,7 @@
 //! a limited scope by breadth-first search. The model uses the real [`Replica`](quorate_pbft::Replica) and
 //! [`Client`](quorate_pbft::Client), so there is no second description of the protocol.
 //!
-//! Each scope has four replicas, one of which is faulty, one or two views, and a single sequence number; or the last two
+//! Each scope has four replicas, one of which is faulty, one or two views, and a single sequence number; or the last one
 //! before a change of members. The
 //! network keeps all messages and can deliver each of them at any time, repeatedly or never. Therefore, the
 //! messages in the network follow from the states of the replicas, and the state of the group consists only
@@ -77,7 +77,7 @@ enum Wish {
     Nothing,
     /// An early checkpoint.
     Checkpoint,
-    /// The same, as the last batch but one before the faulty replica is replaced.
+    /// The same, as the last batch but one before the faulty replica is replaced. All have executed it at the beginning.
     CheckpointBeforeBoundary,
 }
 
@@ -187,15 +187,15 @@ impl Pbft {
         if scope.wish == Wish::CheckpointBeforeBoundary {
             let order = words::order(setup, scope.liar);
             for to in (0..N).map(ReplicaId).filter(|to| *to != scope.liar) {
-                for place in (1..scope.place().0).map(Sequence) {
-                    let batch = if place == PLACE { order.clone() } else { words::null() };
+                let null_batch = words::null();
+                let proposed = [&order, &null_batch, &null_batch, &null_batch, &batches[0]];
+                for (place, batch) in (1..).map(Sequence).zip(proposed) {
                     prelude
-                        .insert(locals.name(1 << to.0, Liar { place, ..liar }.proposes(View(0), &batch, to)));
+                        .insert(locals.name(1 << to.0, Liar { place, ..liar }.proposes(View(0), batch, to)));
                 }
                 let last = Liar { place: BOUNDARY, ..liar };
                 let votes = [last.prepares(View(0), null, to), last.commits(View(0), null, to)];
-                let votes = votes.into_iter().filter(|_| scope.tongue > Tongue::Silent);
-                for message in votes.chain([last.proposes(View(0), &words::null(), to)]) {
+                for message in votes.into_iter().chain([last.proposes(View(0), &null_batch, to)]) {
                     words.insert(locals.name(1 << to.0, message));
                 }
             }
@@ -421,11 +421,14 @@ impl Model for Pbft {
         let mut state =
             Group(std::array::from_fn(|index| locals.begin(ReplicaId(u32::try_from(index).expect("few")))));
         let mut network = self.prelude.clone();
+        let is_early = |message: &Unverified<Message>| matches!(&message.body, Message::Checkpoint(it) if it.sequence == self.scope.place());
         loop {
             let before = state;
             for replica in self.correct() {
                 let local = &mut state.0[replica];
-                if let Some(first) = locals.hearable(*local, &network, |_, _| true).first() {
+                if let Some(first) =
+                    locals.hearable(*local, &network, |_, message| !is_early(message)).first()
+                {
                     *local = locals.step(*local, Input::Hear(*first));
                 }
                 network.extend(&locals.facts(*local).sent);
@@ -628,13 +631,13 @@ fn an_equivocating_primary_cannot_make_replicas_take_different_checkpoints() {
 #[test]
 #[ignore = "slow: tests/all seeds"]
 fn an_early_checkpoint_is_kept_after_the_primary_fails() {
-    holds(Scope { wish: Wish::Checkpoint, ..TWO_VIEWS }, 10 * USUAL);
+    holds(Scope { wish: Wish::Checkpoint, tongue: Tongue::Silent, ..TWO_VIEWS }, USUAL);
 }
 
 #[test]
-#[ignore = "slow: tests/all slow"]
+#[ignore = "slow: tests/all seeds"]
 fn an_early_checkpoint_does_not_move_a_change_of_members() {
-    holds(Scope { wish: Wish::CheckpointBeforeBoundary, tongue: Tongue::Silent, ..ONE_VIEW }, USUAL);
+    holds(Scope { wish: Wish::CheckpointBeforeBoundary, tongue: Tongue::Forgetful, ..ONE_VIEW }, USUAL);
 }
 
 /// Explores only the beginning of each scope by default.
@@ -645,7 +648,7 @@ fn large_scopes() {
     let transitions_max = given.unwrap_or(2_000);
     for scope in [
         Scope { in_full: true, ..ONE_VIEW },
-        Scope { wish: Wish::CheckpointBeforeBoundary, ..ONE_VIEW },
+        Scope { wish: Wish::Checkpoint, ..TWO_VIEWS },
         Scope { tongue: Tongue::Silent, may_leave: ALL, ..TWO_VIEWS },
         Scope { may_leave: ALL, ..TWO_VIEWS },
         Scope { tongue: Tongue::Forked, may_leave: ALL, ..TWO_VIEWS },

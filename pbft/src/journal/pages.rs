@@ -29,6 +29,9 @@
 mod damage;
 mod table;
 
+#[cfg(feature = "sim")]
+pub(crate) use table::has_later_format;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;

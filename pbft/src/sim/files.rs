@@ -60,7 +60,7 @@ impl Files {
         }
     }
 
-    /// Flips a random bit of a random file.
+    /// Flips a random bit of a random file. It leaves out the one after which two damaged bits would look like a later format.
     pub fn flip_bit(&self, random: &mut Random) {
         let files = &mut self.0.borrow_mut().files;
         let mut below =
@@ -69,7 +69,9 @@ impl Files {
         let Some(file) = files.values_mut().nth(chosen) else { return };
         let mut bytes = file.to_vec();
         bytes[below(file.len())] ^= 1 << below(8);
-        *file = bytes.into();
+        if !crate::journal::has_later_format(&bytes) {
+            *file = bytes.into();
+        }
     }
 
     /// The bytes that were written since the last call, and the most that were there at once.

@@ -63,6 +63,13 @@ pub(super) fn other_format(table: &[u8]) -> Option<u8> {
     (format != FORMAT && decode(&[MAGIC, &[FORMAT][..], rest].concat()).is_none()).then_some(format)
 }
 
+/// Whether a whole file counts as one of a later version.
+#[cfg(feature = "sim")]
+pub(crate) fn has_later_format(file: &[u8]) -> bool {
+    let table = file.get(..HEADER_BYTES).and_then(length).map(|length| &file[..length.min(file.len())]);
+    table.and_then(other_format).is_some()
+}
+
 /// Reads everything before the pages.
 pub(super) fn decode(table: &[u8]) -> Option<Vec<Entry>> {
     let (checked, checksum) = table.split_last_chunk::<CHECKSUM_BYTES>()?;

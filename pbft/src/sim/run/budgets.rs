@@ -84,7 +84,13 @@ impl Run {
         let budget = 2 * self.usual_failover();
         self.submit_probe(ClientId(0), 0, 0, false);
         self.wait(budget)?;
-        assert!(self.open() == 0, "failover budget: a primary whose disk hangs stays for over {budget:?}");
+        let replicas = self.good().filter_map(|id| self.cluster.replica(id));
+        let views: Vec<_> =
+            replicas.map(|one| (one.view().0, one.is_changing(), one.view_change_reason())).collect();
+        assert!(
+            self.open() == 0,
+            "failover budget: a primary whose disk hangs stays for over {budget:?}: {views:?}"
+        );
         Ok(())
     }
 
