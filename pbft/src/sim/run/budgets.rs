@@ -32,8 +32,9 @@ impl Run {
         if let Some(rate) = self.cluster.network.rate {
             self.check_traffic(rate)?;
         }
-        // A build that lacks the next version halts when the others switch to it.
-        if self.cluster.nodes.iter().any(|node| node.versions != self.cluster.nodes[0].versions) {
+        // These would be further faults: a build that halts at the next version, and a replica that has left its view alone.
+        let is_mixed = self.cluster.nodes.iter().any(|node| node.versions != self.cluster.nodes[0].versions);
+        if is_mixed || self.good().filter_map(|id| self.cluster.replica(id)).any(Replica::is_changing) {
             return self.check_failover();
         }
         if has_drills {
