@@ -20,6 +20,12 @@ impl<S: Service + Clone> Cluster<S> {
         self.processing = time;
     }
 
+    /// Whether any message will be handled only after more than this time, because a processor is busy or was paused.
+    pub(super) fn has_late_messages(&self, time: Duration) -> bool {
+        let mut late = self.queue.iter().filter(|next| next.at > self.now + time);
+        late.any(|next| matches!(next.event, Event::Deliver { .. } | Event::Processed { .. }))
+    }
+
     /// Lets a message that has reached a replica wait for the processor.
     pub(super) fn process(&mut self, from: Principal, to: ReplicaId, message: Unverified<Message>) {
         if self.processing.is_zero() || self.is_liar(from) {

@@ -123,7 +123,9 @@ impl Run {
             self.upgrade();
             self.cluster.run_for(self.tick());
             self.collect()?;
-            if self.open() == 0 && self.is_converged() && self.cluster.network.is_idle(self.cluster.now()) {
+            let is_idle = self.cluster.network.is_idle(self.cluster.now())
+                && !self.cluster.has_late_messages(self.tick());
+            if self.open() == 0 && self.is_converged() && is_idle {
                 break;
             }
         }

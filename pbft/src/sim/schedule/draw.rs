@@ -446,6 +446,6 @@ mod tests {
         let never = |pair: &(String, String)| !pairs.contains(pair);
         let all = kinds.iter().flat_map(|one| kinds.iter().map(move |other| (one.clone(), other.clone())));
         assert_eq!(all.filter(never).collect::<Vec<_>>(), []);
-        assert_eq!(kinds.len(), 33, "{kinds:?}");
+        assert_eq!(kinds.len(), 37, "{kinds:?}");
     }
 }
