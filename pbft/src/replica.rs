@@ -476,6 +476,7 @@ impl<S: Service> Replica<S> {
                 self.on_request(client, Unverified { sender, body, bytes, proof }, doubted);
             }
             (Principal::Replica(from), body) if self.group.knows(from) && from != self.me => {
+                self.announce_start(from);
                 self.health.hear(from, now);
                 if matches!(body, Message::PrePrepare(_) | Message::Body(_)) {
                     self.arrivals.note_whole(now, from);

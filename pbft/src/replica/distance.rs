@@ -174,7 +174,7 @@ impl<S: Service> Replica<S> {
     }
 
     /// Sends a replica a STATUS for its echo. Without a clock, the receiver sends no missing messages for it.
-    fn echo(&mut self, to: ReplicaId, has_clock: bool) {
+    pub(super) fn echo(&mut self, to: ReplicaId, has_clock: bool) {
         let (now, period) = (self.now, self.settings.status_period);
         if !self.is_halted() && self.allowances[to.index()].echo.take(now, period, 1, 2) {
             self.distances.turn = to.index();

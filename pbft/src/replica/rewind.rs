@@ -2,7 +2,7 @@
 //!
 //! The rules, as events:
 //!
-//! * *with every STATUS*: tell where the journal ended when this process began, and how far it is durable.
+//! * *with every STATUS*, and to each replica when it is first heard: tell where the journal ended when this process began, and how far it is durable.
 //! * *upon the STATUS of a process that began before a position which its replica has announced as durable*: tell it so.
 //! * *upon f+1 replicas that say so*: halt.
 //!
@@ -41,6 +41,13 @@ impl<S: Service> Replica<S> {
     #[must_use]
     pub fn is_rewound(&self) -> bool {
         self.rewinds.is_rewound
+    }
+
+    /// Tells a replica where this process began, when it is first heard. So it knows that before it has any vote of this process.
+    pub(super) fn announce_start(&mut self, to: ReplicaId) {
+        if self.health.last_heard(to).is_none() && self.outbox.began().0 > 0 {
+            self.echo(to, false);
+        }
     }
 
     /// Compares the positions in the latest STATUS of a replica with the earlier ones.

@@ -31,7 +31,7 @@ const REACHED: u8 = 2;
 const REWOUND: u8 = 3;
 
 /// The most echoes in a STATUS. With more, other builds would take it for padded.
-pub(crate) const ECHOES_MAX: usize = 4;
+pub(crate) const ECHOES_MAX: usize = 3;
 /// How often a replica tells a client that it is still reading or executing.
 pub(crate) const READING_PERIOD: Duration = Duration::from_millis(100);
 

@@ -357,7 +357,7 @@ fn a_status_tells_its_timing_in_fields_that_earlier_versions_skip() {
     );
     assert_eq!((timing_in_status(&bytes), timing_in_status(&status.encode())), (timing, Timing::default()));
     let (stamp, echoes) =
-        (Some(Stamp { epoch: u64::MAX, micros: u64::MAX }), vec![(ReplicaId(126), 0); ECHOES_MAX]);
+        (Some(Stamp { epoch: u64::MAX, micros: u64::MAX / 1000 }), vec![(ReplicaId(126), 0); ECHOES_MAX]);
     // A million records a second reach this position after 17 years.
     let standing = Standing { began: (1 << 49) - 1, durable: (1 << 49) - 1, ..standing };
     let longest =
