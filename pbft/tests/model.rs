@@ -559,6 +559,9 @@ impl Model for Pbft {
                     })
                 })
             }));
+        }
+        // A time-out moves a replica's clock so far that it accepts a new batch only with the vote of the faulty one.
+        if self.scope.views > 0 && self.scope.tongue > Tongue::Silent {
             properties.push(Property::sometimes("the next primary orders something else", |model, state| {
                 let of = |batch: &Digest| model.names.get(batch).copied();
                 model.any(state, |facts| {

@@ -301,19 +301,15 @@ impl Locals {
 
     fn born(&self, me: ReplicaId) -> Life {
         let mut life = self.born_alone(me);
-        for other in self.others(me).filter(|_| self.has_checkpoints) {
-            // The STATUS with which it says that all members can has no clock, so the replica still relies on its own.
-            let mut teller = self.born_alone(other).replica;
-            for status in self.others(other).map(|id| last_broadcast(&mut self.born_alone(id).replica)) {
-                teller.handle(life.now, quorate_pbft::Input::Message(status));
+        for other in
+            (0..self.configuration.n()).map(ReplicaId).filter(|other| self.has_checkpoints && *other != me)
+        {
+            for action in actions(&mut self.born_alone(other).replica) {
+                let Action::Broadcast { message } = action else { continue };
+                life.replica.handle(life.now, quorate_pbft::Input::Message(message));
             }
-            life.replica.handle(life.now, quorate_pbft::Input::Message(last_broadcast(&mut teller)));
         }
         life
-    }
-
-    fn others(&self, me: ReplicaId) -> impl Iterator<Item = ReplicaId> {
-        (0..self.configuration.n()).map(ReplicaId).filter(move |other| *other != me)
     }
 
     fn born_alone(&self, me: ReplicaId) -> Life {
@@ -483,12 +479,4 @@ impl Locals {
             life.facts.sent.insert(id);
         }
     }
-}
-
-fn last_broadcast(replica: &mut Replica<Notebook>) -> Unverified<Message> {
-    let last = actions(replica).into_iter().rev().find_map(|action| match action {
-        Action::Broadcast { message } => Some(message),
-        _ => None,
-    });
-    last.expect("it has sent a STATUS")
 }
