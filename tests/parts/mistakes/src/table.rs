@@ -101,7 +101,9 @@ pub(crate) fn with_changes<'a>(
 fn function_around(lines: &[&str], place: usize) -> Option<(usize, usize)> {
     let indentation = |line: &str| line.len() - line.trim_start().len();
     let is_function = |line: &str| {
-        let words = line.trim_start().trim_start_matches("pub(crate) ").trim_start_matches("pub(super) ");
+        let line = line.trim_start();
+        let words =
+            line.strip_prefix("pub(").and_then(|rest| rest.split_once(") ")).map_or(line, |(_, words)| words);
         words.trim_start_matches("pub ").starts_with("fn ")
     };
     (0..place).rev().filter(|start| is_function(lines[*start])).find_map(|head| {
