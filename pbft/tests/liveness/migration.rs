@@ -48,7 +48,7 @@ fn check(after_upgrade: impl Fn(&mut Load<Failing>)) {
     after_upgrade(&mut load);
     load.cluster.run_for(3 * SECOND);
     let (pause, runs) = (load.ask(8), service.0.load(Relaxed) / 4);
-    assert!(runs <= 4, "it ran {runs} times, and the next call took {pause:?}");
+    assert!((1..=4).contains(&runs), "it ran {runs} times, and the next call took {pause:?}");
 }
 
 #[test]

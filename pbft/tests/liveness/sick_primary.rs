@@ -47,18 +47,20 @@ fn a_slow_primary_is_replaced_while_another_client_sends_large_operations() {
     }
 }
 
-/// The batches of about 1 MB would take over a minute, and their bytes never stop.
+/// A batch of about 1 MB would take over ten seconds, and its bytes never stop.
 #[test]
 fn a_primary_that_trickles_a_batch_gains_only_the_time_of_the_largest_one() {
-    let mut load = Load::new(Setup::new(1, 1), Ledger, &[]);
+    let mut setup = Setup::new(1, 1);
+    (setup.settings.batches_in_flight, setup.configuration.limits.batch_operations_max) = (1, 1024);
+    let mut load = Load::new(setup, Ledger, &[]);
     load.ask(8);
-    (1..4).for_each(|backup| load.cluster.set_rate(replica(0), replica(backup), 10_000));
+    (1..4).for_each(|backup| load.cluster.set_rate(replica(0), replica(backup), 80_000));
     (0..1000).for_each(|_| load.submit(0, 1000));
     let pause = load.ask(8);
     assert!(pause < 5 * SECOND && load.view() == 1, "a pause of {pause:?}, view {}", load.view());
 }
 
-/// The same batches take a second each.
+/// The same operations take under two seconds.
 #[test]
 fn a_primary_keeps_its_place_while_large_batches_arrive_at_a_usual_rate() {
     let mut load = Load::new(Setup::new(1, 1), Ledger, &[]);
