@@ -290,7 +290,7 @@ impl Client {
     /// executed, too.
     ///
     /// # Errors
-    /// When no member answers in time, or the call's time does not fit the group's. [`Error::Unproven`] if the members' log does not
+    /// When no member answers in time, or the call's time does not fit the group's. [`Error::Rewound`] if the members' log does not
     /// continue the one that this client has seen.
     pub async fn send(&self, call: &Call) -> Result<Receipt, Error> {
         // The members may need a second for each 512 KiB, and another member would send it over the same links again.

@@ -79,6 +79,9 @@ pub enum Error {
     /// The members don't keep the entries before this base.
     #[error("the group has pruned the entries before index {}, so only the parties' exports have them", .0.log.length)]
     Pruned(Base),
+    /// The members' log does not continue the one that this client has seen. They may have executed the call in theirs.
+    #[error("{0}")]
+    Rewound(String),
 }
 
 impl Error {

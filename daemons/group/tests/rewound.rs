@@ -24,7 +24,7 @@ async fn call(client: &Client) -> Result<u64, Error> {
 }
 
 fn assert_refused(outcome: Result<u64, Error>) {
-    let is_it = matches!(&outcome, Err(Error::Unproven(why)) if why.contains("lost a part of its history"));
+    let is_it = matches!(&outcome, Err(Error::Rewound(why)) if why.contains("lost a part of its history"));
     assert!(is_it, "{outcome:?}");
 }
 

@@ -78,10 +78,10 @@ impl Client {
             .memory
             .as_ref()
             .map_or("start another client".into(), |path| format!("delete {}", path.display()));
-        Error::Unproven(format!(
+        Error::Rewound(format!(
             "the group has lost a part of its history: its log does not continue the {} entries that this client has seen, which \
-             end with the hash {}. Most members may run on old copies of their disks, and may have executed this call there. Tell \
-             the parties; if they go on with that log, {forget}",
+             end with the hash {}. Most members may run on old copies of their disks. Ask the parties to put the latest ones back; \
+             if they go on with this log instead, {forget}",
             before.length,
             hex::encode(&before.hash)
         ))

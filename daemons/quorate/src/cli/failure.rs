@@ -267,7 +267,10 @@ impl Failure {
                 Exit::Usage
             }
             Self::Group(
-                GroupError::TimedOut { .. } | GroupError::Untimely { .. } | GroupError::Executed(_),
+                GroupError::TimedOut { .. }
+                | GroupError::Untimely { .. }
+                | GroupError::Executed(_)
+                | GroupError::Rewound(_),
             )
             | Self::Undecided { .. }
             | Self::NotLogged { .. }
@@ -346,7 +349,7 @@ impl Failure {
             }
             Self::Fault(_) => "unproven-fault",
             Self::Checks { .. } => "check-failed",
-            Self::Group(GroupError::Unproven(_)) => "unproven",
+            Self::Group(GroupError::Unproven(_) | GroupError::Rewound(_)) => "unproven",
             Self::Group(GroupError::Expired { .. }) => "expired",
             Self::Group(GroupError::Pruned(_)) => "pruned",
             Self::Group(GroupError::Untimely { .. } | GroupError::TimedOut { call: Some(_), .. })

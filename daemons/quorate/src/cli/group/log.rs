@@ -110,7 +110,10 @@ impl Log {
                 Ok(_) if trouble.take().is_some() => eprintln!("following the log again"),
                 Ok(_) => {}
                 Err(Failure::Group(error))
-                    if !matches!(error, Error::Unproven(_) | Error::Pruned(_) | Error::File { .. }) =>
+                    if !matches!(
+                        error,
+                        Error::Unproven(_) | Error::Rewound(_) | Error::Pruned(_) | Error::File { .. }
+                    ) =>
                 {
                     let why = error.to_string();
                     if trouble.as_ref() != Some(&why) {
