@@ -191,7 +191,8 @@ pub trait Service {
 
     /// Whether the primary asks for an early checkpoint when it orders this operation. Only the state at a checkpoint has a
     /// proof ([`Replica::backup`](crate::Replica::backup)), so a client can ask for one in this way. A faulty primary may
-    /// ignore the wish; [`Client::has_checkpoint`](crate::Client::has_checkpoint) tells whether it was granted.
+    /// ignore the wish; [`Client::has_checkpoint`](crate::Client::has_checkpoint) and `runtime::Response::has_checkpoint` tell
+    /// whether it was granted.
     ///
     /// The checkpoint follows the operation's own batch, or a later one if there are more than 16 a second. A group that has to be
     /// [reversible](Self::is_reversible) orders up to a period of empty batches for it instead.

@@ -65,6 +65,9 @@ pub struct Salvage {
     pub state: State,
     /// What the journals leave open.
     pub unproven: Option<Unproven>,
+    /// The first stable checkpoint after `backup` at which the service has reached another state than 2f+1 replicas have signed.
+    /// It has changed more than the mistake, or the mistake was in that state already.
+    pub differs_at: Option<Sequence>,
 }
 
 /// An operation in a journal.
@@ -217,6 +220,10 @@ impl<S: Service> Rescue<S> {
         let mut signed: Vec<_> = signed.collect();
         signed.sort_by_key(|(_, certificate, _)| Reverse(certificate.sequence));
         let mut rescue = Self::new(chain.genesis(), service);
+        if journals.is_empty() {
+            rescue.doubt(Sequence(0), 0);
+            return Ok(rescue);
+        }
         for (journal, certificate, signers) in &signed {
             rescue.configuration = (*signers).clone();
             if rescue.install(journal, certificate)? {
@@ -234,7 +241,13 @@ impl<S: Service> Rescue<S> {
     }
 
     fn new(configuration: &Configuration, service: S) -> Self {
-        let found = Salvage { backup: None, operations: Vec::new(), state: State::default(), unproven: None };
+        let found = Salvage {
+            backup: None,
+            operations: Vec::new(),
+            state: State::default(),
+            unproven: None,
+            differs_at: None,
+        };
         Self {
             execution: Execution::new(configuration, service),
             configuration: configuration.clone(),
@@ -293,8 +306,15 @@ impl<S: Service> Rescue<S> {
         if image.digest == certificate.state {
             let backup =
                 Backup::new(self.configuration.number, certificate.clone(), &image.protocol, image.service);
-            self.found =
-                Salvage { backup: Some(backup), operations: Vec::new(), state: self.state(), unproven: None };
+            self.found = Salvage {
+                backup: Some(backup),
+                operations: Vec::new(),
+                state: self.state(),
+                unproven: None,
+                differs_at: None,
+            };
+        } else {
+            self.found.differs_at.get_or_insert(certificate.sequence);
         }
     }
 

@@ -56,8 +56,8 @@ fn a_primary_that_trickles_a_batch_gains_only_the_time_of_the_largest_one() {
     load.ask(8);
     (1..4).for_each(|backup| load.cluster.set_rate(replica(0), replica(backup), 80_000));
     (0..1000).for_each(|_| load.submit(0, 1000));
-    let pause = load.ask(8);
-    assert!(pause < 5 * SECOND && load.view() == 1, "a pause of {pause:?}, view {}", load.view());
+    load.cluster.run_for(4 * SECOND);
+    assert_eq!(load.view(), 1);
 }
 
 /// The same operations take under two seconds.

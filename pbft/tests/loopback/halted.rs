@@ -107,6 +107,14 @@ async fn any_three_journals_have_all_operations_that_were_answered() {
 }
 
 #[tokio::test]
+async fn it_names_a_checkpoint_that_another_service_does_not_reach() {
+    let group = halted().await;
+    let journals = remains(&group, &[0, 1, 2]);
+    let other = salvage(&Chain::new(group.genesis.clone()), &journals, super::Pages).unwrap();
+    assert_eq!((other.differs_at, salvaged(&group, &journals).differs_at), (Some(Sequence(8)), None));
+}
+
+#[tokio::test]
 async fn a_forged_journal_changes_nothing_that_is_called_proven() {
     let group = halted().await;
     for ids in [&[1, 2, 3][..], &[1, 2]] {
@@ -132,6 +140,7 @@ async fn with_too_few_journals_it_says_what_is_unproven() {
         salvaged(&group, &remains(&group, &[1, 2])).unproven.is_some(),
         "the others may have more batches"
     );
+    assert_eq!(salvaged(&group, &[]).unproven.unwrap().journals, 0);
     // A journal counts once, however often it is passed.
     assert!(salvaged(&group, &remains(&group, &[1, 1, 1])).unproven.is_some());
 }

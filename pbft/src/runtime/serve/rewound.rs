@@ -10,7 +10,7 @@ const MARKER: &str = "outdated";
 
 fn error(directory: &Path) -> JournalFailed {
     let text = "this journal is an old copy: the other replicas have seen later records of it, so this replica could \
-                contradict its votes; put the latest directory in its place, or replace the replica";
+                contradict its votes; remove this directory and put the latest one in its place, or replace the replica";
     JournalFailed::Io { path: directory.to_owned(), source: io::Error::new(io::ErrorKind::InvalidData, text) }
 }
 
