@@ -66,6 +66,11 @@ impl CatchingUp {
         (self.until, self.run) = Default::default();
     }
 
+    /// Whether it may lag without fetching a state.
+    pub(super) fn may_lag(&self) -> bool {
+        self.until > Instant::default()
+    }
+
     /// The run, if it includes this sequence number.
     fn run_with(&mut self, sequence: Sequence) -> Option<&mut Run> {
         self.run.as_mut().filter(|run| (run.first.0..run.first.0 + RUN_BATCHES).contains(&sequence.0))
@@ -168,6 +173,12 @@ impl<S: Service> Replica<S> {
 
     /// Ends a run of which nothing more arrives, and asks for the next one if that is needed.
     pub(super) fn on_run_tick(&mut self) {
+        if self.now >= self.catching_up.until
+            && self.catching_up.run.is_none()
+            && self.left_behind().is_none()
+        {
+            self.catching_up.until = Instant::default();
+        }
         if self.run_due().is_none_or(|due| self.now < due) {
             return;
         }

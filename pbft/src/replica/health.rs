@@ -254,7 +254,7 @@ impl<S: Service> Replica<S> {
             Readiness::Changing
         } else if !self.health.started
             || self.executed() < self.health.replayed
-            || self.is_learner() && !self.keeps_up(now)
+            || (self.is_learner() || self.catching_up.may_lag()) && !self.keeps_up(now)
         {
             Readiness::Transferring
         } else {
