@@ -88,21 +88,28 @@ async fn copies_of_former_members_can_not_add_to_the_history() {
     let mut parties = Parties::up(REGISTRY, &[]).await;
     claim(&parties, "early.example", "early.json").await;
     kill(&mut parties, &Parties::FOUNDERS).await;
-    shell(&parties, "for it in acme bolt cora; do cp -a $it $it.copy; done");
+    shell(&parties, "for it in acme bolt cora; do cp -a $it $it.copy; done; cp test.group follower.group");
     THREE.iter().for_each(|name| parties.start(name, &[]));
     parties.status().await;
     claim(&parties, "forged.example", "backdated.json").await;
     let mut follower = parties
-        .command(&["group", "log", Parties::GROUP, "--follow", "--key", "acme.key"])
+        .command(&["group", "log", "follower.group", "--follow", "--key", "acme.key"])
         .spawn()
         .expect("it starts");
     let mut followed = BufReader::new(follower.stdout.take().expect("piped")).lines();
     line_with(&mut followed, "forged.example").await;
 
     kill(&mut parties, &THREE).await;
-    shell(&parties, SWAP);
+    shell(&parties, &format!("{SWAP}; mv test.group.seen forged.seen"));
     THREE.iter().for_each(|name| parties.start(name, &[]));
     parties.status().await;
+    // A client that has seen the other history refuses this one, in which its call may count.
+    shell(&parties, "cp forged.seen test.group.seen");
+    parties.fails("status", &[], 1, "lost a part of its history").await;
+    parties
+        .fails("call", &["claim", "refused.example", "--key", "ada.key"], 4, "lost a part of its history")
+        .await;
+    shell(&parties, "rm test.group.seen");
     claim(&parties, "genuine.example", "genuine.json").await;
     let ended = timeout(PATIENCE, follower.wait_with_output()).await.expect("it notices").expect("it ends");
     assert!(

@@ -79,7 +79,7 @@ impl Client {
             .as_ref()
             .map_or("start another client".into(), |path| format!("delete {}", path.display()));
         Error::Rewound(format!(
-            "the group has lost a part of its history: its log does not continue the {} entries that this client has seen, which \
+            "the group has lost a part of its history: its log is no continuation of the {} entries that this client has seen, which \
              end with the hash {}. Most members may run on old copies of their disks. Ask the parties to put the latest ones back; \
              if they go on with this log instead, {forget}",
             before.length,

@@ -262,15 +262,14 @@ impl Failure {
             | Self::NotBuilt { .. }
             | Self::NothingToSet
             | Self::Request(_) => Exit::Usage,
-            Self::Group(GroupError::Unproven(_) | GroupError::Expired { .. }) => Exit::Expression,
+            Self::Group(GroupError::Unproven(_) | GroupError::Rewound(_) | GroupError::Expired { .. }) => {
+                Exit::Expression
+            }
             Self::Group(GroupError::File { .. } | GroupError::Invalid(_) | GroupError::Pruned(_)) => {
                 Exit::Usage
             }
             Self::Group(
-                GroupError::TimedOut { .. }
-                | GroupError::Untimely { .. }
-                | GroupError::Executed(_)
-                | GroupError::Rewound(_),
+                GroupError::TimedOut { .. } | GroupError::Untimely { .. } | GroupError::Executed(_),
             )
             | Self::Undecided { .. }
             | Self::NotLogged { .. }

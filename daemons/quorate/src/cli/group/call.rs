@@ -138,6 +138,9 @@ impl Call {
                 let fate = "may have been executed before it expired";
                 Failure::Undecided { cause: cause.into(), fate, id: hex::encode(&call.id), path: None }
             }
+            _ if matches!(cause, Failure::Group(Error::Rewound(_))) => {
+                open("may have been executed in that log", cause)
+            }
             Exit::TimedOut => open("may have been executed, or may still be until it expires", cause),
             Exit::Unavailable | Exit::Usage if is_repeated => {
                 open("may have been executed at an earlier attempt", cause)
