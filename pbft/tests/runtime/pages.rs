@@ -88,10 +88,13 @@ fn owner(index: u32) -> Owner {
 async fn a_copy_writes_the_pages_that_changed_and_a_restart_reads_all() {
     let mut cluster = Cluster::large().await;
     let (client, initial) = (cluster.client(0), cluster.files(0, "pages"));
-    let mut written = BTreeMap::new();
+    let (mut written, mut stable) = (BTreeMap::new(), Sequence(0));
     for page in 0..10 {
         assert_eq!(fill(&client, page..page + 1, 8).await, 7);
-        cluster.until(0, |status| status.stable.0 >= 16 * (page + 1)).await;
+        stable = cluster
+            .until(0, |status| status.stable > stable && status.stable == status.last_executed)
+            .await
+            .stable;
         written.append(&mut cluster.files(0, "pages"));
     }
     cluster.stop(0).await;
@@ -117,7 +120,7 @@ async fn an_idle_group_frees_the_space_of_deleted_pages() {
     assert_eq!(fill(&cluster.client(0), 1..PAGES, 0).await, 7);
     for index in 0..4 {
         // The second checkpoint replaces the last one with the pages.
-        cluster.until(index, |status| status.journal_bytes < 10 << 20 && status.stable >= Sequence(32)).await;
+        cluster.until(index, |status| status.journal_bytes < 10 << 20 && status.stable >= Sequence(2)).await;
     }
 }
 
