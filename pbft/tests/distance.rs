@@ -100,6 +100,8 @@ fn a_checkpoint_that_is_brought_forward_holds_up_nobody() {
 #[test]
 fn a_primary_is_kept_while_its_empty_batches_are_committed_one_after_another() {
     let mut net = Net::new(Setup::new(1, 1), [Ledger; 4], None);
+    // Nobody hears whether replica 3 can take early checkpoints.
+    net.filter(|from, _, message| from != 3 || !matches!(message, Message::Status(_)));
     net.ask(b"12345678", SECOND).expect("the group answers");
     // Each batch takes a fraction of the view time-out, and all of them take many times as long.
     let step = net.settings.view_timeout / 8;
@@ -108,8 +110,20 @@ fn a_primary_is_kept_while_its_empty_batches_are_committed_one_after_another() {
         _ => Some(DELAY),
     });
     net.replicas[0].handle(net.now, Input::HurryCheckpoint);
-    assert!(net.run_until(30 * SECOND, |net| net.replicas[0].stable() > Sequence(0)));
+    assert!(net.run_until(30 * SECOND, |net| net.replicas[0].stable() == Sequence(128)));
     assert!(net.replicas.iter().all(|replica| replica.view() == View(0)));
+}
+
+/// Neither the round trips nor a replica's own disk explain the time.
+#[test]
+fn a_group_with_slow_votes_learns_how_long_agreements_take() {
+    let mut net = Net::new(Setup::new(1, 1), [Ledger; 4], None);
+    net.fate = Box::new(|_, _, message| match message {
+        Message::Prepare(_) | Message::Commit(_) => Some(SECOND / 5),
+        _ => Some(DELAY),
+    });
+    (0..20).for_each(|_| _ = net.ask(b"12345678", 30 * SECOND).expect("the group answers"));
+    assert!(net.replicas[1].view() <= View(4), "{}", net.replicas[1].view());
 }
 
 #[test]

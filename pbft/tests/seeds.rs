@@ -171,12 +171,12 @@ fn promises_of_former_views_do_not_pile_up() {
 /// The others go through many windows during one sync of a replica's disk. With an odd seed, it has a page store.
 #[test]
 fn transferred_states_do_not_pile_up() {
-    let operations: String = (1..=200).map(|id| format!("submit c0 {id} size=0\nwait 50000us\n")).collect();
+    let operations: String = (1..=200).map(|id| format!("submit c0 {id} size=0\nwait 1000000us\n")).collect();
     for seed in [1, 2] {
         succeeds(&format!(
             "group seed={seed} f=1 clients=1 keys=fast wire=no primaries=identity history=yes k=2 l=4 batch=1 \
              in-flight=2 snapshot=18471 view-timeout=75000us bundle=1\n\
-             disk 2 20000000us..20000000us\n{operations}"
+             disk 2 210000000us..210000000us\n{operations}"
         ));
     }
 }
