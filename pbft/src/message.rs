@@ -209,6 +209,7 @@ impl Batch {
     pub(crate) fn switch(&self) -> u32 {
         if self.is_checkpoint() { 0 } else { self.version }
     }
+
     /// The digest that represents the batch in votes.
     #[must_use]
     pub fn digest(&self, scope: &Scope) -> Digest {

@@ -46,6 +46,7 @@ impl Decided {
     pub(super) fn forget_checkpoints(&mut self) {
         self.checkpoints.clear();
     }
+
     fn verdict(&self, timestamp: Timestamp) -> Option<Verdict> {
         let Place { last, sample, .. } = self.places.get(index(timestamp))?;
         last.iter().chain(sample).find(|(known, _)| *known == timestamp).map(|(_, verdict)| *verdict)

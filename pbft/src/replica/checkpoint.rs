@@ -440,7 +440,6 @@ impl<S: Service> Replica<S> {
     /// Counts a replica's CHECKPOINT.
     pub(super) fn on_checkpoint(&mut self, from: ReplicaId, message: &Checkpoint) {
         let sequence = message.sequence;
-
         self.health.hear_checkpoint(from, sequence);
         let said = SignedState { state: message.state, signature: message.vote.clone() };
         if let Some(stable) = self.proven_stable().cloned() {

@@ -19,6 +19,7 @@ use crate::service::{Service, Snapshot, State};
 const COPIES: u64 = 4;
 /// A comparison with a checkpoint takes longer than a batch of quick operations, so only each so many have one.
 const QUICK_BATCHES: u64 = 8;
+
 impl<S: Service> Replica<S> {
     /// Looks at the pages after a batch. `was_task`: its operations were not quick.
     pub(super) fn limit_kept_pages(&mut self, sequence: Sequence, was_task: bool) {

@@ -29,7 +29,6 @@
 use std::time::Duration;
 
 use super::Replica;
-
 use crate::group::{Sequence, View};
 use crate::message::Batch;
 use crate::service::Service;

@@ -2,7 +2,8 @@
 //!
 //! The rules, as events:
 //!
-//! * *with every STATUS*, and to each replica when it is first heard: tell where the journal ended when this process began, and how far it is durable.
+//! * *with every STATUS*, and to each replica when it is first heard: tell where the journal ended when this process began,
+//!   and how far it is durable.
 //! * *upon the STATUS of a process that began before a position which its replica has announced as durable*: tell it so.
 //! * *upon f+1 replicas that say so*: halt.
 //!

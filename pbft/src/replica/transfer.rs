@@ -177,7 +177,7 @@ impl<S: Service> Replica<S> {
         if self.is_halted() || current >= Some(certificate.sequence) || self.transfer.is_served(self.me) {
             return;
         }
-        // Whoever has made an offer keeps that state. A liar can't make the others forget theirs by offering ever later ones.
+        // A replica that has made an offer keeps that state. A liar can't make the others forget theirs by offering ever later ones.
         let offers = self.transfer.active.iter().flat_map(|active| active.offers.values());
         let certificate = offers.min_by_key(|offer| offer.sequence).cloned().unwrap_or(certificate);
         let state = certificate.state;

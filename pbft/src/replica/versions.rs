@@ -67,6 +67,7 @@ impl FailedSteps {
     pub(super) fn has(&self, sequence: Sequence) -> bool {
         self.0.contains_key(&sequence)
     }
+
     /// The failed steps in a journal. Their records follow those that make a restart execute the batches.
     pub(super) fn of(records: &[(JournalPosition, Record)]) -> Self {
         let failed = records.iter().filter_map(|(_, record)| match record {

@@ -145,8 +145,8 @@ fn describe_io(error: &io::Error, out: &mut fmt::Formatter<'_>) -> fmt::Result {
 /// Give each process a key of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
-"another process has taken over the key of client {client}, or has used it with a higher incarnation; this operation {}",
-if *is_in_doubt { "may or may not be executed" } else { "was not sent" }
+    "another process has taken over the key of client {client}, or has used it with a higher incarnation; this operation {}",
+    if *is_in_doubt { "may or may not be executed" } else { "was not sent" }
 )]
 #[non_exhaustive]
 pub struct Superseded {

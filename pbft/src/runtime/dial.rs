@@ -50,6 +50,7 @@ pub(super) trait Dialler {
 
     /// A part of a long message has arrived on a connection of this principal.
     fn on_part(&self, _: Principal) {}
+
     /// Counts a message that this version does not know.
     fn on_unknown(&self) {}
 

@@ -168,8 +168,8 @@ impl<S: Service> Inner<S> {
             let before = details.clone();
             details.condition = replica.condition(now);
             details.missing_version = replica.missing_version();
-details.view_change_reason = replica.view_change_reason();
-details.is_rewound = replica.is_rewound();
+            details.view_change_reason = replica.view_change_reason();
+            details.is_rewound = replica.is_rewound();
             details.oldest_version = replica.oldest_version();
             details.time_ahead_s = replica.time_ahead(now).as_secs();
             if let (0, ahead_s @ 1..) = (before.time_ahead_s, details.time_ahead_s) {

@@ -1,5 +1,5 @@
 //! Sends wrong pages in state transfers, or wrong digests to one half of the replicas, and wrong batches to
-//! replicas that request one. It calls these batches committed, and offers its latest state to whoever fetches another one.
+//! replicas that request one. It calls these batches committed, and offers its latest state to replicas that fetch another one.
 
 use bytes::Bytes;
 

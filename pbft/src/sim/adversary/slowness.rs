@@ -1,8 +1,8 @@
 //! Is as slow as possible without being replaced. As primary, it delays its batches and NEW-VIEWs for nearly as
 //! long as others wait before they change the view. Or it delays its batches to one backup only, and does not vote, so
-//! that the others have to wait for that one. It always announces more batches than it has. As backup, it delays its answers, but for less time than
-//! clients wait before they ask all replicas; and it answers at once whenever a client can compare it with all
-//! others, because the request came from the client itself.
+//! that the others have to wait for that one. It always announces more batches than it has. As backup, it delays its
+//! answers, but for less time than clients wait before they ask all replicas; and it answers at once whenever a client can
+//! compare it with all others, because the request came from the client itself.
 
 use super::{Incoming, Lie, Outgoing, Voice};
 use crate::crypto::Principal;
