@@ -359,7 +359,8 @@ impl Configuration {
         out.freeze()
     }
 
-    /// Reads what [`Configuration::to_bytes`] wrote, and validates it.
+    /// Reads what [`Configuration::to_bytes`] wrote. It checks all that [`Configuration::validate`] does, except that replicas
+    /// may share a key, because the data of such a group has to stay readable.
     ///
     /// # Errors
     /// When the bytes are incomplete, have another version, or describe an invalid group.

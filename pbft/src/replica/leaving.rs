@@ -78,7 +78,7 @@ impl<S: Service> Replica<S> {
     }
 
     /// The latest view that this replica has asked for or gone to, and the reason in words; `None` while it is content with the
-    /// first one. A view changes when f+1 replicas ask for it.
+    /// first one. A view changes when f+1 replicas ask for it. After a restart, that is all that a replica knows of the reason.
     #[must_use]
     pub fn view_change_reason(&self) -> Option<(View, &'static str)> {
         let view = Some(self.wanted_view()).filter(|view| *view > View(0))?;

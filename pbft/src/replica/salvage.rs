@@ -1,9 +1,9 @@
 //! Rescues the state of a group from its journals alone, if its replicas no longer start or agree.
 //!
 //! [`salvage`] needs no private key and no network, and changes no file. It takes the latest state that 2f+1 replicas have
-//! signed, and decides the batches after it as a view change does. So with the journals of 2f+1 replicas, it finds every
-//! operation that a client has a result of, and up to f of them may be forged or old. Where the journals are too few, or a
-//! forged one leaves a batch open, it says what is unproven. With those of all correct replicas, nothing is.
+//! signed, and decides the batches after it as a view change does. So with the journals of 2f+1 correct replicas, it finds
+//! every operation that a client has a result of, whatever the others contain. Where the journals are too few, or up to f forged or
+//! old ones leave a batch open, it says what is unproven.
 //!
 //! It executes the operations with the service that you pass. If a mistake such as iterating over a `HashMap` has halted the
 //! group, pass the mended service, and start a new group with [`Salvage::state`].
@@ -168,7 +168,8 @@ impl Remains {
 /// chain.
 ///
 /// # Errors
-/// When no journal has a whole copy of the state, or the service lacks a version that the journals need.
+/// When the copies of the state in all journals are damaged, or the service lacks a version that the journals need. Too few
+/// journals, or none, are no error: look at [`Salvage::unproven`].
 pub fn salvage(
     chain: &Chain,
     journals: &[Remains],

@@ -18,6 +18,9 @@ const SHOWN_BYTES: usize = 64;
 /// differs. Use it in tests, because it doubles the work. It finds iteration over hash maps, random numbers and clocks, but not
 /// what differs only between machines.
 ///
+/// Test with a dozen entries or more in each map. A smaller one may come in the same order twice, and if that happens on only
+/// some replicas, the call times out while the others print the message.
+///
 /// ```should_panic
 /// use std::collections::HashSet;
 ///
