@@ -228,3 +228,16 @@ fn replay() {
 fn a_backup_whose_window_opens_late_does_not_blame_the_primary() {
     succeeds(include_str!("schedules/two_checkpoints_in_a_period.txt"));
 }
+
+/// The execution of these operations alone takes longer than a run may take after its last step.
+#[test]
+#[ignore = "slow: tests/all slow"]
+fn a_schedule_waits_for_a_slow_group_as_long_as_it_answers() {
+    let operations: String = (1..=1500).map(|id| format!("submit c0 {id} size=0\n")).collect();
+    let waits = "wait 1000us\n".repeat(40);
+    succeeds(&format!(
+        "group seed=2 f=1 clients=1 keys=fast wire=no primaries=identity history=no k=7 l=28 batch=1 \
+         in-flight=1 snapshot=16737 view-timeout=250000us bundle=1\n\
+         work 1000000us\n{operations}{waits}"
+    ));
+}

@@ -243,10 +243,10 @@ struct Run {
 /// The first name of additional operations of a run, which is above those in the schedule.
 const OWN_NAMES: u64 = 1 << 32;
 
-/// While more operations than this are not even submitted, each wait of the schedule is up to so many ticks longer.
-/// Otherwise a slow group would see most of a long run only after its faults have ended.
+/// While more operations than this are not even submitted, each wait of the schedule goes on until so many ticks in a row
+/// have brought no answer. Otherwise a slow group would see most of a long run only after its faults have ended.
 const BACKLOG_MAX: usize = 400;
-const CATCHING_UP_TICKS: u32 = 4;
+const SILENT_TICKS: u32 = 4;
 
 impl Run {
     fn new(course: &Course) -> Self {
@@ -368,10 +368,11 @@ impl Run {
             }
             Step::Wait(duration) => {
                 self.wait(*duration)?;
-                for _ in 0..CATCHING_UP_TICKS {
-                    if self.is_behind() {
-                        self.wait(self.tick())?;
-                    }
+                let mut silent = 0;
+                while silent < SILENT_TICKS && self.is_behind() {
+                    let open = self.open();
+                    self.wait(self.tick())?;
+                    silent = if self.open() < open { 0 } else { silent + 1 };
                 }
             }
             Step::Crash(id) => {
