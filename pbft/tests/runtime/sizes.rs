@@ -17,6 +17,8 @@ struct Operator {
     identities: Vec<Identity>,
     /// The number of the configuration that each replica has joined.
     joined: [u64; 7],
+    /// The number of the configuration that has signed the last receipt.
+    signed_in: watch::Receiver<u64>,
 }
 
 impl Operator {
@@ -39,6 +41,11 @@ impl Operator {
                     .await;
             }
             self.cluster.replicas.truncate(self.chain.latest().replicas.len());
+            // Only replicas that have executed a call can sign its receipt, and another order may leave too few of them.
+            timeout(PATIENCE, self.signed_in.wait_for(|latest| *latest == order.number))
+                .await
+                .unwrap()
+                .unwrap();
         }
     }
 
@@ -71,8 +78,8 @@ async fn a_group_grows_shrinks_and_is_renewed_without_a_failed_request() {
     let more = generate_identities(6, &mut SeedRng::new([6; 32])).unwrap();
     let identities = [&KEYS.replicas[..], &KEYS.newcomers, &more].concat();
     let chain = Chain::new(configuration());
-    let mut operator = Operator { cluster, client, chain, identities, joined: [0; 7] };
-    let (proven, mut signed_in) = watch::channel(0);
+    let (proven, signed_in) = watch::channel(0);
+    let mut operator = Operator { cluster, client, chain, identities, joined: [0; 7], signed_in };
     let load = tokio::spawn(async move {
         let mut receipts = Vec::new();
         while !proven.is_closed() {
@@ -93,12 +100,10 @@ async fn a_group_grows_shrinks_and_is_renewed_without_a_failed_request() {
     let stages: [&[usize]; 4] = [&[0, 1, 2, 3, 4, 5, 6], &[0, 6, 2, 3], &[7, 8, 9, 10], &[11, 8, 12, 13]];
     for replicas in stages {
         operator.lead_to(replicas).await;
-        let number = operator.chain.latest().number;
-        timeout(PATIENCE, signed_in.wait_for(|latest| *latest == number)).await.unwrap().unwrap();
         let backup = operator.cluster.replicas[0].as_ref().unwrap().backup().await.unwrap();
         quorate_pbft::Backup::from_bytes(&operator.chain, &backup.to_bytes()).unwrap();
     }
-    drop(signed_in);
+    drop(operator.signed_in);
     let receipts = load.await.unwrap();
     for receipt in &receipts {
         receipt.verify(operator.chain.get(receipt.configuration).unwrap()).unwrap();
