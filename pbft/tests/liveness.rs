@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking, as tests do")]
 
 mod early;
+mod echoes;
 mod far_replica;
 mod lost_proposal;
 mod migration;

@@ -361,6 +361,23 @@ fn the_number_of_batches_sent_to_each_replica_is_limited() {
 }
 
 #[test]
+fn an_echo_beyond_the_limit_is_sent_when_a_vouch_is_repeated() {
+    let configuration = Setup::new(1, 1).configuration;
+    let mut echoing = backup(&configuration);
+    let mut echoes = |from: u32, seconds: u64| -> usize {
+        let requests = (0..12).map(|byte| (ClientId(0), Digest([byte; 32]))).collect();
+        let vouch = made(&configuration, replica(from), replica(2), Message::Vouch(Vouch { requests }));
+        echoing.handle(Instant(1) + Duration::from_secs(seconds), Input::Message(vouch));
+        let count = |action: &Action| match action {
+            Action::Broadcast { message: Unverified { body: Message::Vouch(own), .. } } => own.requests.len(),
+            _ => 0,
+        };
+        actions(&mut echoing).iter().map(count).sum()
+    };
+    assert_eq!([echoes(1, 0), echoes(3, 0), echoes(3, 0), echoes(3, 1), echoes(3, 2)], [0, 8, 0, 4, 0]);
+}
+
+#[test]
 fn the_number_of_vouches_accepted_from_each_replica_is_limited() {
     let configuration = Setup::new(1, 1).configuration;
     let mut flooded = backup(&configuration);

@@ -12,7 +12,8 @@
 //! * *upon a request with MACs that a client sends to all replicas*: relay it and send VOUCH, unless the client
 //!   sends too many of them.
 //! * *upon f+1 VOUCHes*: send VOUCH, too. So once f+1 correct replicas vouch for a request, all correct
-//!   replicas do.
+//!   replicas do. Only a few requests of each client get such an echo in a status period; the others get it when a VOUCH
+//!   is repeated.
 //! * *upon 2f+1 VOUCHes, including its own*: expect the primary to order the request. At least f+1 of the
 //!   senders are correct and have sent their VOUCH to all, so every correct primary can order it. Requests
 //!   with fewer VOUCHes do not cause a view change.
@@ -29,6 +30,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
+use super::allowance::Allowance;
 use super::log::Slot;
 use super::{Action, Ignored, Replica};
 use crate::crypto::{Digest, Domain, Kind};
@@ -40,6 +42,10 @@ use crate::time::Instant;
 /// The number of a client's requests for which one replica's VOUCHes are stored: the latest. A burst may have
 /// more requests, but waiting for one of them is enough.
 const WORDS_PER_CLIENT_MAX: usize = 16;
+/// The number of a client's requests that a replica echoes in a status period. It has to remember an echo until the others have
+/// answered it. Otherwise it would take their answers for news, and a burst would go back and forth for ever.
+const ECHOES_PER_CLIENT_MAX: u32 = 8;
+const _: () = assert!(2 * ECHOES_PER_CLIENT_MAX as usize <= WORDS_PER_CLIENT_MAX);
 /// Requests in one VOUCH.
 const VOUCH_REQUESTS_MAX: usize = 256;
 /// VOUCHes that one replica may send in a status period, counted by their requests.
@@ -48,11 +54,12 @@ const VOUCHED_PER_PERIOD_MAX: u32 = 4096;
 /// Who vouches for which requests, whatever the view.
 #[derive(Debug, Default)]
 pub(super) struct Vouching {
-    /// By client: requests in the order in which they were first vouched for. At most
-    /// `WORDS_PER_CLIENT_MAX` of each replica.
-    words: BTreeMap<ClientId, VecDeque<(Digest, Voters)>>,
+    /// By client and replica: the last `WORDS_PER_CLIENT_MAX` requests that it has vouched for, oldest first.
+    words: BTreeMap<ClientId, BTreeMap<ReplicaId, VecDeque<Digest>>>,
     /// What the next VOUCH says.
     outgoing: BTreeSet<(ClientId, Digest)>,
+    /// By client: the requests that this replica has vouched for in this period only because f+1 others do.
+    echoes: BTreeMap<ClientId, Allowance>,
 }
 
 /// A pre-prepare that is kept back: requests of it are in doubt, or operations that it names are not here.
@@ -80,7 +87,7 @@ impl Vouching {
     pub(super) fn footprint(&self, n: u64, clients: u64) -> Vec<super::footprint::Held> {
         use super::footprint::Held;
         let most = n * WORDS_PER_CLIENT_MAX as u64;
-        let words = self.words.values().map(VecDeque::len).max().unwrap_or(0);
+        let words = self.words.values().map(|all| all.values().map(VecDeque::len).sum()).max().unwrap_or(0);
         vec![
             Held::new("clients that are vouched for", self.words.len(), clients),
             Held::new("words for one client", words, most),
@@ -89,31 +96,21 @@ impl Vouching {
 
     /// Notes that a replica vouches for a request; returns whether this is new.
     fn record(&mut self, voter: ReplicaId, client: ClientId, request: &Digest) -> bool {
-        let words = self.words.entry(client).or_default();
-        match words.iter_mut().find(|(known, _)| known == request) {
-            Some((_, voters)) => {
-                if !voters.insert(voter) {
-                    return false;
-                }
-            }
-            None => words.push_back((*request, Voters::from_iter([voter]))),
+        let words = self.words.entry(client).or_default().entry(voter).or_default();
+        if words.contains(request) {
+            return false;
         }
-        let mut theirs = words.iter_mut().filter(|(_, voters)| voters.has(voter));
-        let oldest = theirs.next().map(|(_, voters)| voters);
-        if theirs.count() >= WORDS_PER_CLIENT_MAX
-            && let Some(oldest) = oldest
-        {
-            oldest.remove(voter);
-            words.retain(|(_, voters)| voters.count() > 0);
+        if words.len() == WORDS_PER_CLIENT_MAX {
+            words.pop_front();
         }
+        words.push_back(*request);
         true
     }
 
     /// The replicas that vouch for a request.
     fn voters(&self, client: ClientId, request: &Digest) -> Voters {
         let words = self.words.get(&client).into_iter().flatten();
-        let known = words.into_iter().find(|(known, _)| known == request);
-        known.map(|(_, voters)| *voters).unwrap_or_default()
+        words.filter(|(_, theirs)| theirs.contains(request)).map(|(voter, _)| *voter).collect()
     }
 
     /// Forgets all requests of a client, because it has to sign from now on.
@@ -189,17 +186,23 @@ impl<S: Service> Replica<S> {
         for (client, request) in requests {
             if !self.execution.table().has(*client) {
                 self.put_aside(Ignored::NotForUs);
-            } else if self.vouching.record(from, *client, request) {
-                let voters = self.vouching.voters(*client, request);
-                if !voters.has(self.me) && self.is_weak_quorum(voters) {
-                    self.vouch(*client, *request);
-                } else {
-                    self.on_more_vouches(*client, *request);
-                }
+                continue;
+            }
+            let is_new = self.vouching.record(from, *client, request);
+            let voters = self.vouching.voters(*client, request);
+            if !voters.has(self.me) && self.is_weak_quorum(voters) && self.may_echo(*client) {
+                self.vouch(*client, *request);
+            } else if is_new {
+                self.on_more_vouches(*client, *request);
             } else {
                 self.put_aside(Ignored::Repeated);
             }
         }
+    }
+
+    fn may_echo(&mut self, client: ClientId) -> bool {
+        let period = self.status_period();
+        self.vouching.echoes.entry(client).or_default().take(self.now, period, 1, ECHOES_PER_CLIENT_MAX)
     }
 
     /// Upon another VOUCH for a request, expects the primary to order it, or accepts its pre-prepare, if it was
