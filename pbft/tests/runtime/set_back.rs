@@ -141,8 +141,11 @@ async fn a_client_does_not_take_the_sessions_back_from_its_successor() {
     let (book, peers) = watch::channel(cluster.book.borrow().clone());
     let former = Client::connect(ClientSetup { peers, ..cluster.client_setup(0) }).unwrap();
     assert_eq!(add(&former, 1).await, 1);
-    cluster.stop(1).await;
-    cluster.start_replica(1, false).await;
+    // It does not know the new addresses, so no replica can tell it that it is superseded.
+    for index in 0..3 {
+        cluster.stop(index as usize).await;
+        cluster.start_replica(index, false).await;
+    }
     let successor = ClientSetup { incarnation: Incarnation(2), ..cluster.client_setup(0) };
     let successor = Client::connect(successor).unwrap();
     assert_eq!(add(&successor, 1).await, 2);
