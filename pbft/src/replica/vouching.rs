@@ -405,6 +405,9 @@ mod tests {
         }
         assert_eq!(vouching.voters(client, &request(3)), Voters::from_iter([ReplicaId(1)]));
         assert_eq!(vouching.voters(client, &request(199)), Voters::from_iter([ReplicaId(3)]));
-        assert_eq!(vouching.words[&client].len(), 4 + WORDS_PER_CLIENT_MAX);
+        assert_eq!(
+            Vec::from_iter(vouching.words[&client].values().map(VecDeque::len)),
+            [4, WORDS_PER_CLIENT_MAX]
+        );
     }
 }
