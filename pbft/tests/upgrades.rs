@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 use bytes::Bytes;
 use quorate_pbft::{
     ClientId, Context, Input, JournalPosition, Limits, Readiness, Record, RecoveryFailed, Replica, Service,
-    State, View, message::Message, sim::Setup,
+    State, View, group::Group, message::Message, sim::Setup,
 };
 
 use crate::fixtures::replica;
@@ -102,6 +102,28 @@ fn a_version_needs_three_replicas_that_support_it_now() {
     net.run_for(20 * SECOND);
     (1..=5).for_each(|number| assert_eq!(add(&mut net, SECOND), Some(number)));
     assert!(net.replicas.iter().all(|replica| (replica.version(), replica.view()) == (0, View(0))));
+}
+
+#[test]
+fn a_supporter_that_fails_just_before_the_switch_costs_one_view() {
+    for (old, down) in (0..4).flat_map(|old| (1..4).map(move |step| (old, (old + step) % 4))) {
+        let mut net = Net::new(setup(), [0, 1, 2, 3].map(|id| sum(0..=u32::from(id != old))), None);
+        net.run_for(3 * SECOND);
+        net.filter(move |from, to, _| ![from, to].contains(&down));
+        assert_eq!(add(&mut net, 60 * SECOND), Some(1));
+        let group = Group::new(&net.configuration);
+        let next = (1..4).map(View).find(|view| group.primary(*view).0 != down).unwrap();
+        assert!(net.replicas[old as usize].view() <= next, "{old} is old, {down} is down");
+    }
+}
+
+#[test]
+fn a_build_that_was_just_taken_back_does_not_vote_for_the_version() {
+    let mut net = Net::new(setup(), [0..=1, 0..=1, 0..=1, 0..=0].map(sum), None);
+    net.run_for(3 * SECOND);
+    net.restart(2, sum(0..=0));
+    assert_eq!(add(&mut net, 60 * SECOND), Some(1));
+    assert_eq!(versions(&net), [0].into());
 }
 
 /// Whatever build a replica voted with, its vote stays true: the former build refuses the journal.

@@ -211,7 +211,7 @@ table! {
     health:         stays,            of_members,                 stays,                lost;
     standings:      stays,            of_members,                 stays,                lost;
     rewinds:        stays,            of_members,                 stays,                lost;
-    abilities:      stays,            forgotten,                  stays,                lost;
+    abilities:      forgotten,        forgotten,                  stays,                lost;
     failed_steps:   stays,            stays,                      stays,                kept;
     reads_from:     stays,            stays,                      stays,                kept;
     outbox:         stays,            Outbox::forget_promises,    stays,                lost;

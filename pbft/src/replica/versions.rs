@@ -4,7 +4,8 @@
 //!
 //! * *while this build supports a newer version than the current one*: send VERSIONS with each STATUS.
 //! * *when 2f+1 replicas including the primary support a newer version*: the primary adds it to the next
-//!   batch. Support counts only while it is repeated, because the operator can go back to a former build.
+//!   batch. Support counts only while it is repeated, because the operator can go back to a former build. It ends with
+//!   the view, which may have failed for want of that supporter's vote.
 //! * *upon a PRE-PREPARE with a newer version*: accept it only if this build supports the version, and hold
 //!   it back otherwise. So a vote for the batch promises that the voter can execute it, and a build without
 //!   the version refuses a journal with such a vote. With too few votes the batch is not prepared, and the
