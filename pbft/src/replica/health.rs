@@ -44,7 +44,7 @@ pub enum Readiness {
     Crossing,
     /// It can't go on: more than f replicas have diverged ([`Misbehaviour::Split`]), the group uses a version
     /// of the service that this build does not support ([`Replica::missing_version`]), or its journal is an old copy
-    /// ([`Replica::is_rewound`]).
+    /// ([`Replica::is_rewound`]), or those of more than f others are.
     Halted,
     /// A replica with another key has replaced it, or it was removed. It can be stopped once 2f+1 other replicas are in a later
     /// configuration.
@@ -277,6 +277,9 @@ impl<S: Service> Replica<S> {
             Readiness::Halted if self.is_rewound() => {
                 "halted: it was started from an old copy of its journal"
             }
+            Readiness::Halted if self.is_group_rewound() => {
+                "halted: too many other replicas were started from old copies of their journals"
+            }
             Readiness::Halted if self.missing_version().is_some() => {
                 "outdated: the group runs a newer version of the service"
             }
@@ -292,7 +295,7 @@ impl<S: Service> Replica<S> {
 
     /// Whether this replica has halted.
     pub(super) fn is_halted(&self) -> bool {
-        self.health.halted || self.missing_version().is_some() || self.is_rewound()
+        self.health.halted || self.missing_version().is_some() || self.is_rewound() || self.is_group_rewound()
     }
 
     /// Updates since when something has been waiting for execution. Stops a state transfer that is no longer

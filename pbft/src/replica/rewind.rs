@@ -6,6 +6,8 @@
 //!   and how far it is durable.
 //! * *upon the STATUS of a process that began before a position which its replica has announced as durable*: tell it so.
 //! * *upon f+1 replicas that say so*: halt.
+//! * *while f+1 voters run on old copies*: halt, too. Every quorum has one of them, and may agree on batches that do not continue
+//!   this replica's history.
 //!
 //! A crash takes no durable record, so a correct replica never says that of a journal that is whole, and f liars are too few. The
 //! others remember the positions only while they run, and do not know what was written since the last STATUS.
@@ -25,6 +27,8 @@ use crate::service::Service;
 pub(super) struct Rewinds {
     /// For each replica: where the journal of its latest process began, and the last position that it has made durable.
     known: BTreeMap<ReplicaId, (u64, u64)>,
+    /// The replicas that run on old copies, and where those ended. Such a journal stays old however much is appended to it.
+    old_copies: BTreeMap<ReplicaId, u64>,
     witnesses: Voters,
     is_rewound: bool,
 }
@@ -32,6 +36,7 @@ pub(super) struct Rewinds {
 impl OfMembers for Rewinds {
     fn forget(&mut self, replaced: ReplicaId) {
         self.known.remove(&replaced);
+        self.old_copies.remove(&replaced);
         self.witnesses.remove(replaced);
     }
 }
@@ -44,6 +49,12 @@ impl<S: Service> Replica<S> {
         self.rewinds.is_rewound
     }
 
+    /// Whether so many others run on old copies that no quorum is without one.
+    pub(super) fn is_group_rewound(&self) -> bool {
+        let rewound = self.rewinds.old_copies.keys().filter(|id| self.group.has(**id));
+        rewound.count() > self.group.f() as usize
+    }
+
     /// Tells a replica where this process began, when it is first heard. So it knows that before it has any vote of this process.
     pub(super) fn announce_start(&mut self, to: ReplicaId) {
         if self.health.last_heard(to).is_none() && self.outbox.began().0 > 0 {
@@ -54,12 +65,20 @@ impl<S: Service> Replica<S> {
     /// Compares the positions in the latest STATUS of a replica with the earlier ones.
     pub(super) fn hear_positions(&mut self, from: ReplicaId, standing: &Standing) {
         let Standing { began, durable, .. } = *standing;
+        let was_halted = self.is_halted();
+        let is_old = self.rewinds.old_copies.remove(&from) == Some(began);
         let known = self.rewinds.known.entry(from).or_insert((began, durable));
         // A process that began where the one before did may be that one.
         let reach = if began == known.0 { began.max(durable) } else { began };
-        if reach >= known.1 {
+        if reach >= known.1 && !is_old {
             *known = (began, durable.max(known.1));
-        } else if !self.is_learner() {
+            if was_halted && !self.is_halted() {
+                self.end_halt();
+            }
+            return;
+        }
+        self.rewinds.old_copies.insert(from, began);
+        if !self.is_learner() {
             let versions = Versions { newest: self.execution.newest() };
             let bytes = added::encode_rewound(&versions, Rewound { replica: from, began });
             let to = Principal::Replica(from);

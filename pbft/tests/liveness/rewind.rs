@@ -7,7 +7,7 @@ use quorate_pbft::{
 
 use super::{Load, MS, SECOND};
 use crate::{
-    net::Net,
+    net::{Journal, Net},
     upgrades::{Sum, add, setup, sum},
 };
 
@@ -44,6 +44,41 @@ fn a_replica_from_an_old_copy_stops_and_says_why() {
         net.run_for(2 * SECOND);
         assert_eq!(net.replicas[3].readiness(net.now), Readiness::Ready);
     }
+}
+
+#[test]
+fn a_replica_keeps_its_history_while_the_others_run_on_old_copies() {
+    let mut net = group();
+    let restart_from = |net: &mut Net<Sum>, journals: &[Journal]| {
+        // All three have stopped before the first one starts.
+        net.filter(|_, _, _| false);
+        net.run_for(10 * MS);
+        net.filter(|_, _, _| true);
+        net.journals[..3].clone_from_slice(&journals[..3]);
+        (0..3).for_each(|id| net.restart(id, sum(0..=0)));
+        net.run_for(2 * SECOND);
+    };
+    let copies = net.journals.clone();
+    restart_from(&mut net, &copies);
+    assert_eq!(add(&mut net, 5 * SECOND), Some(2));
+    net.run_for(2 * SECOND);
+    let (latest, executed) = (net.journals.clone(), net.replicas[3].executed());
+
+    restart_from(&mut net, &copies);
+    // Their journals grow beyond those that were lost.
+    for _ in 0..5 {
+        add(&mut net, 5 * SECOND);
+        net.run_for(2 * SECOND);
+    }
+    assert!(net.replicas[0].executed() > executed, "one witness cannot stop them");
+    assert_eq!(net.replicas[3].executed(), executed);
+    assert!(net.replicas[3].condition(net.now).contains("other replicas were started from old copies"));
+
+    restart_from(&mut net, &latest);
+    assert_eq!(add(&mut net, 5 * SECOND), Some(3));
+    net.run_for(2 * SECOND);
+    assert_eq!(net.replicas[3].executed(), net.replicas[0].executed());
+    assert_eq!(net.replicas[3].readiness(net.now), Readiness::Ready);
 }
 
 #[test]
