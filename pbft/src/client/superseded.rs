@@ -8,11 +8,16 @@ use crate::message::Reply;
 use crate::message::wire::added::{self, Superseded};
 
 impl Client {
-    /// Whether f+1 replicas have said that another process has taken over this client's key, with a higher incarnation or a
-    /// later session. This one gets no more outcomes. The operations that it has sent may or may not be executed.
+    /// Whether f+1 replicas have said that another process has taken over this client's key.
+    /// This one gets no more outcomes. The operations that it has sent may or may not be executed.
     #[must_use]
     pub fn is_superseded(&self) -> bool {
         self.superseded.count() >= self.group.weak_quorum()
+    }
+
+    #[cfg(feature = "runtime")]
+    pub(crate) fn incarnation(&self) -> crate::group::Incarnation {
+        self.incarnation
     }
 
     /// Whether an outcome waits to be polled.

@@ -6,7 +6,7 @@
 //! time of a round trip. So silent connections make room quickly, and never at the cost of a distant peer.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     rc::Rc,
     time::Duration,
 };
@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     crypto::{NewKey, Principal},
+    group::Incarnation,
     message::{Message, Proof, Unverified},
     service::Service,
 };
@@ -110,7 +111,7 @@ async fn came_in<S: Service>(shared: Rc<Shared<S>>, outgoing: Rc<ConnectionWrite
         nonce: None,
         epoch: 0,
         other_genesis: false,
-        principals: BTreeSet::new(),
+        principals: BTreeMap::new(),
         outdated: BTreeSet::new(),
         useful_share: UsefulShare::new(Instant::now()),
         shown: None,
@@ -123,7 +124,7 @@ async fn came_in<S: Service>(shared: Rc<Shared<S>>, outgoing: Rc<ConnectionWrite
     inner.refuse(ended.refusal());
     inner.incoming.no_stranger(&outgoing);
     inner.incoming.joined -= usize::from(!principals.is_empty());
-    for principal in principals {
+    for principal in principals.into_keys() {
         inner.routes.leave(principal, &outgoing);
     }
     shared.fed.notify_one();
@@ -138,9 +139,9 @@ struct IncomingConnection<'a, S> {
     epoch: u64,
     /// Whether the peer has another genesis.
     other_genesis: bool,
-    /// The principals on this connection: one replica, or any number of clients.
-    principals: BTreeSet<Principal>,
-    /// The clients that were shown a key of an earlier life, and have not joined since. What they send is ignored, so
+    /// The principals on this connection: one replica, or any number of clients with their incarnations.
+    principals: BTreeMap<Principal, Option<Incarnation>>,
+    /// The clients that were shown a key of an earlier life or refused, and have not joined since. What they send is ignored, so
     /// that the other clients of their link keep the connection.
     outdated: BTreeSet<Principal>,
     useful_share: UsefulShare,
@@ -179,8 +180,22 @@ impl<S: Service> IncomingConnection<'_, S> {
         let inner = &mut *self.shared.inner.borrow_mut();
         let principal = join.new_key.sender;
         let keychain = inner.replica.keychain();
-        if !keychain.is_held(&join.new_key, frame::JOINING, nonce, join.tag) {
-            return Err(Refusal::Unproven);
+        let claim = frame::claim(nonce, join.incarnation);
+        let answer = keychain.counter_tag(&join.new_key, frame::JOINING, &claim, join.tag);
+        let answer = answer.ok_or(Refusal::Unproven)?;
+        // Without a session, the operator has replaced the key that the other connection has joined with.
+        if let Principal::Client(client) = principal
+            && inner.routes.has_higher(principal, join.incarnation)
+            && keychain.has_session(principal)
+        {
+            if !keychain.is_signed(&join.new_key) {
+                return Err(Refusal::Unproven);
+            }
+            self.useful_share.put_aside_signed();
+            self.outdated.insert(principal);
+            self.outgoing.put_bytes(&frame::taken(client, answer));
+            self.outgoing.flush();
+            return Ok(());
         }
         if let Some(later) = keychain.later_key(&join.new_key) {
             if matches!(principal, Principal::Replica(_)) || !self.outdated.insert(principal) {
@@ -193,7 +208,7 @@ impl<S: Service> IncomingConnection<'_, S> {
         }
         let news = inner.accept_key_from(self.outgoing, &join.new_key)?;
         let keychain = inner.replica.keychain();
-        keychain.check_tag(principal, frame::JOINING, nonce, join.tag).map_err(|_| Refusal::Unproven)?;
+        keychain.check_tag(principal, frame::JOINING, &claim, join.tag).map_err(|_| Refusal::Unproven)?;
         if let Principal::Replica(peer) = principal {
             inner.compare_genesis(peer, self.other_genesis);
         }
@@ -201,7 +216,7 @@ impl<S: Service> IncomingConnection<'_, S> {
         let alone = matches!(principal, Principal::Replica(_));
         let is_first = self.principals.is_empty();
         if self.other_genesis
-            || !is_first && (alone || matches!(self.principals.first(), Some(Principal::Replica(_))))
+            || !is_first && (alone || matches!(self.principals.keys().next(), Some(Principal::Replica(_))))
         {
             return Err(Refusal::Unproven);
         }
@@ -219,8 +234,8 @@ impl<S: Service> IncomingConnection<'_, S> {
             self.outgoing.flush();
         }
         self.outdated.remove(&principal);
-        self.principals.insert(principal);
-        inner.routes.join(principal, self.outgoing);
+        self.principals.insert(principal, join.incarnation);
+        inner.routes.join(principal, join.incarnation, self.outgoing);
         Ok(())
     }
 
@@ -252,8 +267,13 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
                 let joined = self.on_join(&join, &nonce);
                 joined.map_err(|refusal| if self.other_genesis { Refusal::Genesis } else { refusal })
             }
-            Frame::NewKey(new_key) if self.principals.contains(&new_key.sender) => {
-                self.shared.inner.borrow_mut().accept_key_from(self.outgoing, &new_key).map(drop)
+            Frame::NewKey(new_key) if self.principals.contains_key(&new_key.sender) => {
+                let inner = &mut *self.shared.inner.borrow_mut();
+                if inner.routes.has_higher(new_key.sender, self.principals[&new_key.sender]) {
+                    self.useful_share.put_aside(0);
+                    return Ok(());
+                }
+                inner.accept_key_from(self.outgoing, &new_key).map(drop)
             }
             Frame::NewKey(NewKey { sender, .. }) | Frame::Message(Unverified { sender, .. })
                 if self.outdated.contains(&sender) =>
@@ -266,9 +286,9 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
             }
             Frame::Message(message) => {
                 // A replica may relay authenticated messages of others; a client may send only its own.
-                let from_replica = matches!(self.principals.first(), Some(Principal::Replica(_)));
+                let from_replica = matches!(self.principals.keys().next(), Some(Principal::Replica(_)));
                 let may_relay = from_replica && message.proof != Proof::Nothing;
-                let own = self.principals.contains(&message.sender);
+                let own = self.principals.contains_key(&message.sender);
                 if !may_relay && !own {
                     return Err(Refusal::Unproven);
                 }
@@ -281,7 +301,7 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
                 Ok(())
             }
             Frame::Hello(_) => Err(Refusal::Greeting),
-            Frame::Unknown(_) => Err(Refusal::Kind),
+            Frame::Unknown(_) | Frame::Taken(..) => Err(Refusal::Kind),
             Frame::NewKey(former) => {
                 // A client may know a key of this replica's earlier life. It comes back for the next one.
                 self.shared.on_former_key(None, &former);
@@ -291,7 +311,7 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
     }
 
     fn on_part(&mut self) {
-        if let Some(principal) = self.principals.first() {
+        if let Some(principal) = self.principals.keys().next() {
             self.shared.on_part(*principal);
         }
     }

@@ -141,7 +141,7 @@ fn describe_io(error: &io::Error, out: &mut fmt::Formatter<'_>) -> fmt::Result {
     }
 }
 
-/// Another process uses a client's key with a higher incarnation or a later session, so all further calls of this one fail.
+/// Another process uses a client's key with a higher incarnation, or has connected later with the same one. So all further calls of this one fail.
 /// Give each process a key of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(

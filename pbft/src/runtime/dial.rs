@@ -12,13 +12,13 @@ use tokio::{
 use super::{
     AddressBook, Backoff, TransportSettings,
     connection::{self, ConnectionWriter, Reader},
-    frame::{self, Frame, GREETING_BYTES_MAX, Hello, Refusal, SUCCESSION_BYTES_MAX},
+    frame::{self, Challenge, Frame, GREETING_BYTES_MAX, Hello, Refusal, SUCCESSION_BYTES_MAX},
     tasks::Tasks,
     useful_share::UsefulShare,
 };
 use crate::{
-    crypto::{KeyRefused, Keychain, NewKey, Principal},
-    group::{Configuration, ReplicaId, Voters},
+    crypto::{KeyRefused, Keychain, NewKey, Principal, Tag},
+    group::{ClientId, Configuration, ReplicaId, Voters},
     message::{Message, Proof, Unverified},
 };
 
@@ -35,7 +35,7 @@ pub(super) trait Dialler {
         &self,
         peer: ReplicaId,
         outgoing: &Rc<ConnectionWriter>,
-        nonce: [u8; 32],
+        challenge: Challenge,
         new_key: NewKey,
     ) -> Result<(), Refusal>;
 
@@ -44,6 +44,9 @@ pub(super) trait Dialler {
     /// Handles a key that may belong to an earlier life of one of this dialler's principals. `peer` is the replica
     /// that knows it; `None` for a client.
     fn on_former_key(&self, peer: Option<ReplicaId>, former: &NewKey);
+
+    /// Handles a replica's refusal of a client's JOIN.
+    fn on_taken(&self, _: ReplicaId, _: ClientId, _: Tag) {}
 
     /// Handles a message; returns whether it was useful.
     fn on_message(&self, message: Unverified<Message>) -> bool;
@@ -152,7 +155,7 @@ struct DialledConnection<'a, D> {
 
 /// A greeting with an unknown key, which may belong to a member of a later configuration.
 struct UnknownGreeting {
-    nonce: [u8; 32],
+    challenge: Challenge,
     new_key: NewKey,
     /// The configuration whose successor was requested.
     asked: u64,
@@ -160,8 +163,8 @@ struct UnknownGreeting {
 
 impl<D: Dialler> DialledConnection<'_, D> {
     /// Joins if the peer's key belongs to a member. Otherwise asks for later configurations.
-    fn greet(&mut self, nonce: [u8; 32], new_key: NewKey) -> Result<(), Refusal> {
-        match self.dialler.on_hello(self.peer, self.outgoing, nonce, new_key.clone()) {
+    fn greet(&mut self, challenge: Challenge, new_key: NewKey) -> Result<(), Refusal> {
+        match self.dialler.on_hello(self.peer, self.outgoing, challenge, new_key.clone()) {
             Ok(()) => {
                 self.greeted = true;
                 Ok(())
@@ -171,7 +174,7 @@ impl<D: Dialler> DialledConnection<'_, D> {
                 let configured = configured.ok_or(refusal)?;
                 self.outgoing.put(|out| frame::put_message(out, &configured));
                 self.outgoing.flush();
-                self.held = Some(UnknownGreeting { nonce, new_key, asked: self.dialler.configuration() });
+                self.held = Some(UnknownGreeting { challenge, new_key, asked: self.dialler.configuration() });
                 Ok(())
             }
         }
@@ -179,12 +182,16 @@ impl<D: Dialler> DialledConnection<'_, D> {
 
     /// Handles a message before joining. Only successions are accepted.
     fn follow(&mut self, message: Unverified<Message>) -> Result<(), Refusal> {
-        let UnknownGreeting { nonce, new_key, asked } = self.held.take().ok_or(Refusal::Greeting)?;
+        let UnknownGreeting { challenge, new_key, asked } = self.held.take().ok_or(Refusal::Greeting)?;
         if message.sender == Principal::Replica(self.peer) && matches!(message.body, Message::Succession(_)) {
             self.dialler.on_message(message);
         }
         // Another connection may have updated the configuration meanwhile.
-        if self.dialler.configuration() > asked { self.greet(nonce, new_key) } else { Err(Refusal::Unproven) }
+        if self.dialler.configuration() > asked {
+            self.greet(challenge, new_key)
+        } else {
+            Err(Refusal::Unproven)
+        }
     }
 }
 
@@ -194,9 +201,10 @@ impl<D: Dialler> Reader for DialledConnection<'_, D> {
         match frame {
             Frame::Hello(hello) if !self.greeted && self.held.is_none() => {
                 self.dialler.check_hello(&hello)?;
+                let challenge = hello.challenge();
                 // The address may belong to another replica by now.
                 let new_key = hello.new_key.filter(|new_key| new_key.sender == peer);
-                self.greet(hello.nonce, new_key.ok_or(Refusal::Greeting)?)
+                self.greet(challenge, new_key.ok_or(Refusal::Greeting)?)
             }
             Frame::NewKey(former) if former.sender != peer && self.held.is_none() => {
                 self.patience.put_aside_signed();
@@ -212,6 +220,11 @@ impl<D: Dialler> Reader for DialledConnection<'_, D> {
                     return Err(Refusal::Unproven);
                 }
                 self.patience.hand_on(message, own, |message| self.dialler.on_message(message));
+                Ok(())
+            }
+            Frame::Taken(client, tag) if self.greeted => {
+                self.patience.put_aside(0);
+                self.dialler.on_taken(self.peer, client, tag);
                 Ok(())
             }
             Frame::Unknown(bytes) if self.greeted => {

@@ -14,9 +14,11 @@
 //!   replica has answered it before: then the later key belongs to its successor.
 //! * A client sends it to a replica in place of its JOIN, and dials again.
 //!
-//! An acceptor that takes a client's key tells the client's other connections that they are superseded.
-//!
 //! In the last two cases, earlier builds close the connection, as they would have because of the key.
+//!
+//! **Two processes of one client.** From version 4 on, a client's JOIN names its incarnation. While a higher one is connected, the
+//! acceptor answers with TAKEN, which has its own MAC over what the JOIN's covers. Otherwise it takes the key, and tells the client's
+//! other connections that they are superseded. So the process that has the session is also the one whose requests are executed.
 //!
 //! A dialer that does not know the acceptor's key may be in an earlier configuration, in which another
 //! replica had this index. Before it joins, it sends its configuration (CONFIGURED), and the acceptor answers
@@ -34,8 +36,8 @@ use thiserror::Error;
 
 use super::secure::Broken;
 use crate::{
-    crypto::{Digest, Domain, Keychain, Kind, NewKey, Principal, SIGNATURE_BYTES_MAX, TAG_BYTES, Tag},
-    group::{Configuration, GroupId, REPLICAS_MAX},
+    crypto::{Digest, Domain, Keychain, Kind, NewKey, Principal, SIGNATURE_BYTES_MAX, Tag},
+    group::{ClientId, Configuration, GroupId, Incarnation, REPLICAS_MAX},
     message::{
         Message, Unverified,
         wire::{self, Malformed},
@@ -45,7 +47,9 @@ use crate::{
 const MAGIC: &[u8; 4] = b"QPBF";
 /// The oldest and the newest supported version of frames and of the content of MACs. They are independent of
 /// the version in digests and signatures, because they matter only during a connection.
-const VERSIONS: [u8; 2] = [3, 3];
+const VERSIONS: [u8; 2] = [3, 4];
+/// The first version in which a JOIN may name an incarnation.
+const WITH_INCARNATIONS: u8 = 4;
 /// The longest frame before a principal has joined.
 pub(super) const GREETING_BYTES_MAX: usize = 4096;
 /// The longest SUCCESSION: a signature of every replica, and new keys for up to a third of them.
@@ -56,6 +60,8 @@ pub(super) const SUCCESSION_BYTES_MAX: usize = 2 * REPLICAS_MAX as usize * (SIGN
 pub(super) enum Frame {
     Hello(Hello),
     Join(Join),
+    /// A higher incarnation has this client's session.
+    Taken(ClientId, Tag),
     NewKey(NewKey),
     Message(Unverified<Message>),
     /// A kind of frame that a later version added, with its size.
@@ -66,6 +72,8 @@ pub(super) enum Frame {
 #[derive(Debug)]
 pub(super) struct Hello {
     pub(super) group: GroupId,
+    /// The newest version that the sender supports.
+    newest: u8,
     /// The acceptor's nonce. In a dialer's HELLO, its [`genesis`](Self::genesis).
     pub(super) nonce: [u8; 32],
     /// The sender's key; `None` from clients and earlier builds that dial.
@@ -77,15 +85,28 @@ pub(super) struct Hello {
 pub(super) const GENESIS_UNKNOWN: Digest = Digest([u8::MAX; 32]);
 
 impl Hello {
+    pub(super) fn challenge(&self) -> Challenge {
+        Challenge { nonce: self.nonce, knows_incarnations: self.newest >= WITH_INCARNATIONS }
+    }
+
     /// The digest of the dialer's genesis. Clients and earlier builds send zeros instead.
     pub(super) fn genesis(&self) -> Option<Digest> {
         Some(Digest(self.nonce)).filter(|genesis| *genesis != Digest::ZERO)
     }
 }
 
+/// What an acceptor's HELLO asks of each JOIN.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Challenge {
+    pub(super) nonce: [u8; 32],
+    knows_incarnations: bool,
+}
+
 /// A principal of the dialer.
 #[derive(Debug)]
 pub(super) struct Join {
+    /// `None` from replicas and earlier builds.
+    pub(super) incarnation: Option<Incarnation>,
     pub(super) new_key: NewKey,
     pub(super) tag: Tag,
 }
@@ -134,6 +155,8 @@ const HELLO: u8 = 1;
 const JOIN: u8 = 2;
 const NEW_KEY: u8 = 3;
 const MESSAGE: u8 = 4;
+const JOIN_AS_INCARNATION: u8 = 5;
+const TAKEN: u8 = 6;
 
 /// Takes the next whole frame from the received bytes; `None` if it is incomplete.
 pub(super) fn take(read: &mut BytesMut, limit: usize) -> Result<Option<Frame>, Refusal> {
@@ -167,11 +190,13 @@ fn decode(mut bytes: Bytes) -> Result<Frame, Refusal> {
     let kind = bytes.try_get_u8().map_err(|_| Refusal::Kind)?;
     Ok(match kind {
         HELLO => Frame::Hello(decode_hello(bytes)?),
-        JOIN => {
-            let mut tag = Tag([0; TAG_BYTES]);
-            bytes.try_copy_to_slice(&mut tag.0).map_err(|_| Refusal::Unproven)?;
-            Frame::Join(Join { new_key: wire::decode_new_key(bytes)?, tag })
+        JOIN | JOIN_AS_INCARNATION => {
+            let tag = Tag(fixed(&mut bytes)?);
+            let named = (kind == JOIN_AS_INCARNATION).then(|| fixed(&mut bytes)).transpose()?;
+            let incarnation = named.map(u64::from_le_bytes).map(Incarnation);
+            Frame::Join(Join { incarnation, new_key: wire::decode_new_key(bytes)?, tag })
         }
+        TAKEN => Frame::Taken(ClientId(u32::from_le_bytes(fixed(&mut bytes)?)), Tag(fixed(&mut bytes)?)),
         NEW_KEY => Frame::NewKey(wire::decode_new_key(bytes)?),
         MESSAGE => match wire::decode(bytes) {
             Err(Malformed::Unknown { field: "kind", .. }) => Frame::Unknown(length),
@@ -181,17 +206,23 @@ fn decode(mut bytes: Bytes) -> Result<Frame, Refusal> {
     })
 }
 
+fn fixed<const N: usize>(bytes: &mut Bytes) -> Result<[u8; N], Refusal> {
+    let mut taken = [0; N];
+    bytes.try_copy_to_slice(&mut taken).map_err(|_| Refusal::Unproven)?;
+    Ok(taken)
+}
+
 fn decode_hello(mut bytes: Bytes) -> Result<Hello, Refusal> {
     let mut fixed = [0; 6 + 16 + 32];
     bytes.try_copy_to_slice(&mut fixed).map_err(|_| Refusal::Greeting)?;
     let mut read = &fixed[..];
-    let mut hello = Hello { group: GroupId([0; 16]), nonce: [0; 32], new_key: None };
     let mut magic = [0; 4];
     read.copy_to_slice(&mut magic);
     let (oldest, newest) = (read.get_u8(), read.get_u8());
     if &magic != MAGIC || oldest > VERSIONS[1] || newest < VERSIONS[0] {
         return Err(Refusal::Greeting);
     }
+    let mut hello = Hello { group: GroupId([0; 16]), newest, nonce: [0; 32], new_key: None };
     read.copy_to_slice(&mut hello.group.0);
     read.copy_to_slice(&mut hello.nonce);
     if !bytes.is_empty() {
@@ -214,13 +245,35 @@ pub(super) fn hello(configuration: &Configuration, nonce: &[u8; 32], new_key: Op
 }
 
 /// Proves to the `acceptor` that the owner of `keychain` is on this connection.
-pub(super) fn join(keychain: &Keychain, acceptor: Principal, nonce: &[u8; 32]) -> Option<Bytes> {
+pub(super) fn join(
+    keychain: &Keychain,
+    acceptor: Principal,
+    challenge: &Challenge,
+    incarnation: Option<Incarnation>,
+) -> Option<Bytes> {
     let new_key = wire::encode_new_key(keychain.announcement()?);
-    let tag = keychain.tag(acceptor, JOINING, nonce);
-    Some(framed(JOIN, |out| {
+    let incarnation = incarnation.filter(|_| challenge.knows_incarnations);
+    let tag = keychain.tag(acceptor, JOINING, &claim(&challenge.nonce, incarnation));
+    Some(framed(incarnation.map_or(JOIN, |_| JOIN_AS_INCARNATION), |out| {
         out.put_slice(&tag.0);
+        if let Some(incarnation) = incarnation {
+            out.put_u64_le(incarnation.0);
+        }
         out.put_slice(&new_key);
     }))
+}
+
+/// What the MACs of a JOIN and of its TAKEN cover.
+pub(super) fn claim(nonce: &[u8; 32], incarnation: Option<Incarnation>) -> Vec<u8> {
+    nonce.iter().copied().chain(incarnation.into_iter().flat_map(|number| number.0.to_le_bytes())).collect()
+}
+
+/// Refuses a client's JOIN.
+pub(super) fn taken(client: ClientId, tag: Tag) -> Bytes {
+    framed(TAKEN, |out| {
+        out.put_u32_le(client.0);
+        out.put_slice(&tag.0);
+    })
 }
 
 /// The domain of the MAC in a JOIN.

@@ -21,12 +21,12 @@ use super::{
     client::{Caller, ClientStatus, Invocation, LinkCommand, Superseded, Suspicion},
     connection::ConnectionWriter,
     dial::{Dialler, accept_key, dial_all, same_group},
-    frame::{self, Hello, Refusal},
+    frame::{self, Challenge, Hello, Refusal},
     tasks::Tasks,
 };
 use crate::{
     client::{self, ClientAction, ClientSettings, RequestId, SubmitRefused},
-    crypto::{Identity, Keychain, NewKey, Principal, SeedRng},
+    crypto::{Identity, Keychain, NewKey, Principal, SeedRng, Tag},
     group::{ClientId, Configuration, Group, Incarnation, ReplicaId, Voters, quorum_of},
     membership::Succession,
     message::{Message, Unverified},
@@ -131,7 +131,7 @@ struct LinkClient {
 
 struct ConnectedReplica {
     outgoing: Rc<ConnectionWriter>,
-    nonce: [u8; 32],
+    challenge: Challenge,
     new_key: NewKey,
 }
 
@@ -182,9 +182,9 @@ impl Shared {
             client.handle_succession(self.clock.now(), succession);
         }
         for (replica, connected) in (0..).map(ReplicaId).zip(&inner.replicas) {
-            let Some(ConnectedReplica { outgoing, nonce, new_key }) = connected else { continue };
+            let Some(ConnectedReplica { outgoing, challenge, new_key }) = connected else { continue };
             if accept_key(client.keychain_mut(), new_key).is_ok() {
-                join(&client, replica, outgoing, nonce);
+                join(&client, replica, outgoing, challenge);
             } else {
                 outgoing.close(); // after reconnecting, the replica sends the missing successions
             }
@@ -220,8 +220,9 @@ impl Shared {
     }
 }
 
-fn join(client: &client::Client, replica: ReplicaId, outgoing: &Rc<ConnectionWriter>, nonce: &[u8; 32]) {
-    let join = frame::join(client.keychain(), Principal::Replica(replica), nonce);
+fn join(client: &client::Client, replica: ReplicaId, outgoing: &Rc<ConnectionWriter>, challenge: &Challenge) {
+    let join =
+        frame::join(client.keychain(), Principal::Replica(replica), challenge, Some(client.incarnation()));
     outgoing.put_bytes(&join.expect("a client's key is renewed before it joins"));
     if let Some(greeting) = client.greeting() {
         outgoing.put(|out| frame::put_message(out, &greeting));
@@ -551,7 +552,7 @@ impl Dialler for Shared {
         &self,
         peer: ReplicaId,
         outgoing: &Rc<ConnectionWriter>,
-        nonce: [u8; 32],
+        challenge: Challenge,
         new_key: NewKey,
     ) -> Result<(), Refusal> {
         let later = |member: &LinkClient| member.client.keychain().later_key(&new_key).map(frame::new_key);
@@ -564,11 +565,11 @@ impl Dialler for Shared {
         self.on_new_key(new_key.clone())?;
         let inner = &mut *self.inner.borrow_mut();
         for member in inner.clients.iter_mut().flatten() {
-            join(&member.client, peer, outgoing, &nonce);
+            join(&member.client, peer, outgoing, &challenge);
             member.client.on_connected(peer);
         }
         let outgoing = Rc::clone(outgoing);
-        inner.replicas[peer.index()] = Some(ConnectedReplica { outgoing, nonce, new_key });
+        inner.replicas[peer.index()] = Some(ConnectedReplica { outgoing, challenge, new_key });
         inner.note_quorum(self.clock.now());
         self.fed.notify_one();
         Ok(())
@@ -610,7 +611,20 @@ impl Dialler for Shared {
         }
         // Another replica may have shown the key before, but this one still waits for a JOIN.
         if let (Some(member), Some(connected)) = (&inner.clients[id.index()], &inner.replicas[peer.index()]) {
-            join(&member.client, peer, &connected.outgoing, &connected.nonce);
+            join(&member.client, peer, &connected.outgoing, &connected.challenge);
+        }
+    }
+
+    fn on_taken(&self, peer: ReplicaId, id: ClientId, tag: Tag) {
+        let inner = &mut *self.inner.borrow_mut();
+        let Some(member) = inner.clients.get_mut(id.index()).and_then(Option::as_mut) else { return };
+        let voter = inner.replicas[peer.index()].as_ref().filter(|_| peer.0 < inner.current.n());
+        let Some(connected) = voter else { return };
+        let claim = frame::claim(&connected.challenge.nonce, Some(member.client.incarnation()));
+        if member.client.keychain().check_tag(Principal::Replica(peer), frame::JOINING, &claim, tag).is_ok() {
+            member.client.note_superseded(peer);
+            inner.touch(id);
+            self.fed.notify_one();
         }
     }
 

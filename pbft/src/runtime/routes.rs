@@ -6,7 +6,7 @@ use super::{connection::ConnectionWriter, frame};
 use crate::{
     bandwidth::is_large,
     crypto::Principal,
-    group::ReplicaId,
+    group::{Incarnation, ReplicaId},
     message::{Message, Unverified},
 };
 
@@ -31,6 +31,8 @@ pub(super) struct Route {
     /// The incoming connections, latest first. This is an array without an allocation, because with many
     /// clients it is not in the cache.
     pub(super) came_in: [Option<Rc<ConnectionWriter>>; CONNECTIONS_PER_PEER],
+    /// What the JOIN on the latest of them has named, while that connection lasts.
+    incarnation: Option<Incarnation>,
 }
 
 impl Route {
@@ -72,12 +74,23 @@ impl Routes {
         all.filter(|other| !Rc::ptr_eq(other, this)).cloned().collect()
     }
 
-    /// Adds an incoming connection of a principal.
-    pub(super) fn join(&mut self, principal: Principal, outgoing: &Rc<ConnectionWriter>) {
+    /// Whether a higher incarnation of a client is connected.
+    pub(super) fn has_higher(&self, principal: Principal, incarnation: Option<Incarnation>) -> bool {
+        let Principal::Client(id) = principal else { return false };
+        incarnation.is_some()
+            && self.clients.get(id.index()).is_some_and(|route| route.incarnation > incarnation)
+    }
+
+    /// Makes a connection the latest incoming one of a principal.
+    pub(super) fn join(
+        &mut self,
+        principal: Principal,
+        incarnation: Option<Incarnation>,
+        outgoing: &Rc<ConnectionWriter>,
+    ) {
+        self.leave(principal, outgoing);
         let route = self.make(principal);
-        if route.came_in.iter().flatten().any(|known| Rc::ptr_eq(known, outgoing)) {
-            return;
-        }
+        route.incarnation = incarnation;
         route.came_in.rotate_right(1);
         if let Some(oldest) = route.came_in[0].replace(Rc::clone(outgoing)) {
             oldest.close(); // limits the connections of each principal
@@ -95,6 +108,9 @@ impl Routes {
 
     pub(super) fn leave(&mut self, principal: Principal, outgoing: &Rc<ConnectionWriter>) {
         let Some(route) = self.get_mut(principal) else { return };
+        if route.came_in[0].as_ref().is_some_and(|latest| Rc::ptr_eq(latest, outgoing)) {
+            route.incarnation = None;
+        }
         for slot in &mut route.came_in {
             slot.take_if(|known| Rc::ptr_eq(known, outgoing));
         }
@@ -110,7 +126,7 @@ impl Routes {
         // with the next one in the other direction, and needs no packet for that. Large messages take the other
         // connection, so that no vote waits behind them.
         let answers = matches!(to, Principal::Replica(id) if (id < self.me) != is_large);
-        let Route { dialled, came_in: [latest, _] } = self.get_mut(to)?;
+        let Route { dialled, came_in: [latest, _], .. } = self.get_mut(to)?;
         let (first, second) = if answers { (latest, dialled) } else { (dialled, latest) };
         first.as_ref().or(second.as_ref()).cloned()
     }
@@ -145,7 +161,7 @@ mod tests {
         let (replicas, clients, dirty) = (vec![Route::default(), route], Vec::new(), Vec::new());
         let mut routes = Routes { me: ReplicaId(0), replicas, clients, dirty };
         routes.forget_dialled(peer);
-        routes.join(peer, &came_in);
+        routes.join(peer, None, &came_in);
         assert!(dialled.is_closed(), "its task dials again");
         assert!(routes.best(peer, false).is_some_and(|best| Rc::ptr_eq(&best, &came_in)));
         assert!(!came_in.is_closed());

@@ -1,5 +1,7 @@
 //! Two processes use one client's key.
 
+use std::collections::BTreeMap;
+
 use quorate_pbft::{
     ClientId, Incarnation,
     runtime::{Call, Client, ClientSetup},
@@ -46,7 +48,37 @@ async fn a_process_with_a_lower_incarnation_is_told() {
     let mut group = Loopback::new();
     group.begin(Pages, Some(Pages::state())).await;
     Pages::write(&process(&mut group, 5), vec![1]).await;
+    for replica in group.replicas.iter().flatten() {
+        replica.status().wait_for(|status| status.clients == 0).await.unwrap();
+    }
     assert!(is_told(&process(&mut group, 4)).await, "it has sent its first call");
+}
+
+#[tokio::test]
+async fn a_former_process_that_connects_late_does_not_end_its_successor() {
+    let mut group = Loopback::new();
+    group.begin(Pages, Some(Pages::state())).await;
+    let successor = process(&mut group, 5);
+    Pages::write(&successor, vec![1]).await;
+    is_told(&process(&mut group, 4)).await;
+    Pages::write(&successor, vec![2]).await;
+}
+
+#[tokio::test]
+async fn of_processes_that_start_together_the_highest_incarnation_goes_on() {
+    let mut group = Loopback::new();
+    group.begin(Pages, Some(Pages::state())).await;
+    for round in 0..8 {
+        let ranks = (0..4).map(|place| (place + round) % 4);
+        let mut all: BTreeMap<_, _> =
+            ranks.map(|rank| (rank, process(&mut group, 1 + 4 * round + rank))).collect();
+        let (_, highest) = all.pop_last().unwrap();
+        Pages::write(&highest, vec![1]).await;
+        for other in all.values() {
+            is_told(other).await;
+        }
+        Pages::write(&highest, vec![2]).await;
+    }
 }
 
 #[tokio::test]

@@ -154,6 +154,24 @@ async fn a_client_does_not_take_the_sessions_back_from_its_successor() {
     assert_eq!(add(&successor, 1).await, 3);
 }
 
+/// The successor has an earlier build.
+#[tokio::test]
+async fn a_client_does_not_take_the_session_of_a_successor_that_names_no_incarnation() {
+    let transport =
+        TransportSettings { greeting_timeout: Duration::from_secs(1), ..TransportSettings::default() };
+    let mut cluster = Cluster::start_with(true, transport).await;
+    cluster.stop(3).await; // so each of the others answers
+    let (book, peers) = watch::channel(cluster.book.borrow().clone());
+    let former = Client::connect(ClientSetup { peers, ..cluster.client_setup(0) }).unwrap();
+    assert_eq!(add(&former, 1).await, 1);
+    cluster.stop(1).await;
+    cluster.start_replica(1, false).await;
+    cluster.knows_epoch(1, tomorrow()).await;
+    book.send_modify(|book| book.set(ReplicaId(1), cluster.address(1)));
+    cluster.until(1, |status| status.refused.contains_key("unproven") || status.clients > 0).await;
+    assert_eq!(cluster.status(1).borrow().clients, 0);
+}
+
 /// All replicas have restarted, so only the client remembers the later key of replica 0.
 #[tokio::test]
 async fn a_client_shows_a_replica_the_key_of_its_earlier_life() {
@@ -165,7 +183,7 @@ async fn a_client_shows_a_replica_the_key_of_its_earlier_life() {
     let (mut life, _) = timeout(PATIENCE, listener.accept()).await.expect("in time").unwrap();
     let hello = receive(&mut life).await;
     send(&mut life, &[&hello[..], &former].concat()).await;
-    assert_eq!(receive(&mut life).await[0], 2, "the client joins");
+    assert_eq!(receive(&mut life).await[0], 5, "the client joins with its incarnation");
     drop((life, listener));
     cluster.start_all().await;
     cluster.stop(3).await;

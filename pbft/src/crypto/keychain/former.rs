@@ -15,7 +15,7 @@ impl Keychain {
         }
     }
 
-    fn is_signed(&self, key: &NewKey) -> bool {
+    pub(crate) fn is_signed(&self, key: &NewKey) -> bool {
         let signed = NewKey::signed_bytes(key.epoch, &key.public);
         self.verify(key.sender, Domain::new(Kind::NewKey, 0), &signed, &key.signature).is_ok()
     }
@@ -37,14 +37,16 @@ impl Keychain {
         self.announcement().map_or(clock, |last| clock.max(last.epoch + 1))
     }
 
-    /// Whether `tag` over `bytes` was made with the secret of `key`, which need not be accepted. Anybody can repeat
-    /// the key of an earlier life, and accepting it would lock out the present one.
-    pub(crate) fn is_held(&self, key: &NewKey, domain: Domain, bytes: &[u8], tag: Tag) -> bool {
+    /// If `tag` over `bytes` was made with the secret of `key`, the tag over them for the other direction. The key need not be
+    /// accepted: anybody can repeat that of an earlier life, and accepting it would lock out the present one.
+    pub(crate) fn counter_tag(&self, key: &NewKey, domain: Domain, bytes: &[u8], tag: Tag) -> Option<Tag> {
         let (Some(sessions), Payload::Real(payload)) = (self.sessions(), self.payload(domain, bytes)) else {
-            return false;
+            return None;
         };
         let theirs = PeerKey { epoch: key.epoch, public: key.public };
         let pair = |own| PairKeys::derive(&self.scope, (self.me, own), (key.sender, &theirs));
-        sessions.own.iter().filter_map(pair).any(|pair| pair.receive.tag(&payload).matches(tag))
+        let used =
+            sessions.own.iter().filter_map(pair).find(|pair| pair.receive.tag(&payload).matches(tag))?;
+        Some(used.send.tag(&payload))
     }
 }

@@ -14,7 +14,7 @@ use crate::{
         TransportSettings,
         connection::ConnectionWriter,
         dial::{Dialler, same_group},
-        frame::{self, Hello, Refusal},
+        frame::{self, Challenge, Hello, Refusal},
     },
     service::Service,
 };
@@ -45,12 +45,12 @@ impl<S: Service> Dialler for Shared<S> {
         &self,
         peer: ReplicaId,
         outgoing: &Rc<ConnectionWriter>,
-        nonce: [u8; 32],
+        challenge: Challenge,
         new_key: NewKey,
     ) -> Result<(), Refusal> {
         self.on_new_key(new_key)?;
         let inner = &mut *self.inner.borrow_mut();
-        let join = frame::join(inner.replica.keychain(), Principal::Replica(peer), &nonce);
+        let join = frame::join(inner.replica.keychain(), Principal::Replica(peer), &challenge, None);
         outgoing.put_bytes(&join.expect("keys are renewed before anybody is dialled"));
         outgoing.flush();
         inner.routes.make(Principal::Replica(peer)).dialled = Some(Rc::clone(outgoing));
