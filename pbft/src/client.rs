@@ -698,9 +698,10 @@ impl Client {
         if operation.reading && entry.result.is_none() {
             self.download = (timestamp, entry.times[1] + self.result_time());
         }
+        let (announced, attempts) = operation.tally.awaited(entry);
         let content = match &entry.result {
             Some(result) => Content::Full(result.clone()),
-            None if patient || self.may_download(timestamp, entry.times[1]) => return,
+            None if attempts < ATTEMPTS_FOR_EXTRAS || self.may_download(timestamp, announced) => return,
             None => Content::Digest(verdict.digest),
         };
         let disagreed = operation.tally.disagreed(&verdict);

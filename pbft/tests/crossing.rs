@@ -13,8 +13,8 @@ use quorate_pbft::{
     crypto::{Digest, Domain, Identity, Keychain, Kind, Principal, SeedRng},
     membership::{Chain, Succession},
     message::{
-        Busy, Certificate, Configured, Ending, Message, PrePrepare, Prepare, Proof, Request, Unverified,
-        ViewChange, wire,
+        Busy, Certificate, Configured, Content, Ending, Message, PrePrepare, Prepare, Proof, Request,
+        Unverified, ViewChange, wire,
     },
     sim::{Cluster, Ledger, Setup},
 };
@@ -438,6 +438,28 @@ fn results_of_two_configurations_are_not_counted_together() {
     assert!(!answer(&mut client, &next, 1));
     assert!(!answer(&mut client, &next, 0));
     assert!(answer(&mut client, &next, 2));
+}
+
+/// The largest result may be in transit for 8 seconds.
+#[test]
+fn a_new_configuration_does_not_prolong_the_wait_for_a_result_that_is_gone() {
+    let (succession, _) = genuine();
+    let mut client = asking(&setup().configuration, Instant(1));
+    let mut digest = reply(Timestamp::FIRST, Sequence(1), Ending::Done, Bytes::new());
+    let Message::Reply(reply) = &mut digest else { unreachable!() };
+    reply.answers[0].content = Content::Digest(Digest([1; 32]));
+    let ended = (0..200).find(|tenth| {
+        let now = Instant(1) + *tenth * SECOND / 10;
+        if *tenth == 50 {
+            client.handle_succession(now, &succession);
+        }
+        client.handle_timeout(now);
+        for from in (0..3).map(replica) {
+            client.handle_message(now, made(client.configuration(), from, CLIENT, digest.clone()));
+        }
+        said(&mut client, now).iter().any(|action| matches!(action, ClientAction::Outcome(_)))
+    });
+    assert!(matches!(ended, Some(75..=85)), "after {ended:?} tenths of a second");
 }
 
 /// The client was asked to sign, and then members were replaced. A signature is only valid in its

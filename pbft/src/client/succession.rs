@@ -1,6 +1,6 @@
 //! Switches to the next configuration ([`membership`](crate::membership)).
 
-use super::{Client, ClientAction, Options, Repliers, RequestId, SubmitRefused, Tally};
+use super::{Client, ClientAction, Options, Repliers, RequestId, SubmitRefused};
 use crate::crypto::Principal;
 use crate::group::{Configuration, Group, View, Voters};
 use crate::membership::{Reconfigure, Succession};
@@ -86,7 +86,7 @@ impl Client {
         if !self.is_superseded() {
             self.superseded = Voters::default(); // they may have been replaced
         }
-        let is_resized = next.f != self.configuration.f;
+        let (is_resized, former_quorum) = (next.f != self.configuration.f, self.group.quorum());
         (self.group, self.configuration) = (Group::new(&next), next);
         self.views = vec![View(0); self.group.n() as usize];
         self.told = vec![None; self.group.n() as usize];
@@ -97,7 +97,7 @@ impl Client {
         self.seeking = None;
         self.decided.forget_checkpoints();
         for operation in self.window.ordered_mut() {
-            operation.tally = Tally::default();
+            operation.tally.begin_again(former_quorum);
             operation.seals.clear();
         }
         self.actions.push_back(ClientAction::Succession(Box::new(succession.clone())));

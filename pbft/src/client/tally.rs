@@ -27,6 +27,8 @@ fn detached(result: Bytes) -> Bytes {
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     entries: Vec<Entry>,
+    /// When a quorum of an earlier configuration first announced the result, and how often the client has asked for it since.
+    awaited: Option<(Instant, u32)>,
 }
 
 #[derive(Debug)]
@@ -88,6 +90,21 @@ impl Tally {
                 });
             }
         }
+    }
+
+    /// Forgets the answers of a configuration that has ended, but not for how long the result is awaited. Otherwise, one that is
+    /// gone would hold up the client's window for as long as the operator keeps replacing members.
+    pub(super) fn begin_again(&mut self, former_quorum: u32) {
+        if let Some((since, attempts)) = self.winner(former_quorum).map(|winner| self.awaited(winner)) {
+            self.awaited = Some((since, attempts + 1));
+        }
+        self.entries.clear();
+    }
+
+    /// When a quorum first announced the result of the winning entry, and how often one has answered again.
+    pub(super) fn awaited(&self, winner: &Entry) -> (Instant, u32) {
+        let (since, attempts) = self.awaited.unwrap_or((winner.times[1], 0));
+        (since, attempts + winner.asked_again)
     }
 
     /// The client sends the operation again. Attempts without answers do not show that anything is gone.
