@@ -167,6 +167,9 @@ impl<S: Service> Inner<S> {
         self.details.send_if_modified(|details| {
             let before = details.clone();
             details.condition = replica.condition(now);
+            if replica.is_group_rewound() && details.condition != before.condition {
+                tracing::error!(replica = %replica.id(), "{}", details.condition);
+            }
             details.missing_version = replica.missing_version();
             details.view_change_reason = replica.view_change_reason();
             details.is_rewound = replica.is_rewound();
