@@ -22,6 +22,12 @@ fn process(group: &mut Loopback, incarnation: u64) -> Client {
     .unwrap()
 }
 
+async fn all_have_clients(group: &Loopback, count: usize) {
+    for replica in group.replicas.iter().flatten() {
+        replica.status().wait_for(|status| status.clients == count).await.unwrap();
+    }
+}
+
 /// Whether the next call is in doubt. It fails before its deadline, and so does the one after it.
 async fn is_told(client: &Client) -> bool {
     let call = async || client.call(Call::new("late").deadline(PATIENCE)).await.unwrap_err();
@@ -47,10 +53,11 @@ async fn the_former_process_is_told_and_the_later_one_goes_on() {
 async fn a_process_with_a_lower_incarnation_is_told() {
     let mut group = Loopback::new();
     group.begin(Pages, Some(Pages::state())).await;
-    Pages::write(&process(&mut group, 5), vec![1]).await;
-    for replica in group.replicas.iter().flatten() {
-        replica.status().wait_for(|status| status.clients == 0).await.unwrap();
-    }
+    let higher = process(&mut group, 5);
+    Pages::write(&higher, vec![1]).await;
+    all_have_clients(&group, 1).await;
+    drop(higher);
+    all_have_clients(&group, 0).await;
     assert!(is_told(&process(&mut group, 4)).await, "it has sent its first call");
 }
 
