@@ -688,7 +688,7 @@ impl Client {
         let Some(entry) = operation.tally.winner(self.group.quorum()) else {
             return self.review(timestamp, false);
         };
-        let patient = entry.asked_again < ATTEMPTS_FOR_EXTRAS;
+        let awaits_receipt = entry.asked_again < ATTEMPTS_FOR_EXTRAS;
         let (verdict, agreed) = (entry.verdict, entry.voters);
         let bundle = operation.bundle.and_then(|first| self.bundles.get(&first));
         let upload = bundle
@@ -711,7 +711,7 @@ impl Client {
         let ordered = bundle.map(|bundle| self.now.since(bundle.sent));
         let read = operation.read.as_ref().and_then(|read| read.round_trip(self.now));
         let receipt = wants_receipt.then(|| self.receipt(timestamp, &verdict)).flatten().map(Box::new);
-        if wants_receipt && receipt.is_none() && patient {
+        if wants_receipt && receipt.is_none() && awaits_receipt {
             return;
         }
         let Verdict { sequence, ending, .. } = verdict;

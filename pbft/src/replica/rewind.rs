@@ -50,7 +50,7 @@ impl<S: Service> Replica<S> {
     }
 
     /// Whether so many others run on old copies that no quorum is without one.
-    pub(crate) fn is_group_rewound(&self) -> bool {
+    pub(super) fn is_group_rewound(&self) -> bool {
         let rewound = self.rewinds.old_copies.keys().filter(|id| self.group.has(**id));
         rewound.count() > self.group.f() as usize
     }

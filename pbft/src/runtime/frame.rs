@@ -213,22 +213,16 @@ fn fixed<const N: usize>(bytes: &mut Bytes) -> Result<[u8; N], Refusal> {
 }
 
 fn decode_hello(mut bytes: Bytes) -> Result<Hello, Refusal> {
-    let mut fixed = [0; 6 + 16 + 32];
-    bytes.try_copy_to_slice(&mut fixed).map_err(|_| Refusal::Greeting)?;
-    let mut read = &fixed[..];
-    let mut magic = [0; 4];
-    read.copy_to_slice(&mut magic);
-    let (oldest, newest) = (read.get_u8(), read.get_u8());
+    let (Ok(magic), Ok([oldest, newest]), Ok(group), Ok(nonce)) =
+        (fixed(&mut bytes), fixed(&mut bytes), fixed(&mut bytes), fixed(&mut bytes))
+    else {
+        return Err(Refusal::Greeting);
+    };
     if &magic != MAGIC || oldest > VERSIONS[1] || newest < VERSIONS[0] {
         return Err(Refusal::Greeting);
     }
-    let mut hello = Hello { group: GroupId([0; 16]), newest, nonce: [0; 32], new_key: None };
-    read.copy_to_slice(&mut hello.group.0);
-    read.copy_to_slice(&mut hello.nonce);
-    if !bytes.is_empty() {
-        hello.new_key = Some(wire::decode_new_key(bytes)?);
-    }
-    Ok(hello)
+    let new_key = (!bytes.is_empty()).then(|| wire::decode_new_key(bytes)).transpose()?;
+    Ok(Hello { group: GroupId(group), newest, nonce, new_key })
 }
 
 /// The first frame of either side. For `nonce`, see [`Hello`].

@@ -6,7 +6,7 @@ use super::*;
 
 impl Cluster {
     /// Connects a client that the operator registered after the start.
-    fn late_client(
+    pub(super) fn late_client(
         &mut self,
         chain: &Chain,
         index: u32,
@@ -18,7 +18,7 @@ impl Cluster {
     }
 }
 
-fn with_keys(chain: &Chain, keys: &[(u32, &Identity)]) -> Result<Reconfigure, ReconfigureRefused> {
+pub(super) fn with_keys(chain: &Chain, keys: &[(u32, &Identity)]) -> Result<Reconfigure, ReconfigureRefused> {
     let key = |(index, identity): &(u32, &Identity)| (ClientId(*index), identity.public_key().clone());
     Reconfigure::sign_clients(chain.latest(), keys.iter().map(key).collect(), &KEYS.operator)
 }

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// The encoded key of an earlier life.
-fn former_key(me: Principal, identity: &Identity, epoch: u64) -> Bytes {
+pub(super) fn former_key(me: Principal, identity: &Identity, epoch: u64) -> Bytes {
     let configuration = configuration();
     let mut keychain =
         Keychain::new(configuration.scope(), configuration.public_keys(), me, identity.clone());
@@ -30,7 +30,7 @@ impl Cluster {
         self.until(index as usize, |status| status.clients == before).await;
     }
 
-    async fn all_have_clients(&self, count: usize) {
+    pub(super) async fn all_have_clients(&self, count: usize) {
         for index in 0..4 {
             self.until(index, |status| status.clients == count).await;
         }

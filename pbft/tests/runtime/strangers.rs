@@ -93,11 +93,16 @@ impl Greeted {
         Self { stream, keychain, nonce: start[7 + 16..].to_vec() }
     }
 
-    pub(super) async fn join(mut self, acceptor: u32, epoch: u64) -> TcpStream {
+    pub(super) async fn join(self, acceptor: u32, epoch: u64) -> TcpStream {
+        self.join_as(acceptor, epoch, None).await
+    }
+
+    pub(super) async fn join_as(mut self, acceptor: u32, epoch: u64, incarnation: Option<u64>) -> TcpStream {
+        let (kind, named) = incarnation.map_or((2, Vec::new()), |number| (5, number.to_le_bytes().to_vec()));
         let new_key = wire::encode_new_key(self.keychain.renew(epoch, [9; 32]));
         let (acceptor, joining) = (Principal::Replica(ReplicaId(acceptor)), Domain::new(Kind::NewKey, 0));
-        let tag = self.keychain.tag(acceptor, joining, &self.nonce);
-        send(&mut self.stream, &[b"\x02", &tag.0[..], &new_key].concat()).await;
+        let tag = self.keychain.tag(acceptor, joining, &[&self.nonce[..], &named].concat());
+        send(&mut self.stream, &[&[kind], &tag.0[..], &named, &new_key].concat()).await;
         self.stream
     }
 }

@@ -167,7 +167,7 @@ impl<S: Service> Inner<S> {
         self.details.send_if_modified(|details| {
             let before = details.clone();
             details.condition = replica.condition(now);
-            if replica.is_group_rewound() && details.condition != before.condition {
+            if status.readiness == Readiness::Halted && details.condition != before.condition {
                 tracing::error!(replica = %replica.id(), "{}", details.condition);
             }
             details.missing_version = replica.missing_version();
