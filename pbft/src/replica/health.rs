@@ -278,7 +278,7 @@ impl<S: Service> Replica<S> {
                 "halted: it was started from an old copy of its journal"
             }
             Readiness::Halted if self.is_group_rewound() => {
-                "halted: too many other replicas were started from old copies of their journals"
+                "halted: too many other replicas were started from old copies of their journals; a restart of this one would adopt their history"
             }
             Readiness::Halted if self.missing_version().is_some() => {
                 "outdated: the group runs a newer version of the service"

@@ -169,6 +169,8 @@ impl<S: Service> Inner<S> {
             details.condition = replica.condition(now);
             if status.readiness == Readiness::Halted && details.condition != before.condition {
                 tracing::error!(replica = %replica.id(), "{}", details.condition);
+            } else if status.readiness != Readiness::Halted && self.status.borrow().readiness == Readiness::Halted {
+                tracing::info!(replica = %replica.id(), "no longer halted");
             }
             details.missing_version = replica.missing_version();
             details.view_change_reason = replica.view_change_reason();
