@@ -72,7 +72,9 @@ fn sentence(kind: &str) -> String {
 /// The problem that no route has this path.
 pub(super) fn no_path(uri: &Uri) -> Problem {
     let hint = match uri.path() {
-        INJECT => ", because the platform was not started with `quorate up --play`",
+        INJECT => {
+            ", because the platform was not started with `quorate up --play`; stop it, and start it that way"
+        }
         _ => "; /openapi.json lists all paths",
     };
     ProblemKind::NotFound.with(format!("there is no path `{:.200}`{hint}", uri.path()))

@@ -271,7 +271,9 @@ fn an_invalid_receipt_has_exit_code_1_and_a_missing_file_exit_code_2() {
 
 #[test]
 fn keys_are_listed_only_after_they_were_created() {
-    answers(&["keys", "show", "--json"], "{\n  \"sets\": {}\n}\n");
+    let Ended { code, out, err } = run(&["keys", "show", "--json"]);
+    assert_eq!((code, out.as_str()), (0, "{\n  \"sets\": {}\n}\n"));
+    assert!(err.starts_with("warning: no keys yet"), "{err}");
 }
 
 #[test]

@@ -14,6 +14,9 @@ use quorate_formats::hex;
 use quorate_records::receipt::ReplicaKeys;
 use quorate_transport::identity::Identities;
 
+const NO_KEYS: &str =
+    "no keys yet; the first start of a worker set creates them, and so does `quorate keys make`";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {
     /// Shows the replicas' public keys; the output of --json is the file for `quorate verify --keys`.
@@ -43,6 +46,9 @@ async fn show(settings: &ConfigOptions, global: &GlobalOptions) -> Result<(), Fa
         _ => Identities::at(&config.data).sets()?,
     };
     if global.json {
+        if sets.is_empty() {
+            eprintln!("warning: {NO_KEYS}");
+        }
         let keys = sets.into_iter().map(|set| {
             let keys = set.replicas.iter().map(|replica| hex::encode(&replica.public.to_der())).collect();
             (set.set, keys)
@@ -50,9 +56,7 @@ async fn show(settings: &ConfigOptions, global: &GlobalOptions) -> Result<(), Fa
         return print_json(&ReplicaKeys { sets: keys.collect() });
     }
     if sets.is_empty() {
-        return print(
-            "no keys yet; the first start of a worker set creates them, and so does `quorate keys make`",
-        );
+        return print(NO_KEYS);
     }
     let rows: Vec<_> = sets
         .iter()
