@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::ops::Index;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The number of a node. Nodes are numbered from 0 without gaps, and building the same graph again results in
 /// the same numbers.
@@ -52,6 +52,18 @@ pub struct Graph {
     dependants: Vec<NodeId>,
     /// A topological order. Empty if the order of the numbers is one.
     order: Vec<NodeId>,
+    inputs: Inputs,
+}
+
+/// `starts` and `dependants` for the reversed edges. Only graphs that are asked for inputs pay for them.
+#[derive(Clone, Debug, Default, Eq)]
+struct Inputs(OnceLock<(Vec<u32>, Vec<NodeId>)>);
+
+/// They follow from the rest of the graph.
+impl PartialEq for Inputs {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// The maximum number of nodes or edges. The limit exists because counts and node states share a word.
@@ -64,7 +76,15 @@ impl Graph {
         edges: impl Iterator<Item = (u32, u32)> + Clone,
     ) -> Self {
         let (operands, starts, dependants) = adjacency(functions.len(), edges);
-        Self { functions, weights: Vec::new(), operands, starts, dependants, order: Vec::new() }
+        Self {
+            functions,
+            weights: Vec::new(),
+            operands,
+            starts,
+            dependants,
+            order: Vec::new(),
+            inputs: Inputs::default(),
+        }
     }
 
     /// Returns the number of nodes.
@@ -117,6 +137,18 @@ impl Graph {
     pub fn dependants(&self, node: NodeId) -> &[NodeId] {
         let at = node.index();
         &self.dependants[self.starts[at] as usize..self.starts[at + 1] as usize]
+    }
+
+    /// Returns the nodes that a node of this graph waits for, in the order of their numbers. The first call indexes all edges.
+    pub fn inputs(&self, node: NodeId) -> &[NodeId] {
+        let (starts, inputs) = self.inputs.0.get_or_init(|| {
+            let reversed = (0..)
+                .take(self.len())
+                .flat_map(|from| self.dependants(NodeId(from)).iter().map(move |to| (to.0, from)));
+            let (_, starts, inputs) = adjacency(self.len(), reversed);
+            (starts, inputs)
+        });
+        &inputs[starts[node.index()] as usize..starts[node.index() + 1] as usize]
     }
 
     /// Returns whether the graph contains the node.

@@ -497,6 +497,11 @@ impl<V, E> Run<V, E> {
         self.values.get(node.index())?.as_ref()
     }
 
+    /// Returns the finished [inputs](Graph::inputs) of a node of this graph with their values. A node that has started has all of them.
+    pub fn inputs(&self, node: NodeId) -> impl Iterator<Item = (NodeId, &V)> {
+        self.graph.inputs(node).iter().filter_map(|input| Some((*input, self.value(*input)?)))
+    }
+
     /// Returns the failed nodes in the order in which the failures were reported.
     pub fn failures(&self) -> &[(NodeId, E)] {
         &self.failures

@@ -412,3 +412,18 @@ fn a_chain_of_a_million_nodes_can_run() {
     assert_eq!(cancelled, 999_999);
     assert!(run.is_finished());
 }
+
+#[test]
+fn a_node_has_each_of_its_inputs_once_in_the_order_of_their_numbers() {
+    let mut dag = Dag::new();
+    let [left, join, right, alone] = ["left", "join", "right", "alone"].map(|name| dag.add(name));
+    [right, left, right].into_iter().for_each(|input| dag.edge(input, join).unwrap());
+    let mut run: Run<&str> = Run::new(dag.freeze().unwrap(), &Costs::default());
+    assert_eq!(run.inputs(join).count(), 0);
+    while let Some(node) = run.start_next().filter(|node| *node != join) {
+        run.complete(node, dag[node]).unwrap();
+    }
+    assert!(run.inputs(join).eq([(left, &"left"), (right, &"right")]));
+    assert_eq!(run.graph().inputs(alone), []);
+    assert_eq!(*run.graph(), dag.freeze().unwrap());
+}
