@@ -8,6 +8,7 @@ mod limits;
 mod observation;
 pub mod policy;
 mod queueing;
+mod sample;
 mod seconds;
 #[cfg(feature = "sim")]
 pub mod sim;
@@ -18,4 +19,5 @@ pub use expected::Expected;
 pub use limits::{CHANGES_PER_MINUTE_LIMIT, Fallback, InvalidLimits, Limited, LimitedState, Limits, Ruling};
 pub use observation::Observation;
 pub use policy::Policy;
+pub use sample::{Estimator, Sample};
 pub use seconds::{InvalidSeconds, Seconds};

@@ -10,7 +10,7 @@ use crate::seconds::Seconds;
 /// pods.
 ///
 /// The sums (`arrivals` to `response_time`, `started`, `start_time`) cover the time since the last valid
-/// sample. All other fields are the state at `now`.
+/// sample. All other fields are the state at `now`. If you can't measure them all, use an [`Estimator`](crate::Estimator).
 ///
 /// ```
 /// use quorate_scaler::{Observation, Seconds};
@@ -57,7 +57,7 @@ pub struct Observation {
     pub busy_time: Seconds,
     /// The integral of the number of waiting and served requests over time.
     pub in_system_time: Seconds,
-    /// The total service time of the answered requests.
+    /// The total service time of the answered requests. Zero says that it was not measured.
     pub service_time: Seconds,
     /// The total time from arrival to answer of the answered requests.
     pub response_time: Seconds,

@@ -14,6 +14,7 @@
 //! | T5 | requests, sums and all figures match those of another simulator of the same model |
 //! | T6 | time and memory of a decision |
 //! | T7 | as T1 against Knative, with wrong information for the policies |
+//! | T8 | with only the counts of SQS, `balanced` is on no load both costlier and later than `keda-1` |
 //!
 //! Costs are pod-seconds relative to the oracle's. Violations are requests that waited longer than a second,
 //! in %. One policy dominates another if neither figure is higher and one is lower. Violations that differ by
@@ -22,6 +23,8 @@
 mod decisions;
 #[path = "../../tests/sim/figures.rs"]
 mod figures;
+#[path = "../../tests/sim/gauges.rs"]
+mod gauges;
 mod replays;
 
 use std::path::PathBuf;
@@ -49,7 +52,7 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<(), Box<dyn std::error::Error>> {
-    let known = ["T1", "T2", "T3", "T4", "T5", "T6", "T7"];
+    let known = ["T1", "T2", "T3", "T4", "T5", "T6", "T7", "T8"];
     let mut asked: Vec<String> = std::env::args().skip(1).collect();
     if let Some(unknown) = asked.iter().find(|word| !known.contains(&word.as_str())) {
         return Err(format!("there is no target {unknown:?}, only {}", known.join(", ")).into());
@@ -68,6 +71,7 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
             "T4" => board.calm(),
             "T5" => board.rebuild(),
             "T6" => board.cost_of_deciding(),
+            "T8" => board.with_gauges(),
             _ => board.robust(),
         }
     }
@@ -166,6 +170,28 @@ impl Board {
             best = best.max(met);
         }
         self.verdict("T3", best, LIMITS.len(), "traces within their limits with one preset");
+    }
+
+    fn with_gauges(&mut self) {
+        println!("\nT8: only the counts of SQS, d = 10 s; cost/oracle · violations %, means of five seeds");
+        let case = Case::new(10);
+        let assuming = |millis: u64| Subject::Gauges(Seconds::from_micros(1000 * millis));
+        let rows = [
+            ("keda-1", Subject::Policy(Name::Keda1)),
+            ("balanced", assuming(500)),
+            ("a quarter of the service time", assuming(125)),
+            ("four times the service time", assuming(2000)),
+        ];
+        self.replay(&rows.map(|(_, subject)| subject), &[case], &SEEDS);
+        println!("{:30}{}", "", TRACES.map(|trace| format!("{trace:17}")).concat());
+        let [theirs, ours, ..] = rows.map(|(name, subject)| {
+            let means: [_; TRACES.len()] =
+                std::array::from_fn(|trace| self.replays.mean(trace, subject, case, &SEEDS));
+            println!("{name:30}{}", means.map(|mean| format!("{:17}", figures(mean))).concat());
+            means
+        });
+        let met = theirs.into_iter().zip(ours).filter(|(theirs, ours)| !dominates(*theirs, *ours)).count();
+        self.verdict("T8", met, TRACES.len(), "traces on which keda-1 does not dominate");
     }
 
     fn calm(&mut self) {

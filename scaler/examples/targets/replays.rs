@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use quorate_scaler::Seconds;
-use quorate_scaler::policy::{AnyPolicy, Name};
+use quorate_scaler::policy::{AnyPolicy, Conditions, Name};
 use quorate_scaler::sim::{Oracle, Outcome, Replay, Service, Trace, Workload, forecast};
 
 /// The recorded loads, in the order of the tables.
@@ -20,6 +20,8 @@ pub(crate) const SEEDS: [u64; 5] = [1, 2, 3, 4, 5];
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Subject {
     Policy(Name),
+    /// `balanced` with the counts of SQS alone, and this assumed service time.
+    Gauges(Seconds),
     Forecast,
 }
 
@@ -56,6 +58,12 @@ impl Case {
         let told = Replay { start_delay: Seconds::new(self.told), ..replay };
         match subject {
             Subject::Policy(name) => replay.run(workload, &mut AnyPolicy::new(name, &told.conditions())),
+            Subject::Gauges(service_prior) => crate::gauges::replay(
+                &replay,
+                workload,
+                Name::Balanced,
+                &Conditions { service_prior, ..told.conditions() },
+            ),
             Subject::Forecast => forecast(&replay, workload),
         }
     }

@@ -194,7 +194,7 @@ impl Predictive {
     /// Updates service times and start delays.
     fn learn_times(&mut self, observation: &Observation) {
         let state = &mut self.state;
-        if observation.completions > 0 {
+        if observation.completions > 0 && observation.service_time > Seconds::ZERO {
             let completions = observation.completions as f64;
             let time = observation.service_time.as_f64();
             let error = time - completions * state.service;

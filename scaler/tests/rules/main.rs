@@ -7,6 +7,7 @@ mod limits;
 mod lookahead;
 mod properties;
 mod published;
+mod samples;
 #[cfg(feature = "serde")]
 mod stored;
 mod table;

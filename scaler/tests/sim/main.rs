@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a trace that is wrong shall stop the test")]
 
 mod figures;
+mod gauges;
 mod model;
 mod oracle;
 mod recording;

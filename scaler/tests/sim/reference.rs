@@ -57,3 +57,16 @@ fn the_figures_for_a_series_of_bursts_match_the_reference() {
     }
     assert_eq!(seen, 24);
 }
+
+/// The example `targets` has all traces (T8).
+#[test]
+fn with_the_counts_of_sqs_balanced_is_not_both_costlier_and_later_than_keda() {
+    for trace in ["azure-code", "twitter"] {
+        let workload = workload(trace);
+        let replay = Replay::default();
+        let ours = crate::gauges::replay(&replay, &workload, Name::Balanced, &replay.conditions());
+        let theirs = replay.run(&workload, &mut AnyPolicy::new(Name::Keda1, &replay.conditions()));
+        assert!(ours.pod_time_us <= theirs.pod_time_us || ours.violations <= theirs.violations, "{trace}");
+        assert!(ours.violations < 2 * theirs.violations, "{trace}: it saves by leaving requests waiting");
+    }
+}
