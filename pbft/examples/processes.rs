@@ -1,4 +1,4 @@
-//! A replicated counter whose replicas are processes with journals.
+//! A replicated counter whose replicas are processes with journals. The example `bank` does the same with a group file.
 
 use std::{error::Error, fs, path::Path};
 
@@ -21,12 +21,13 @@ impl Service for Counter {
 /// Runs once. In production, each machine generates its own key, keeps it secret, and shares only the public key.
 fn init(folder: &Path, rng: &mut SeedRng) -> Result<(), Box<dyn Error>> {
     fs::create_dir(folder)?;
-    let identities = runtime::generate_identities(5, rng)?;
+    let identities = runtime::generate_identities(6, rng)?;
     let keys: Vec<_> = identities.iter().map(|identity| identity.public_key().clone()).collect();
     let group = GroupId(rng.next_seed()[..16].try_into()?);
-    let genesis = Configuration::new(group, keys[..4].to_vec(), keys[4..].to_vec());
+    let mut genesis = Configuration::new(group, keys[..4].to_vec(), keys[4..5].to_vec());
+    genesis.operator = Some(keys[5].clone()); // without one, no lost disk could ever be replaced
     fs::write(folder.join("genesis"), genesis.to_bytes())?;
-    for (name, identity) in ["0", "1", "2", "3", "client"].iter().zip(&identities) {
+    for (name, identity) in ["0", "1", "2", "3", "client", "operator"].iter().zip(&identities) {
         fs::write(folder.join(format!("{name}.key")), identity.to_pkcs8())?;
     }
     for id in (0..4).map(ReplicaId) {

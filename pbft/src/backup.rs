@@ -127,6 +127,13 @@ impl Backup {
         Some(self.summary()?.version)
     }
 
+    /// The [position](crate::Entry::position) of the first operation that is not in the state; `None` if the backup has no
+    /// [version](Self::version).
+    #[must_use]
+    pub fn position(&self) -> Option<u64> {
+        Some(self.summary()?.operations)
+    }
+
     fn summary(&self) -> Option<Summary> {
         Summary::from_bytes(&self.summary.as_ref()?.page)
     }

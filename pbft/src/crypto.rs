@@ -29,6 +29,9 @@ mod fast;
 mod identity;
 mod keychain;
 mod session;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub mod tls;
 
 use std::fmt;
 

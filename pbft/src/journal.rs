@@ -23,6 +23,8 @@
 //! **Pages.** In format 1, the records of a copy of the state contain all its pages. Format 2 has the same bytes, but
 //! the pages of its copies are in a [`PageStore`], which writes only those that have changed. Builds without one refuse
 //! that format.
+//!
+#![doc = include_str!("../docs/journal.md")]
 
 #[cfg(feature = "file-journal")]
 mod file;

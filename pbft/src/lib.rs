@@ -5,29 +5,27 @@
 //! messages. The protocol is Castro and Liskov's (*Practical Byzantine Fault Tolerance and Proactive
 //! Recovery*, TOCS 20(4), 2002).
 //!
+//! # A bank on four processes
+//!
+//! With the feature `node`, you implement `machine::Machine` for a struct, and run it from a group file. The README is a guide from
+//! this example to production.
+//!
+//! ```no_run
+#![cfg_attr(feature = "node", doc = include_str!("../examples/bank/logic.rs"))]
+//! ```
+//!
+//! ```ignore
+#![doc = include_str!("../examples/bank/main.rs")]
+//! ```
+//!
 //! # A replicated map
 //!
-//! You implement [`Service`], and keep all its data in a [`State`], here through a [`SortedMap`]. A [`Configuration`]
+//! Below that level, you implement [`Service`], and keep all its data in a [`State`], here through a [`SortedMap`]. A [`Configuration`]
 //! lists the public keys of the replicas and the clients; the first one is the *genesis*. The module `runtime` runs both
 //! over TCP: `ReplicaSetup::start` starts a replica, and `Client::call` returns the result on which 2f+1 replicas agree.
 //!
 //! ```
 #![cfg_attr(feature = "runtime", doc = include_str!("../examples/map.rs"))]
-//! ```
-//!
-//! # Four processes with journals
-//!
-//! A replica that may restart needs a journal (a write-ahead log). Create it once, and give the replica the same genesis,
-//! key and journal at every start. You can then kill any of the processes, or all of them, and start them again.
-//!
-//! ```text
-//! processes data init
-//! for replica in 0 1 2 3; do processes data $replica & done
-//! processes data client    # prints 1, then 2, and so on
-//! ```
-//!
-//! ```no_run
-#![cfg_attr(feature = "runtime", doc = include_str!("../examples/processes.rs"))]
 //! ```
 //!
 //! # A driver of your own
@@ -59,6 +57,8 @@
 //!
 //! | you want to | look at |
 //! | --- | --- |
+//! | feed your own database from the log | `node` |
+//! | watch a replica's state and metrics | `runtime::ReplicaHandle` |
 //! | read without ordering, or request a receipt | `runtime::Call` |
 //! | change the limits of a group | [`group`] |
 //! | replace a member, resize a group, or run proactive recovery | [`membership`] |
@@ -70,11 +70,29 @@
 //! | prove to others that a replica is Byzantine | [`evidence`] |
 //! | test a service under faults | `sim` |
 //!
+//! # Examples
+//!
+//! Run them with `cargo run -p quorate-pbft --features node,sim --example NAME`.
+//!
+//! | example | what it shows |
+//! | --- | --- |
+//! | `bank` | a typed machine on four processes |
+//! | `sqlite` | a database that follows the bank's log |
+//! | `map` | a replicated map in one process |
+//! | `runtime` | four replicas with journals in one process, a client, and one operation |
+//! | `processes` | four processes without a group file |
+//! | `calculator` | a nearly stateless service that returns errors as ordinary results |
+//! | `kv` | a key-value store with compare-and-swap, listing and time to live |
+//! | `embed` | the core with a driver of threads, channels and file journals; a replica is killed and recovers |
+//!
 //! # Features
 //!
 //! | feature | what it adds | default |
 //! | --- | --- | --- |
 //! | `runtime` | a driver on tokio: sockets, threads for the journal and the service, and client handles | yes |
+//! | `node` | replicas and clients from a group file, with TLS (the feature `tls`) and the log | no |
+//! | `machine` | a struct as a service, through serde and without I/O | with `node` |
+//! | `tls-ring` | lets `node` use ring unless the program has installed a provider of rustls | yes |
 //! | `file-journal` | journals in files, with the standard library alone | with `runtime` |
 //! | `sim` | deterministic simulation of whole clusters in one thread, on virtual time and from a seed | no |
 //!
@@ -127,6 +145,7 @@ pub mod service;
 pub mod message;
 
 mod decision;
+mod entry;
 pub mod membership;
 pub mod receipt;
 
@@ -144,6 +163,12 @@ pub mod runtime;
 #[cfg(feature = "sim")]
 pub mod sim;
 
+#[cfg(feature = "machine")]
+pub mod machine;
+
+#[cfg(feature = "node")]
+pub mod node;
+
 #[cfg(feature = "sim")]
 #[deprecated(note = "it has no effect")]
 #[doc(hidden)]
@@ -151,6 +176,7 @@ pub mod mutation;
 
 pub use backup::{Backup, BackupFailed, InvalidBackup};
 pub use client::{Client, ClientAction, ClientSettings, Options, Outcome, RequestId, SubmitRefused};
+pub use entry::Entry;
 pub use evidence::{Evidence, MisbehaviourProof};
 pub use group::{
     ClientId, Configuration, Group, GroupId, Incarnation, InvalidConfiguration, Limits, Permutation,
@@ -167,6 +193,6 @@ pub use service::{Context, NotReadOnly, Service, SortedMap, State};
 pub use time::Instant;
 
 /// Compiles and runs the README's example.
-#[cfg(all(doctest, feature = "runtime"))]
+#[cfg(all(doctest, feature = "node"))]
 #[doc = include_str!("../README.md")]
 struct Readme;

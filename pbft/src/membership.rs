@@ -65,6 +65,8 @@
 //!
 //! The paper changes no members, and keeps the keys in a secure coprocessor. The rule for the boundary comes from Lamport, Malkhi & Zhou, *Reconfiguring
 //! a State Machine*, SIGACT News 41(1), 2010 (there, R-alpha), with alpha = L.
+//!
+#![doc = include_str!("../docs/membership.md")]
 
 use std::sync::Arc;
 
@@ -120,7 +122,15 @@ impl Reconfigure {
         Self { clients, ..Self::unsigned(configuration) }.signed(configuration, operator)
     }
 
-    fn signed(
+    /// Signs an order in which no two clients get the same key, which version 0.1.4 would refuse.
+    fn signed(self, configuration: &Configuration, operator: &Identity) -> Result<Self, ReconfigureRefused> {
+        let order = self.signed_with_shared_keys(configuration, operator)?;
+        let is_shared =
+            |pair: &[(ClientId, PublicKey)]| pair[0].1 == pair[1].1 && pair[0].1 != *operator.public_key();
+        if order.clients.windows(2).any(is_shared) { Err(ReconfigureRefused::KnownKey) } else { Ok(order) }
+    }
+
+    pub(crate) fn signed_with_shared_keys(
         mut self,
         configuration: &Configuration,
         operator: &Identity,
@@ -132,7 +142,7 @@ impl Reconfigure {
     }
 
     /// An order without changes and signature.
-    fn unsigned(configuration: &Configuration) -> Self {
+    pub(crate) fn unsigned(configuration: &Configuration) -> Self {
         let (replacements, clients, signature) = (Vec::new(), Vec::new(), Signature(Bytes::new()));
         let (number, replaces) = (configuration.number + 1, configuration.digest());
         Self { number, replaces, replacements, clients, signature }
@@ -234,7 +244,9 @@ impl Reconfigure {
         let known: std::collections::HashSet<_> = known.collect();
         let mut fresh = std::collections::HashSet::new();
         let replicas = self.newcomers().iter().map(|(_, key)| key);
-        let clients = self.clients.iter().map(|(_, key)| key);
+        // Successive clients may share a key. Without an operator, anybody could use that to split a group of mixed builds.
+        let may_share = configuration.operator != Some(PublicKey::NOBODY);
+        let clients = self.clients.chunk_by(|one, next| may_share && one.1 == next.1).map(|same| &same[0].1);
         // The operator's key removes a client, and may be named several times.
         let clients = clients.filter(|key| configuration.operator.as_ref() != Some(key));
         if replicas.chain(clients).any(|key| known.contains(key) || !fresh.insert(key)) {

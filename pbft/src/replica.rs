@@ -89,6 +89,8 @@ mod reads;
 mod recovery;
 mod relay;
 mod repair;
+#[cfg(feature = "runtime")]
+mod report;
 mod rewind;
 pub mod salvage;
 mod separate;

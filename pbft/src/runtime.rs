@@ -17,6 +17,8 @@
 //! ```
 #![doc = include_str!("../examples/runtime.rs")]
 //! ```
+//!
+#![doc = include_str!("../docs/runtime.md")]
 
 mod accept;
 mod call;
@@ -26,8 +28,10 @@ mod connection;
 mod dial;
 mod disk;
 mod frame;
+pub(crate) mod host;
 mod identities;
 mod link;
+mod metrics;
 mod routes;
 mod secure;
 mod serve;
@@ -48,9 +52,12 @@ pub use self::{
         Client, ClientFailed, ClientSetup, ClientStatus, Link, LinkSetup, Reply, Superseded, Suspicion,
     },
     identities::generate_identities,
+    metrics::{Histogram, Metrics},
     secure::{Broken, Protection, Secure, Session},
-    serve::{Exclusive, ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed},
+    serve::{Exclusive, LocalState, ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed},
 };
+#[cfg(feature = "node")]
+pub(crate) use self::{frame::aside, serve::Inquiries};
 pub use crate::journal::{JournalFailed, JournalSetup, SyncPolicy, cached_state, create_journal};
 use crate::{
     group::{Configuration, ReplicaId},

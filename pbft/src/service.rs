@@ -1,4 +1,6 @@
 //! The trait that users implement: a deterministic state machine over pages.
+//!
+#![doc = include_str!("../docs/service.md")]
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -136,7 +138,7 @@ pub trait Service {
     ///
     /// # Errors
     /// When the operation is not read-only, or the service does not support this. The client then submits it
-    /// as an ordered operation.
+    /// as an ordered operation. A replica may refuse a read that the others answer.
     fn read(&self, context: &Context, operation: &[u8], state: &State) -> Result<Bytes, NotReadOnly> {
         let _ = (context, operation, state);
         Err(NotReadOnly)

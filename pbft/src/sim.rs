@@ -13,6 +13,8 @@
 //! run with faults. It generates a readable [`Schedule`](schedule::Schedule), which can be
 //! [shortened](shorten) and run again. [`byzzfuzz`] generates another kind of faults, [`twins`] enumerates
 //! the behaviours of two processes with the same identity, and [`script`] runs scenarios from text files.
+//!
+#![doc = include_str!("../docs/sim.md")]
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
@@ -542,6 +544,7 @@ impl<S: Service + Clone> Cluster<S> {
         while let Some(output) = self.nodes[node].replica.as_mut().and_then(|replica| replica.poll(now)) {
             match output {
                 Output::Pages(action) => self.nodes[node].disk.enqueue(action),
+                Output::Entries(_) => unreachable!("the simulator does not ask for them"),
                 Output::Task(task) => self.start_task(node, task),
                 Output::Action(Action::Send { to, message }) => {
                     self.check_promise(id, &message);

@@ -115,12 +115,12 @@ fn the_stand_in_for_the_consensus_crate_has_its_dependencies_and_tests() {
         manifest
     });
     real["example"].as_array_mut().expect("is a list").retain(|example| example.get("test").is_some());
-    // Each turns the simulator on in its own way.
+    // Each turns these features on in its own way.
     real["dev-dependencies"].as_table_mut().expect("is a table").remove("quorate-pbft");
     stand_in["features"]["default"]
         .as_array_mut()
         .expect("is a list")
-        .retain(|name| name.as_str() != Some("sim"));
+        .retain(|name| !matches!(name.as_str(), Some("node" | "sim")));
     assert_eq!(stand_in, real);
 }
 

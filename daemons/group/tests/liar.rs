@@ -24,7 +24,6 @@ use quorate_pbft::{
 use quorate_pods::liar::Liar;
 use rustls::{
     ServerConfig,
-    crypto::ring::default_provider,
     pki_types::{PrivatePkcs8KeyDer, alg_id, pem::PemObject},
     server::AlwaysResolvesServerRawPublicKeys,
     sign::{CertifiedKey, public_key_to_spki},
@@ -245,11 +244,11 @@ async fn start(parties: &mut Parties) -> Arc<Enemy> {
     });
 
     let private = PrivatePkcs8KeyDer::from(replica.to_pkcs8().to_vec());
-    let private = default_provider().key_provider.load_private_key(private.into()).expect("it is a key");
+    let provider = quorate_pbft::crypto::tls::provider().expect("there is that of ring");
+    let private = provider.key_provider.load_private_key(private.into()).expect("it is a key");
     let public = public_key_to_spki(&alg_id::RSA_ENCRYPTION, replica.public_key().to_der()).to_vec();
     let key = AlwaysResolvesServerRawPublicKeys::new(CertifiedKey::new(vec![public.into()], private).into());
-    let config =
-        ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions();
+    let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let tls = TlsAcceptor::from(Arc::new(
         config.expect("it has them").with_no_client_auth().with_cert_resolver(Arc::new(key)),
     ));

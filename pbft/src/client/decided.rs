@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::tally::Verdict;
 use super::{Client, ClientAction, RequestId};
 use crate::group::{ReplicaId, Sequence, Timestamp};
-use crate::message::{Answer, Content, outcome_digest, wire};
+use crate::message::{Answer, Content, Ending, outcome_digest, wire};
 use crate::time::Instant;
 
 /// The number of outcomes that are kept in each way.
@@ -105,6 +105,9 @@ impl Client {
         // A read may be answered from another state, and also after it was ordered.
         let is_read = verdict.sequence == Sequence(0);
         if is_read != (sequence == Sequence(0)) || is_read && position != verdict.position {
+            return;
+        }
+        if is_read && ending == Ending::NotReadOnly {
             return;
         }
         let digest = match &answer.content {

@@ -150,11 +150,13 @@ impl Tally {
         self.entries.iter().find(|entry| entry.voters.count() >= needed)
     }
 
-    /// The replicas whose answers contradict `verdict`. Answers from another state are not contradictions.
+    /// The replicas whose answers contradict `verdict`. An answer from another state is no contradiction, nor is the
+    /// refusal of a read.
     pub(super) fn disagreed(&self, verdict: &Verdict) -> Voters {
         let read = verdict.sequence == Sequence(0);
         let same = |other: &Verdict| !read || other.position == verdict.position;
         let others = self.entries.iter().filter(|entry| entry.verdict != *verdict && same(&entry.verdict));
+        let others = others.filter(|entry| !read || entry.verdict.ending != Ending::NotReadOnly);
         others.flat_map(|entry| entry.voters.iter()).collect()
     }
 

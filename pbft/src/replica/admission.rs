@@ -307,6 +307,12 @@ impl Admission {
         firsts.map(|one| one.since).min()
     }
 
+    /// The number of waiting requests.
+    #[cfg(feature = "runtime")]
+    pub(super) fn len(&self) -> usize {
+        self.turns.iter().map(|client| self.clients[client.index()].waiting.len()).sum()
+    }
+
     /// The size of all waiting requests in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.turns.iter().map(|client| self.clients[client.index()].waiting_bytes).sum()

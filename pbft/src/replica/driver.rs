@@ -2,6 +2,7 @@
 
 use super::{Action, Finished, Replica, Task};
 use crate::crypto::Principal;
+use crate::entry::Entry;
 use crate::journal::{JournalPosition, PageAction};
 use crate::message::{Message, Unverified, Verified};
 use crate::service::Service;
@@ -56,6 +57,9 @@ pub enum Output {
     Pages(PageAction),
     /// Work for the service ([`Start::tasks`](super::Start::tasks)).
     Task(Task),
+    /// Executed operations ([`Start::entries`](super::Start::entries)). Look at their positions: a restart repeats those since the
+    /// last copy of the state, and a state transfer skips some. The module `node` makes a log without gaps of them.
+    Entries(Vec<Entry>),
 }
 
 impl<S: Service> Replica<S> {
@@ -83,6 +87,10 @@ impl<S: Service> Replica<S> {
     pub fn poll(&mut self, now: Instant) -> Option<Output> {
         if let Some(action) = self.next_action(now) {
             return Some(Output::Action(action));
+        }
+        let entries = self.execution.entries.as_mut().map(std::mem::take).unwrap_or_default();
+        if !entries.is_empty() && !self.checkpoints.has_diverged() {
+            return Some(Output::Entries(entries));
         }
         self.next_page_action().map(Output::Pages).or_else(|| self.next_task(now).map(Output::Task))
     }

@@ -7,6 +7,7 @@ use super::table::{Executed, Known, Table};
 use super::task::{Served, Stage};
 use super::versions::initial_version;
 use crate::crypto::{Digest, PublicKey, Scope};
+use crate::entry::Entry;
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp};
 use crate::history::History;
 use crate::membership::{Reconfigure, ReconfigureRefused};
@@ -43,6 +44,8 @@ pub(super) struct Execution<S> {
     pending: Option<(Reconfigure, Sequence)>,
     /// Protocol pages as of the last checkpoint.
     protocol: State,
+    /// The executed operations that the driver has not polled yet, if it wants them.
+    pub(super) entries: Option<Vec<Entry>>,
 }
 
 /// The whole replicated state after a batch.
@@ -112,6 +115,7 @@ impl<S: Service> Execution<S> {
             last: (Bytes::new(), outcome_digest(&configuration.scope(), &[])),
             pending: None,
             protocol: State::default(),
+            entries: None,
         }
     }
 
@@ -299,6 +303,16 @@ impl<S: Service> Execution<S> {
             position = self.history.append(leaf.digest(&self.scope));
         }
         let sequence = self.stage.sequence;
+        if let Some(entries) = &mut self.entries {
+            entries.push(Entry {
+                position,
+                context: self.stage.context(client),
+                is_reconfiguration: request.reconfigure,
+                operation: operation.clone(),
+                ending,
+                result: result.clone(),
+            });
+        }
         self.table.record(
             client,
             timestamp,

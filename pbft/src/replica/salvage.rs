@@ -22,6 +22,8 @@
 //! let initial = found.state; // for `ReplicaSetup::state` of each replica in the new group
 //! # Ok(()) }
 //! ```
+//!
+#![doc = include_str!("../../docs/salvage.md")]
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -20,6 +20,7 @@ pub struct Start {
     initial: Option<State>,
     has_tasks: bool,
     has_arrivals: bool,
+    has_entries: bool,
     is_synced: bool,
 }
 
@@ -49,6 +50,7 @@ impl Start {
             initial: None,
             has_tasks: false,
             has_arrivals: false,
+            has_entries: false,
             is_synced: true,
         }
     }
@@ -90,6 +92,12 @@ impl Start {
         Self { has_arrivals: true, ..self }
     }
 
+    /// Hands out each executed operation as [`Output::Entries`](super::Output::Entries), if the group keeps a
+    /// [history](crate::Configuration::history).
+    pub fn entries(self) -> Self {
+        Self { has_entries: true, ..self }
+    }
+
     /// Tells whether the journal is synced with each record, or only when it is opened.
     #[cfg(feature = "runtime")]
     pub(crate) fn synced(self, is_synced: bool) -> Self {
@@ -126,10 +134,12 @@ impl<S: Service> Replica<S> {
             initial,
             has_tasks,
             has_arrivals,
+            has_entries,
             is_synced,
         } = start;
         let mut replica = Self::begin(&chain, me, keychain, service, settings);
         replica.arrivals.are_reported = has_arrivals;
+        replica.execution.entries = (has_entries && chain.latest().history).then(Vec::new);
         replica.outbox.is_synced = is_synced;
         if pages.is_some() {
             replica.copies.use_store();

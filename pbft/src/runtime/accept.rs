@@ -11,9 +11,10 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::{
     net::{TcpListener, tcp::OwnedReadHalf},
-    sync::Notify,
+    sync::{Notify, mpsc},
     time::{Instant, sleep, timeout_at},
 };
 
@@ -105,7 +106,10 @@ pub(super) async fn accept<S: Service + 'static>(shared: Rc<Shared<S>>, listener
 
 /// Serves an incoming connection.
 async fn came_in<S: Service>(shared: Rc<Shared<S>>, outgoing: Rc<ConnectionWriter>, read: OwnedReadHalf) {
+    let (answers, mut answered) = mpsc::channel(1);
     let mut reader = IncomingConnection {
+        answers: Some(answers),
+        questions: None,
         shared: &shared,
         outgoing: &outgoing,
         nonce: None,
@@ -117,7 +121,17 @@ async fn came_in<S: Service>(shared: Rc<Shared<S>>, outgoing: Rc<ConnectionWrite
         shown: None,
         due: Instant::now() + shared.transport.greeting_timeout,
     };
-    let ended = connection::run(&outgoing, read, &mut reader).await;
+    let answering = async {
+        while let Some(answer) = answered.recv().await {
+            outgoing.put_bytes(&frame::aside(&answer));
+            outgoing.flush();
+        }
+    };
+    let ended = tokio::select! {
+        biased;
+        ended = connection::run(&outgoing, read, &mut reader) => ended,
+        () = answering => connection::Ended::Closed,
+    };
     let principals = reader.principals;
     outgoing.close();
     let inner = &mut *shared.inner.borrow_mut();
@@ -133,6 +147,9 @@ async fn came_in<S: Service>(shared: Rc<Shared<S>>, outgoing: Rc<ConnectionWrite
 struct IncomingConnection<'a, S> {
     shared: &'a Shared<S>,
     outgoing: &'a Rc<ConnectionWriter>,
+    /// Where the host sends its answers. It gets this with the first question.
+    answers: Option<mpsc::Sender<Bytes>>,
+    questions: Option<mpsc::Sender<Bytes>>,
     /// What this replica's HELLO contained; `None` before the peer's HELLO.
     nonce: Option<[u8; 32]>,
     /// The epoch of the key in it.
@@ -174,6 +191,19 @@ impl<S: Service> IncomingConnection<'_, S> {
         self.outgoing.await_response();
         (self.nonce, self.epoch) = (Some(nonce), new_key.map_or(0, |new_key| new_key.epoch));
         Ok(())
+    }
+
+    /// Passes a question to the host. The peer has to read each answer before it asks again.
+    fn on_aside(&mut self, question: Bytes) -> Result<(), Refusal> {
+        if let Some(answers) = self.answers.take() {
+            let inner = &mut *self.shared.inner.borrow_mut();
+            let (host, peer) = inner.host.as_ref().zip(self.outgoing.peer()).ok_or(Refusal::Kind)?;
+            self.questions = Some(host.admit(peer, answers));
+            inner.incoming.no_stranger(self.outgoing);
+        }
+        let questions =
+            self.questions.as_ref().filter(|_| self.outgoing.is_written()).ok_or(Refusal::Kind)?;
+        questions.try_send(question).map_err(|_| Refusal::Kind)
     }
 
     fn on_join(&mut self, join: &frame::Join, nonce: &[u8; 32]) -> Result<(), Refusal> {
@@ -260,6 +290,8 @@ impl<S: Service> IncomingConnection<'_, S> {
 impl<S: Service> Reader for IncomingConnection<'_, S> {
     fn on_frame(&mut self, frame: Frame) -> Result<(), Refusal> {
         match frame {
+            Frame::Aside(question) if self.nonce.is_none() => self.on_aside(question),
+            _ if self.questions.is_some() => Err(Refusal::Kind),
             Frame::Hello(hello) if self.nonce.is_none() => self.on_hello(&hello),
             Frame::Join(join) => {
                 let nonce = self.nonce.ok_or(Refusal::Unproven)?;
@@ -301,7 +333,7 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
                 Ok(())
             }
             Frame::Hello(_) => Err(Refusal::Greeting),
-            Frame::Unknown(_) | Frame::Taken(..) => Err(Refusal::Kind),
+            Frame::Unknown(_) | Frame::Taken(..) | Frame::Aside(_) => Err(Refusal::Kind),
             Frame::NewKey(former) => {
                 // A client may know a key of this replica's earlier life. It comes back for the next one.
                 self.shared.on_former_key(None, &former);
@@ -323,7 +355,7 @@ impl<S: Service> Reader for IncomingConnection<'_, S> {
     }
 
     fn joins_until(&self) -> Option<Instant> {
-        self.principals.is_empty().then_some(self.due)
+        (self.principals.is_empty() && self.questions.is_none()).then_some(self.due)
     }
 
     fn frame_bytes_max(&self) -> usize {

@@ -361,6 +361,13 @@ impl Client {
         Ok(Reconfigure::outcome(&Response::of(answered, false)?.result)?)
     }
 
+    /// A batch that follows every operation that any client has had answered. The service sees nothing of it.
+    #[cfg(feature = "node")]
+    pub(crate) async fn barrier(&self) -> Result<Sequence, ClientFailed> {
+        let refused = Reconfigure::unsigned(&self.link.configuration);
+        Ok(self.ask(Invocation::Reconfigure(refused.into()), self.deadline).await?.outcome.sequence)
+    }
+
     /// Submits an operation, and waits for its outcome.
     pub(super) async fn ask(&self, asks: Invocation, deadline: Duration) -> Result<Answered, ClientFailed> {
         let outcome = async {

@@ -153,6 +153,11 @@ impl ConnectionWriter {
         opened
     }
 
+    /// The key with which the peer has authenticated the session.
+    pub(super) fn peer(&self) -> Option<crate::crypto::PublicKey> {
+        self.session.as_ref()?.borrow().peer()
+    }
+
     /// Notes that the greeting can't continue before a round trip has passed.
     pub(super) fn await_response(&self) {
         self.stepped.set(Some(Instant::now()));

@@ -13,6 +13,7 @@ use std::{
 
 use tokio::{runtime::Handle, sync::watch};
 
+use super::{Histogram, host::Host};
 use crate::{
     journal::{Journal, JournalFailed, PageAction, PageFolder, PageStore},
     replica::{Action, Input, JournalPosition, Output, Record, Replica},
@@ -56,6 +57,8 @@ pub(super) struct Progress {
     pub(super) bytes: u64,
     /// Whether the page store needs a copy of the state to replace damaged files.
     pub(super) is_damaged: bool,
+    /// How long records took to be written and synced.
+    pub(super) syncs: Histogram,
 }
 
 /// A journal and its page store, each with its own thread.
@@ -87,7 +90,7 @@ pub(super) fn write_initial_state<S: Service>(
                 Output::Action(Action::Append { position, record }) => journal.append(position, &record),
                 Output::Action(_) => {} // nobody is connected yet
                 Output::Pages(action) => pages.push(action),
-                Output::Task(_) => unreachable!("no batch is committed"),
+                Output::Task(_) | Output::Entries(_) => unreachable!("no batch is committed"),
             }
         }
         if pages.is_empty() && journal.next() == before {
@@ -103,7 +106,11 @@ pub(super) fn write_initial_state<S: Service>(
 }
 
 impl Disk {
-    pub(super) fn start(journal: Journal, store: PageStore<PageFolder>) -> std::io::Result<Self> {
+    pub(super) fn start(
+        journal: Journal,
+        store: PageStore<PageFolder>,
+        host: Option<Arc<dyn Host>>,
+    ) -> std::io::Result<Self> {
         let last = JournalPosition(journal.next().0 - 1);
         let (stored, pages) = (JournalPosition(0), PageUsage::of(&store));
         let (progress_out, progress) = watch::channel(Progress {
@@ -111,6 +118,7 @@ impl Disk {
             stored,
             bytes: journal.bytes() + pages.bytes,
             is_damaged: pages.is_damaged,
+            syncs: Histogram::default(),
         });
         let writer = Writer { journal, progress: progress_out, took: Duration::ZERO, stored, pages };
         let writer = Arc::new(Mutex::new(Ok(writer)));
@@ -121,7 +129,7 @@ impl Disk {
         let ((page_actions, actions_in), reports) = (mpsc::channel(), orders.clone());
         let page_thread = thread::Builder::new().name("pbft-pages".into());
         let page_thread =
-            page_thread.spawn(move || keep_pages(store, SCRUB_PERIOD, &actions_in, &reports))?;
+            page_thread.spawn(move || keep_pages(store, host, SCRUB_PERIOD, &actions_in, &reports))?;
         Ok(Self {
             writer,
             progress,
@@ -207,7 +215,12 @@ impl Writer {
         if let Some(before) = truncate {
             self.journal.truncate(before)?;
         }
+        let Progress { mut syncs, durable: before, .. } = *self.progress.borrow();
+        if durable > before {
+            syncs.record(self.took);
+        }
         self.progress.send_replace(Progress {
+            syncs,
             durable,
             stored: self.stored,
             bytes: self.journal.bytes() + self.pages.bytes,
@@ -248,6 +261,7 @@ fn keep(writer: &Mutex<Result<Writer, JournalFailed>>, orders: &mpsc::Receiver<D
 /// files in between.
 fn keep_pages(
     mut store: PageStore<PageFolder>,
+    host: Option<Arc<dyn Host>>,
     scrub_period: Duration,
     actions: &mpsc::Receiver<PageAction>,
     reports: &mpsc::Sender<DiskCommand>,
@@ -256,7 +270,12 @@ fn keep_pages(
     loop {
         let pause = scrub_period / u32::try_from(store.file_count().max(1)).unwrap_or(u32::MAX);
         let stored = match actions.recv_timeout(pause.saturating_sub(scrubbed.elapsed())) {
-            Ok(action) => guarded(|| store.carry_out(action)),
+            Ok(action) => guarded(|| {
+                if let (PageAction::Store { .. }, Some(host)) = (&action, &host) {
+                    host.sync()?;
+                }
+                store.carry_out(action)
+            }),
             Err(mpsc::RecvTimeoutError::Timeout) => {
                 scrubbed = Instant::now();
                 guarded(|| {
@@ -324,7 +343,7 @@ mod tests {
         let path = directory.path().join("journal");
         let setup = JournalSetup { path, sync: SyncPolicy::Data, create: true };
         let Opened { journal, store, .. } = open(&setup);
-        let mut disk = Disk::start(journal, store).unwrap();
+        let mut disk = Disk::start(journal, store, None).unwrap();
         let record = |number| Record::SnapshotBegin { sequence: Sequence(number), successions: Vec::new() };
         let records: Vec<_> = (1..=500).map(|number| (JournalPosition(number), record(number))).collect();
         let mut progress = disk.progress();
@@ -363,7 +382,7 @@ mod tests {
         let path = directory.path().join("journal");
         let setup = JournalSetup { path, sync: SyncPolicy::Data, create: true };
         let Opened { journal, store, .. } = open(&setup);
-        let mut disk = Disk::start(journal, store).unwrap();
+        let mut disk = Disk::start(journal, store, None).unwrap();
         let record = Record::SnapshotBegin { sequence: Sequence(1), successions: Vec::new() };
         disk.append(vec![(JournalPosition(1), record)]);
         assert_eq!(disk.progress().borrow().durable, JournalPosition(1));
@@ -390,7 +409,7 @@ mod tests {
         let copy = StateCopy::of_service(&mut state, &scope);
         store.carry_out(PageAction::Store { position: JournalPosition(1), copy }).unwrap();
         let ((_actions, actions_in), (reports_out, reports)) = (mpsc::channel(), mpsc::channel());
-        thread::spawn(move || keep_pages(store, Duration::from_millis(1), &actions_in, &reports_out));
+        thread::spawn(move || keep_pages(store, None, Duration::from_millis(1), &actions_in, &reports_out));
         let mut damage = reports
             .iter()
             .map(|report| matches!(report, DiskCommand::Stored(Ok((_, pages))) if pages.is_damaged));

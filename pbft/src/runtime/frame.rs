@@ -26,6 +26,9 @@
 //! there are no more successions. So even a peer that was disconnected until all members had been replaced
 //! needs only one current address.
 //!
+//! **Questions to one replica.** A connection that begins with ASIDE takes no part in consensus. Its session authenticates both
+//! ends, and the replica's host answers each ASIDE with another one.
+//!
 //! **Versions.** HELLO contains the oldest and the newest version of this protocol that a build supports.
 //! Two builds use the newest version that they have in common. Later versions may add kinds of frames, kinds
 //! of messages, and fields. A build counts and ignores unknown kinds. Fields are sent only to peers that know
@@ -64,6 +67,8 @@ pub(super) enum Frame {
     Taken(ClientId, Tag),
     NewKey(NewKey),
     Message(Unverified<Message>),
+    /// A question to the host.
+    Aside(Bytes),
     /// A kind of frame that a later version added, with its size.
     Unknown(usize),
 }
@@ -157,6 +162,7 @@ const NEW_KEY: u8 = 3;
 const MESSAGE: u8 = 4;
 const JOIN_AS_INCARNATION: u8 = 5;
 const TAKEN: u8 = 6;
+const ASIDE: u8 = 7;
 
 /// Takes the next whole frame from the received bytes; `None` if it is incomplete.
 pub(super) fn take(read: &mut BytesMut, limit: usize) -> Result<Option<Frame>, Refusal> {
@@ -197,6 +203,7 @@ fn decode(mut bytes: Bytes) -> Result<Frame, Refusal> {
             Frame::Join(Join { incarnation, new_key: wire::decode_new_key(bytes)?, tag })
         }
         TAKEN => Frame::Taken(ClientId(u32::from_le_bytes(fixed(&mut bytes)?)), Tag(fixed(&mut bytes)?)),
+        ASIDE => Frame::Aside(bytes),
         NEW_KEY => Frame::NewKey(wire::decode_new_key(bytes)?),
         MESSAGE => match wire::decode(bytes) {
             Err(Malformed::Unknown { field: "kind", .. }) => Frame::Unknown(length),
@@ -268,6 +275,11 @@ pub(super) fn taken(client: ClientId, tag: Tag) -> Bytes {
         out.put_u32_le(client.0);
         out.put_slice(&tag.0);
     })
+}
+
+/// A question to the host, or its answer.
+pub(crate) fn aside(body: &[u8]) -> Bytes {
+    framed(ASIDE, |out| out.put_slice(body))
 }
 
 /// The domain of the MAC in a JOIN.

@@ -32,7 +32,7 @@ pub(super) struct Route {
     /// clients it is not in the cache.
     pub(super) came_in: [Option<Rc<ConnectionWriter>>; CONNECTIONS_PER_PEER],
     /// What the JOIN on the latest of them has named, while that connection lasts.
-    incarnation: Option<Incarnation>,
+    pub(super) incarnation: Option<Incarnation>,
 }
 
 impl Route {

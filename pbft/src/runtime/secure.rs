@@ -2,14 +2,14 @@
 //!
 //! Consensus does not need it, because every message authenticates its sender. The protection adds
 //! confidentiality, and keeps strangers from connecting. A [`Session`] is a state machine over bytes, like
-//! everything else in this crate. To use TLS, implement it in a few lines around your TLS library.
+//! everything else in this crate. The module `node` brings TLS; elsewhere, implement it around your TLS library.
 
 use std::{fmt, sync::Arc};
 
 use bytes::BytesMut;
 use thiserror::Error;
 
-use crate::group::ReplicaId;
+use crate::{crypto::PublicKey, group::ReplicaId};
 
 /// Makes a session for each connection.
 pub trait Secure: fmt::Debug + Send + Sync {
@@ -47,6 +47,11 @@ pub trait Session {
 
     /// Whether the handshake is complete.
     fn is_ready(&self) -> bool;
+
+    /// The key of the group that the peer of an incoming connection has proven to own, if the handshake uses these keys.
+    fn peer(&self) -> Option<PublicKey> {
+        None
+    }
 }
 
 /// A protected connection has failed.

@@ -3,14 +3,20 @@
 mod crew;
 mod dialler;
 mod exclusive;
+mod handle;
+mod inquiries;
+mod meter;
 mod replay;
 mod rewound;
 mod status;
 mod wall;
 
-use self::{crew::Crew, replay::Replay, wall::Wall};
+pub(crate) use self::inquiries::Inquiries;
+use self::{crew::Crew, inquiries::Inquiry, meter::Meter, replay::Replay, wall::Wall};
 pub use self::{
     exclusive::Exclusive,
+    handle::ReplicaHandle,
+    inquiries::LocalState,
     status::{ReplicaDetails, ReplicaStatus},
 };
 use std::{
@@ -20,7 +26,7 @@ use std::{
 use thiserror::Error;
 use tokio::{
     net::TcpListener,
-    sync::{Notify, oneshot, watch},
+    sync::{Notify, mpsc, oneshot, watch},
     task::LocalSet,
     time::sleep,
 };
@@ -32,12 +38,13 @@ use super::{
     dial::{accept_key, dial_all},
     disk::{Disk, Progress, write_initial_state},
     frame::{self, GENESIS_UNKNOWN, Refusal},
+    host::Host,
     routes::{Route, Routes},
     tasks::Tasks,
 };
 use crate::{
-    backup::Backup,
     crypto::{Digest, Identity, Keychain, NewKey, Principal, SeedRng},
+    entry::Entry,
     evidence::Evidence,
     group::{Configuration, Incarnation, InvalidConfiguration, ReplicaId, Sequence, Voters},
     journal::{Journal, JournalFailed, JournalSetup, Opened, Owner, SyncPolicy},
@@ -80,7 +87,7 @@ pub struct ReplicaSetup {
     pub settings: Settings,
     /// Limits and time-outs of connections.
     pub transport: TransportSettings,
-    /// The initial state of the service in a new group, for example from a [`Backup`]. It has to be the same
+    /// The initial state of the service in a new group, for example from a [`Backup`](crate::Backup). It has to be the same
     /// for all replicas. As soon as the journal contains it, it is not needed any more.
     ///
     /// For a newcomer, it is an untrusted cache, from [`cached_state`](super::cached_state) for example. The replica
@@ -155,8 +162,16 @@ impl ReplicaSetup {
         self,
         service: impl Service + Send + Sync + 'static,
     ) -> Result<ReplicaHandle, ServeFailed> {
+        self.start_in(None, service).await
+    }
+
+    pub(crate) async fn start_in(
+        self,
+        host: Option<Arc<dyn Host>>,
+        service: impl Service + Send + Sync + 'static,
+    ) -> Result<ReplicaHandle, ServeFailed> {
         let (out, began) = oneshot::channel();
-        let handle = launch(self, service, move |outcome| drop(out.send(outcome)))?;
+        let handle = launch(self, service, host, move |outcome| drop(out.send(outcome)))?;
         began.await.map_err(|_| ServeFailed::Panicked)??;
         Ok(handle)
     }
@@ -207,68 +222,11 @@ pub enum ServeFailed {
     Abort,
 }
 
-/// A running replica. Dropping the handle stops the replica like a crash.
-#[derive(Debug)]
-pub struct ReplicaHandle {
-    status: watch::Receiver<ReplicaStatus>,
-    details: watch::Receiver<ReplicaDetails>,
-    stop: Option<oneshot::Sender<()>>,
-    /// The channel for requests of backups.
-    backups: tokio::sync::mpsc::UnboundedSender<oneshot::Sender<Option<Backup>>>,
-    thread: Option<thread::JoinHandle<Result<(), ServeFailed>>>,
-    ended: watch::Receiver<()>,
-}
-
-impl ReplicaHandle {
-    /// The replica's status. It changes at most a few hundred times per second.
-    pub fn status(&self) -> watch::Receiver<ReplicaStatus> {
-        self.status.clone()
-    }
-
-    /// Further facts about the replica.
-    pub fn details(&self) -> watch::Receiver<ReplicaDetails> {
-        self.details.clone()
-    }
-
-    /// The service's state at the last stable checkpoint, with a proof that it is the group's state; `None`
-    /// before the first checkpoint. This also works on a halted replica, and on one that was started alone
-    /// from its journal.
-    pub async fn backup(&self) -> Option<Backup> {
-        let (out, backup) = oneshot::channel();
-        self.backups.send(out).ok()?;
-        backup.await.ok()?
-    }
-
-    /// Waits until the replica stops by itself, because writing to its disk has failed, its journal has turned out to be an
-    /// [old copy](Replica::is_rewound), or one of its tasks has panicked.
-    ///
-    /// # Errors
-    /// The reason why it stopped.
-    pub async fn stopped(&mut self) -> Result<(), ServeFailed> {
-        // The channel never has a value; it closes when the thread ends.
-        while self.ended.changed().await.is_ok() {}
-        match self.thread.take() {
-            Some(thread) => thread.join().map_err(|_| ServeFailed::Panicked)?,
-            None => Ok(()),
-        }
-    }
-
-    /// Stops the replica. The journal has all its promises.
-    ///
-    /// # Errors
-    /// When the replica failed before, or writing the journal fails now.
-    pub async fn shutdown(mut self) -> Result<(), ServeFailed> {
-        if let Some(stop) = self.stop.take() {
-            let _ = stop.send(()); // the replica may have stopped by itself
-        }
-        self.stopped().await
-    }
-}
-
 /// Starts the replica's thread, which reports through `began` whether it could start.
 pub(super) fn launch(
     setup: ReplicaSetup,
     service: impl Service + Send + Sync + 'static,
+    host: Option<Arc<dyn Host>>,
     began: impl FnOnce(Result<(), ServeFailed>) + Send + 'static,
 ) -> Result<ReplicaHandle, ServeFailed> {
     if cfg!(panic = "abort") {
@@ -292,12 +250,12 @@ pub(super) fn launch(
     let (details_out, details) =
         watch::channel(ReplicaDetails { condition: "starting", ..ReplicaDetails::default() });
     let (stop, stopped) = oneshot::channel();
-    let (backups, asked) = tokio::sync::mpsc::unbounded_channel();
+    let (inquiries, asked) = Inquiries::new();
     let (alive, ended) = watch::channel(());
     let thread = thread::Builder::new().name(format!("pbft-replica-{index}")).spawn(move || {
         let _alive = alive;
         let service = Arc::new(service);
-        match Shared::recover(setup, &chain, Arc::clone(&service), status_out, details_out) {
+        match Shared::recover(setup, &chain, Arc::clone(&service), host, status_out, details_out) {
             Ok((shared, listener, peers)) => {
                 began(Ok(()));
                 run(&Rc::new(shared), service, listener, &peers, stopped, asked)
@@ -308,11 +266,8 @@ pub(super) fn launch(
             }
         }
     })?;
-    Ok(ReplicaHandle { status, details, stop: Some(stop), backups, thread: Some(thread), ended })
+    Ok(ReplicaHandle { status, details, stop: Some(stop), inquiries, thread: Some(thread), ended })
 }
-
-/// Requests for backups.
-type Backups = tokio::sync::mpsc::UnboundedReceiver<oneshot::Sender<Option<Backup>>>;
 
 /// Runs a replica on this thread until it is stopped or its disk fails.
 fn run<S: Service + Send + Sync + 'static>(
@@ -321,7 +276,7 @@ fn run<S: Service + Send + Sync + 'static>(
     listener: std::net::TcpListener,
     peers: &watch::Receiver<AddressBook>,
     stopped: oneshot::Receiver<()>,
-    mut asked: Backups,
+    mut asked: mpsc::UnboundedReceiver<Inquiry>,
 ) -> Result<(), ServeFailed> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let local = LocalSet::new();
@@ -333,8 +288,8 @@ fn run<S: Service + Send + Sync + 'static>(
         tasks.spawn(renew_keys(Rc::clone(shared)));
         let giving = Rc::clone(shared);
         tasks.spawn(async move {
-            while let Some(out) = asked.recv().await {
-                let _ = out.send(giving.inner.borrow().replica.backup()); // the caller may have given up
+            while let Some(inquiry) = asked.recv().await {
+                giving.answer(inquiry);
             }
         });
         tokio::select! {
@@ -370,6 +325,12 @@ pub(super) struct Inner<S> {
     pub(super) rng: SeedRng,
     pub(super) routes: Routes,
     disk: Option<Disk>,
+    pub(super) host: Option<Arc<dyn Host>>,
+    /// Executed operations that the host has not got yet.
+    entries: Vec<Entry>,
+    /// The state, while somebody watches it.
+    watched: Option<watch::Sender<LocalState>>,
+    meter: Meter,
     replay: Replay,
     wall: Wall,
     /// Whether the state machine is handling an input. After a panic, that stays so, and it must not go on.
@@ -395,6 +356,7 @@ impl<S: Service> Shared<S> {
         setup: ReplicaSetup,
         chain: &Chain,
         service: S,
+        host: Option<Arc<dyn Host>>,
         status: watch::Sender<ReplicaStatus>,
         details: watch::Sender<ReplicaDetails>,
     ) -> Result<(Self, std::net::TcpListener, watch::Receiver<AddressBook>), ServeFailed> {
@@ -433,6 +395,7 @@ impl<S: Service> Shared<S> {
         let records = (first.0..).map(JournalPosition).zip(records);
         let began = std::time::Instant::now();
         let start = Start::new(chain.clone(), index, keychain, records).settings(settings).synced(is_synced);
+        let start = if host.is_some() { start.entries() } else { start };
         let mut replica = Replica::open(start.pages(copy).initial(setup.state).tasks().arrivals(), service)?;
         if let (Some((journal, store)), Sequence(0)) = (&mut files, replica.committed()) {
             write_initial_state(&mut replica, clock.now(), journal, store)?;
@@ -444,7 +407,7 @@ impl<S: Service> Shared<S> {
             tracing::warn!(replica = %index, condition = replica.condition(clock.now()), "this replica needs the state of the others");
         }
         status.send_modify(|status| (status.view, status.primary) = (view, replica.primary()));
-        let disk = files.map(|(journal, store)| Disk::start(journal, store)).transpose()?;
+        let disk = files.map(|(journal, store)| Disk::start(journal, store, host.clone())).transpose()?;
 
         let configuration = replica.configuration();
         let routes = |count| std::iter::repeat_with(Route::default).take(count).collect();
@@ -460,6 +423,10 @@ impl<S: Service> Shared<S> {
             rng,
             routes,
             disk,
+            host,
+            entries: Vec::new(),
+            watched: None,
+            meter: Meter::default(),
             replay: Replay::new(setup.replay_max, replayed),
             wall: Wall::new(crate::Instant::default(), clock.unix_at_start, wall::suspended()),
             is_handling: false,
@@ -541,6 +508,7 @@ async fn drive<S: Service + Send + Sync + 'static>(
         for (finished, took) in done.drain(..).chain(std::iter::from_fn(|| results.try_recv().ok())) {
             let finished = finished.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             inner.replay.add(took);
+            inner.meter.executed_in(took);
             inner.feed(&shared.clock, Input::Finished(finished));
         }
         let now = shared.clock.now();
@@ -548,7 +516,7 @@ async fn drive<S: Service + Send + Sync + 'static>(
         if let Some(input) = inner.replay.limit(&inner.replica) {
             inner.replica.handle(now, input);
         }
-        inner.step(now).into_iter().for_each(|task| crew.take(task));
+        inner.step(now)?.into_iter().for_each(|task| crew.take(task));
         if let Some(directory) = shared.directory.as_ref().filter(|_| inner.replica.is_rewound()) {
             inner.publish(now);
             return Err(rewound::mark(directory).into());
@@ -624,11 +592,17 @@ impl<S: Service> Inner<S> {
         let (now, executed) = (clock.now(), self.replica.executed());
         self.read_clock(now);
         self.assert_whole();
+        self.meter.on_input(&input);
         self.is_handling = true;
+        let is_result = matches!(input, Input::Finished(_));
         self.replica.handle(now, input);
         self.is_handling = false;
         if self.replica.executed() > executed {
-            self.replay.add(clock.now().since(now));
+            let took = clock.now().since(now);
+            self.replay.add(took);
+            if !is_result {
+                self.meter.executed_in(took);
+            }
         }
     }
 
@@ -641,7 +615,7 @@ impl<S: Service> Inner<S> {
     }
 
     /// Carries out what the state machine wants, and returns its tasks.
-    fn step(&mut self, now: crate::time::Instant) -> Vec<Task> {
+    fn step(&mut self, now: crate::time::Instant) -> Result<Vec<Task>, JournalFailed> {
         self.assert_whole();
         if self.replica.poll_timeout() <= now {
             self.replica.handle(now, Input::Timeout);
@@ -649,8 +623,13 @@ impl<S: Service> Inner<S> {
         let mut tasks = Vec::new();
         while let Some(output) = self.replica.poll(now) {
             match output {
-                Output::Action(action) => self.carry_out(action),
+                Output::Action(action) => {
+                    self.meter.on_action(now, &action);
+                    self.carry_out(action);
+                }
+                Output::Entries(entries) => self.entries.extend(entries),
                 Output::Pages(action) => {
+                    self.tell_host()?;
                     self.disk.as_ref().expect("only a journal has copies").carry_out(action)
                 }
                 Output::Task(task) => tasks.push(task),
@@ -665,7 +644,16 @@ impl<S: Service> Inner<S> {
         if self.records.iter().any(|(_, record)| !matches!(record, Record::Committed { .. })) {
             self.write_records();
         }
-        tasks
+        self.meter.on_step(now, &self.replica);
+        self.tell_host()?;
+        Ok(tasks)
+    }
+
+    fn tell_host(&mut self) -> Result<(), JournalFailed> {
+        let Some(host) = &self.host else { return Ok(()) };
+        host.learn(self.replica.successions());
+        host.record(&std::mem::take(&mut self.entries), self.replica.history_size())?;
+        self.replica.diverged_from().map_or(Ok(()), |position| host.discard_from(position))
     }
 
     fn carry_out(&mut self, action: Action) {
@@ -709,6 +697,7 @@ impl<S: Service> Inner<S> {
     }
 
     fn send(&mut self, to: Principal, message: &Unverified<Message>) {
+        self.meter.on_send(message);
         #[cfg(feature = "sim")]
         if let Some(Twist(twist)) = &mut self.twist {
             if let Some(lie) = twist(self.replica.keychain(), to, message.clone()) {

@@ -28,7 +28,7 @@ impl Random {
     }
 
     /// A number below `bound`, which is not 0.
-    pub(super) fn below_u32(&mut self, bound: u32) -> u32 {
+    pub(crate) fn below_u32(&mut self, bound: u32) -> u32 {
         u32::try_from(self.below(bound.into())).expect("below a u32")
     }
 

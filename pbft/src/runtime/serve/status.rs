@@ -188,5 +188,6 @@ impl<S: Service> Inner<S> {
             changed
         });
         self.show_clocks(now);
+        self.show_state();
     }
 }

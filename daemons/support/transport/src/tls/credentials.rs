@@ -6,7 +6,7 @@ use crate::file_backed::FileBacked;
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, CommonState, Error, RootCertStore, ServerConfig,
     client::{Resumption, verify_server_name},
-    crypto::{CryptoProvider, ring},
+    crypto::CryptoProvider,
     pki_types::{
         CertificateDer, PrivateKeyDer, ServerName,
         pem::{self, PemObject},
@@ -37,11 +37,12 @@ const RESUMED: usize = 256;
 /// A word in the PEM file of a key with a pass phrase.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
 
-/// The cryptography of `ring` with a preference for AES-128, which is sufficient here and faster than
+/// The installed provider or that of `ring`, with a preference for AES-128, which is sufficient here and faster than
 /// AES-256.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
-        let mut provider = ring::default_provider();
+        let provider = quorate_pbft::crypto::tls::provider().expect("the feature `tls-ring` is on");
+        let mut provider = Arc::unwrap_or_clone(provider);
         provider
             .cipher_suites
             .sort_by_key(|suite| suite.suite() != rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);

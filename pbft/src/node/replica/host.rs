@@ -1,0 +1,103 @@
+//! Connects a running replica with its log, its directory and its desk.
+
+use std::{fs::File, io, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use tokio::{sync::mpsc, time::timeout};
+
+use crate::{
+    crypto::PublicKey,
+    entry::Entry,
+    journal::JournalFailed,
+    membership::Succession,
+    node::{Error, blocking, desk::Visit, directory::Directory, log::Log, vouched::Vouched},
+    runtime::host::Host,
+};
+
+/// How often holes are tried again that the others could not fill, because one of them may have been away.
+const REPAIR_PERIOD: Duration = Duration::from_secs(60);
+
+pub(super) struct Node {
+    pub(super) directory: Arc<Directory>,
+    pub(super) log: Arc<Log>,
+    pub(super) visits: mpsc::UnboundedSender<Visit>,
+    /// Keeps another replica out of the folder.
+    pub(super) lock: File,
+}
+
+impl Node {
+    fn blame(&self, result: io::Result<()>) -> Result<(), JournalFailed> {
+        result.map_err(|source| JournalFailed::Io { path: self.log.folder.clone(), source })
+    }
+}
+
+impl Host for Node {
+    fn record(&self, entries: &[Entry], end: u64) -> Result<(), JournalFailed> {
+        self.blame(self.log.record(entries, end))
+    }
+
+    fn discard_from(&self, position: u64) -> Result<(), JournalFailed> {
+        self.blame(self.log.discard_from(position))
+    }
+
+    fn sync(&self) -> Result<(), JournalFailed> {
+        self.blame(self.log.sync())
+    }
+
+    fn learn(&self, successions: &[Succession]) {
+        let known = usize::try_from(self.directory.number()).unwrap_or(usize::MAX);
+        successions.iter().skip(known).for_each(|succession| self.directory.learn(succession));
+    }
+
+    fn admit(&self, peer: PublicKey, answers: mpsc::Sender<Bytes>) -> mpsc::Sender<Bytes> {
+        let (sender, questions) = mpsc::channel(1);
+        let _ = self.visits.send(Visit { peer, questions, answers }); // without a desk, the connection ends
+        sender
+    }
+}
+
+/// A child process that is just being started shares the file, so closing it might not be enough.
+impl Drop for Node {
+    fn drop(&mut self) {
+        let _ = self.lock.unlock();
+    }
+}
+
+/// Fetches the entries that the log lacks, in an endless loop.
+pub(super) async fn repair(directory: Arc<Directory>, log: Arc<Log>) {
+    loop {
+        let _ = timeout(REPAIR_PERIOD, log.torn.notified()).await;
+        let mut position = 0;
+        while let Some(hole) = log.hole(position) {
+            position = match fill(&directory, &log, hole.clone()).await {
+                Ok(()) => hole.end,
+                Err(Error::TooLate { first, .. }) => {
+                    log.give_up_before(first.min(hole.end));
+                    first.min(hole.end)
+                }
+                Err(error) => {
+                    tracing::warn!(%error, ?hole, "can't fetch the missing entries of the log yet");
+                    break;
+                }
+            };
+        }
+    }
+}
+
+async fn fill(
+    directory: &Arc<Directory>,
+    log: &Arc<Log>,
+    mut hole: std::ops::Range<u64>,
+) -> Result<(), Error> {
+    let mut vouched = Vouched::new(directory, hole.start);
+    while !hole.is_empty() {
+        let mut entries = vouched.next().await?;
+        entries.retain(|entry| hole.contains(&entry.position));
+        hole.start += entries.len() as u64;
+        let writer = Arc::clone(log);
+        blocking(move || writer.insert(&entries).and_then(|()| writer.sync()))
+            .await
+            .map_err(Error::at(&log.folder))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! What an operator does.
+
+use super::*;
+
+#[tokio::test]
+async fn a_client_is_added_by_its_public_key_and_removed() {
+    let home = Home::new();
+    let _replicas = home.start_all::<Bank>().await;
+    create_key(home.path("elsewhere")).unwrap();
+    fs::create_dir(home.path("new")).unwrap();
+    fs::copy(home.path("elsewhere/public.key"), home.path("new/public.key")).unwrap();
+    let before = fs::read(home.file()).unwrap();
+    let operator = home.operator().await;
+    for _ in 0..2 {
+        fs::write(home.file(), &before).unwrap(); // as if the first attempt had been interrupted
+        operator.add_client("new", Role::shared(2)).await.unwrap();
+    }
+    assert_eq!(fs::read_dir(home.path("new")).unwrap().count(), 1);
+    let clients = [home.client("elsewhere").await.unwrap(), home.client("elsewhere").await.unwrap()];
+    assert_eq!(clients[0].group().chain().latest().number, 1);
+    for (client, balance) in clients.iter().cycle().zip(1..=4) {
+        count(client, [balance]).await;
+    }
+
+    operator.remove_client("new").await.unwrap();
+    fails_with(deposit(&clients[0]).await, "replaced the client's key");
+    fails_with(operator.add_client("new", Role::default()).await, "has or had this key");
+    count(&home.client("app").await.unwrap(), [5]).await;
+}
+
+#[tokio::test]
+async fn the_state_and_the_log_outlast_all_their_replicas() {
+    let home = Home::new();
+    let mut replicas = home.start_all::<Bank>().await;
+    let client = home.client("app").await.unwrap();
+    let mut follower = client.follow(0);
+    fails_with(home.operator().await.replace_replica("a", &free_address()).await, "has or had this key");
+    for (name, balance) in NAMES.into_iter().zip(1..) {
+        replicas.remove(0).shutdown().await.unwrap();
+        count(&client, [balance]).await;
+        home.replace(name).await;
+        replicas.push(home.start(name).await.unwrap());
+        soon(replicas[3].ready()).await.unwrap();
+    }
+    count(&client, [5]).await;
+    assert_eq!(entries_until(&mut replicas[3].follow(0), 5).await, entries_until(&mut follower, 5).await);
+}
+
+#[tokio::test]
+async fn another_group_goes_on_from_a_backup_with_every_answered_command() {
+    let home = Home::new();
+    let _replicas = home.start_all::<Bank>().await;
+    let client = home.client("app").await.unwrap();
+    for letter in "bcdefgh".chars() {
+        client.call(Deposit(letter.to_string().repeat(200_000), 1)).await.unwrap().unwrap(); // more than one part
+    }
+    count(&client, 1..=3).await;
+    home.operator().await.backup(home.path("backup")).await.unwrap();
+
+    let restored = Home::with(|plan| plan.restore(home.path("backup")));
+    fs::remove_file(restored.path("a/initial.backup")).unwrap();
+    fails_with(restored.start::<Bank>("a").await, "initial.backup");
+    fs::copy(home.path("backup"), restored.path("a/initial.backup")).unwrap();
+    for balance in 4..=5 {
+        let replicas = restored.start_all::<Bank>().await;
+        count(&restored.client("single").await.unwrap(), [balance]).await;
+        for replica in replicas {
+            replica.shutdown().await.unwrap();
+        }
+    }
+}
