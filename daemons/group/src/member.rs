@@ -16,6 +16,7 @@ mod peers;
 mod reading;
 mod relay;
 mod reply;
+mod states;
 
 pub use folder::{Folder, Whereabouts};
 pub use observed::Observed;
@@ -33,7 +34,8 @@ use quorate_pbft::{
     ClientId, Incarnation, Readiness, ReplicaId, Service,
     crypto::{Identity, SeedRng},
     runtime::{
-        self, AddressBook, ClientSetup, JournalSetup, Protection, ReplicaDetails, ReplicaSetup, ReplicaStatus,
+        self, AddressBook, ClientSetup, JournalSetup, LocalState, Protection, ReplicaDetails, ReplicaSetup,
+        ReplicaStatus,
     },
 };
 use quorate_transport::network::TlsSessions;
@@ -136,6 +138,10 @@ struct Member {
     client: Client,
     relay: runtime::Client,
     observed: Observed,
+    /// Each clone begins with the current state.
+    states: watch::Receiver<LocalState>,
+    /// Tells that the archive has grown.
+    archived: Notify,
     replica: watch::Receiver<ReplicaStatus>,
     details: watch::Receiver<ReplicaDetails>,
     history: History,
@@ -223,6 +229,8 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
     let observed = Observed::new(rules);
     let service = adjust(observed.clone(), &mut setup);
     let mut handle = setup.start(service).await?;
+    let Some(mut states) = handle.state().await else { return Ok(handle.stopped().await?) };
+    states.mark_changed();
 
     let incarnation = Incarnation::from_file(&incarnation).map_err(Error::at(&incarnation))?;
     let mut setup =
@@ -239,6 +247,8 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
         client,
         relay,
         observed,
+        states,
+        archived: Notify::new(),
         replica: handle.status(),
         details: handle.details(),
         history,

@@ -1,6 +1,6 @@
 //! Keeps a member's archive equal to the group's log: it appends, copies what it lacks from the others, and prunes.
 
-use super::{Member, history::blocking, observed::next};
+use super::{Member, history::blocking, states::next};
 use crate::{
     Audit, Base, Entries, Error, Head,
     archive::PAGE_BYTES,
@@ -29,6 +29,8 @@ const GRACE: Duration = Duration::from_secs(5);
 const NOTICE_S: u64 = 15;
 /// How long the log is executed without a break, which a member that is asked to end has to wait for.
 const STINT: Duration = Duration::from_millis(200);
+/// The shortest time between two looks at the state, so that many entries share a sync of the archive.
+const PERIOD: Duration = Duration::from_millis(200);
 
 /// Whether a member's archive has all entries that have left the state.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,7 +49,7 @@ impl Coverage {
 
 /// Appends the state's entries to the archive, after those that have already left the state.
 pub(super) async fn archive(member: &Arc<Member>) -> Result<Infallible, Error> {
-    let mut states = member.observed.state();
+    let mut states = member.states.clone();
     loop {
         let state = next(&mut states).await;
         let (trimmed, length) = (Books::of(&state).trimmed, member.history.length());
@@ -68,6 +70,7 @@ pub(super) async fn archive(member: &Arc<Member>) -> Result<Infallible, Error> {
         while let page @ [_, ..] = &page(&state, member.history.length())[..] {
             append(member, page.to_vec()).await?;
         }
+        sleep(PERIOD).await;
     }
 }
 
@@ -97,8 +100,7 @@ async fn copy(member: &Arc<Member>, wanted: Wanted) -> Result<bool, Error> {
 async fn unless_pruned(member: &Member, wanted: Wanted, progress: impl Fn(u64)) -> Result<Entries, Error> {
     let (Wanted::Log(from, _) | Wanted::State(Base { log: Head { length: from, .. }, .. })) = wanted;
     let later = async {
-        let mut states = member.observed.state();
-        states.mark_changed();
+        let mut states = member.states.clone();
         loop {
             if let Some(base) = charter(&next(&mut states).await).base.filter(|base| base.log.length > from) {
                 return base;
@@ -121,17 +123,18 @@ fn page(state: &State, from: u64) -> Vec<Bytes> {
 async fn append(member: &Arc<Member>, entries: Vec<Bytes>) -> Result<(), Error> {
     let writer = Arc::clone(member);
     blocking(move || writer.history.append(&entries)).await?;
-    member.observed.news().notify_one();
+    member.archived.notify_one();
     Ok(())
 }
 
 /// Moves the beginning of the archive to the base that the group has voted for.
 pub(super) async fn prune(member: &Arc<Member>) -> Infallible {
-    let (mut states, mut pause) = (member.observed.state(), AGAIN);
+    let (mut states, mut pause) = (member.states.clone(), AGAIN);
     loop {
         let base = charter(&next(&mut states).await).base;
         // A replica that replays its journal shows earlier bases.
         let Some(base) = base.filter(|base| base.log.length > member.history.archive().first.length) else {
+            sleep(PERIOD).await;
             continue;
         };
         let has_entries = member.history.length() >= base.log.length;

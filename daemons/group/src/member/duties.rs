@@ -3,7 +3,7 @@
 use super::{
     Member, address_book,
     archiving::{Coverage, archive, prune},
-    observed::next,
+    states::next,
 };
 use crate::{
     Error,
@@ -15,9 +15,9 @@ use quorate_pbft::{Evidence, Readiness, State};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// The shortest time between two reports, and so how far the archives are behind.
+/// The shortest time between two reports.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The longest time between two reports. A replica that has copied its state shows it to its member only after the next one.
+/// The longest time between two reports. They keep the agreed time from being older.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 /// The time between two attempts at what has failed.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -44,23 +44,22 @@ async fn submit(member: &Member, duty: Duty) -> bool {
 }
 
 /// Tells the group how long the archive is. The group exchanges no further member until a newcomer's first report, so that one
-/// waits until the archive is whole. Until then, a ring makes the replica show its state.
+/// waits until the archive is whole.
 async fn report(member: &Member) -> Infallible {
     loop {
         let is_ready = member.replica.borrow().readiness == Readiness::Ready;
         let has_log = *member.coverage.borrow() != Coverage::Pending;
-        let duty = if has_log { Duty::Report(member.history.length()) } else { Duty::Ring };
-        let has_reported = is_ready && submit(member, duty).await && has_log;
+        let has_reported = is_ready && has_log && submit(member, Duty::Report(member.history.length())).await;
         sleep(PAUSE).await;
         if has_reported {
-            let _ = timeout(HEARTBEAT, member.observed.news().notified()).await;
+            let _ = timeout(HEARTBEAT, member.archived.notified()).await;
         }
     }
 }
 
 /// Asks the group to ring the alarms that seem due. The replicas decide by the agreed time.
 async fn ring(member: &Member) -> Infallible {
-    let mut states = member.observed.state();
+    let mut states = member.states.clone();
     let earliest = |state: State| member.observed.rules().engine.next_alarm_ms(&state);
     let mut due_ms = None;
     loop {
@@ -83,7 +82,7 @@ async fn ring(member: &Member) -> Infallible {
 
 /// Submits the orders that lead to the members that were voted for. The replicas permit no others.
 async fn reconfigure(member: &Member) -> Infallible {
-    let mut states = member.observed.state();
+    let mut states = member.states.clone();
     loop {
         let state = next(&mut states).await;
         let directory = member.client.directory();
@@ -100,11 +99,10 @@ async fn reconfigure(member: &Member) -> Infallible {
 /// Keeps the directory and the replica's address book up to date with what the relay and the replica learn.
 async fn follow(member: &Member) -> Infallible {
     let mut known = member.client.directory().chain().latest().number;
-    let states = member.observed.state();
     loop {
         let successions = member.relay.status().borrow().successions.clone();
         let evidence = Arc::clone(&member.replica.borrow().evidence);
-        let seats = states.borrow().as_ref().map(rules::seats);
+        let seats = member.state().as_ref().map(rules::seats);
         member.client.learn(|directory| {
             successions.into_iter().for_each(|succession| _ = directory.extend(succession));
             seats.iter().flat_map(|seats| &seats.all).for_each(|seat| directory.add_card(&seat.card));

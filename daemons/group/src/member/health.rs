@@ -17,13 +17,13 @@ use std::sync::atomic::Ordering::Relaxed;
 impl Member {
     /// The members in the state, or the founders until the replica has shown one.
     fn seats(&self) -> Seats {
-        let seats = self.observed.state().borrow().as_ref().map(rules::seats);
+        let seats = self.state().as_ref().map(rules::seats);
         seats.unwrap_or_else(|| self.client.file().seats.clone())
     }
 
     /// Whether one of the present members has such a card.
     pub(super) async fn has_seat(&self, is_it: impl Fn(&Card) -> bool) -> Result<bool, Problem> {
-        let found = self.observed.finds(|state| rules::seats(state).all.iter().any(|seat| is_it(&seat.card)));
+        let found = self.finds(|state| rules::seats(state).all.iter().any(|seat| is_it(&seat.card)));
         found.await.ok_or_else(|| {
             problem(StatusCode::SERVICE_UNAVAILABLE, "it has not caught up with the group yet")
         })
@@ -82,7 +82,7 @@ impl Member {
 
     pub(super) fn metrics(&self) -> Reply {
         let replica = self.replica.borrow().clone();
-        let books = self.observed.state().borrow().as_ref().map(Books::of).unwrap_or_default();
+        let books = self.state().as_ref().map(Books::of).unwrap_or_default();
         let votes = self.seats().all.into_iter().filter(|seat| seat.vote.is_some());
         gauge!("quorate_member_ready").set(u8::from(self.ready().is_ok()));
         gauge!("quorate_member_connected_peers").set(replica.connected.len() as f64);

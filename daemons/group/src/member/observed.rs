@@ -1,8 +1,8 @@
-//! The rules as a member's replica runs them: with a window through which the member sees what they did.
+//! The rules as a member's replica runs them: with a cache of the calls whose signatures are checked.
 
-use crate::{Call, InvalidCall, Rules, rules::Books};
+use crate::{Call, InvalidCall, Rules};
 use bytes::Bytes;
-use quorate_pbft::{Configuration, Context, Service, State};
+use quorate_pbft::{Configuration, Context, Sequence, Service, State};
 use std::{
     collections::HashMap,
     ops::RangeInclusive,
@@ -10,15 +10,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::Duration,
 };
-use tokio::{
-    sync::{Notify, watch},
-    time::timeout,
-};
-
-/// How long a request waits until the member sees what its replica has executed. Reports are more frequent.
-const CATCHING_UP: Duration = Duration::from_secs(2);
 
 /// The service of a member's replica. Clones share everything.
 #[derive(Clone)]
@@ -26,13 +18,8 @@ pub struct Observed(Arc<Shared>);
 
 struct Shared {
     rules: Rules,
-    /// The state after the latest duty. After a copy, each page is copied before it changes, so calls make none.
-    state: watch::Sender<Option<State>>,
-    /// Wakes the member when the log has grown.
-    news: Notify,
-    length: AtomicU64,
-    /// The agreed time of the latest operation, in nanoseconds.
-    time: AtomicU64,
+    /// The batch of the latest operation.
+    sequence: AtomicU64,
     /// The calls that the front has checked and is relaying, so that the replica need not check them again.
     checked: Mutex<HashMap<Bytes, Call>>,
     /// The other calls of the batch that the replica is executing, whose signatures were checked together.
@@ -52,20 +39,11 @@ impl Drop for Checked<'_> {
     }
 }
 
-/// The next state that the replica shows.
-pub(super) async fn next(states: &mut watch::Receiver<Option<State>>) -> State {
-    states.changed().await.expect("the member keeps the sender");
-    states.borrow_and_update().clone().expect("only the first value is none")
-}
-
 impl Observed {
     pub(super) fn new(rules: Rules) -> Self {
         Self(Arc::new(Shared {
             rules,
-            state: watch::Sender::new(None),
-            news: Notify::new(),
-            length: 0.into(),
-            time: 0.into(),
+            sequence: 0.into(),
             checked: Mutex::default(),
             prepared: Mutex::default(),
         }))
@@ -75,31 +53,8 @@ impl Observed {
         &self.0.rules
     }
 
-    pub(super) fn state(&self) -> watch::Receiver<Option<State>> {
-        self.0.state.subscribe()
-    }
-
-    /// Whether something holds in the state; `None` if the replica has shown none. The state that it has shown is up to a
-    /// second old, so before the answer is no, this waits for one with all that the replica has executed.
-    pub(super) async fn finds(&self, holds: impl Fn(&State) -> bool) -> Option<bool> {
-        let (mut states, length) = (self.state(), self.0.length.load(Relaxed));
-        if holds(states.borrow().as_ref()?) {
-            return Some(true);
-        }
-        let is_recent = |state: &Option<State>| {
-            state.as_ref().is_some_and(|state| Books::of(state).head.length >= length)
-        };
-        let _ = timeout(CATCHING_UP, states.wait_for(is_recent)).await;
-        states.borrow().as_ref().map(holds)
-    }
-
-    /// The group's time. The members' reports keep it from being more than some seconds old.
-    pub(super) fn time_s(&self) -> u64 {
-        self.0.time.load(Relaxed) / 1_000_000_000
-    }
-
-    pub(super) fn news(&self) -> &Notify {
-        &self.0.news
+    pub(super) fn sequence(&self) -> Sequence {
+        Sequence(self.0.sequence.load(Relaxed))
     }
 
     fn checked(&self) -> MutexGuard<'_, HashMap<Bytes, Call>> {
@@ -142,17 +97,8 @@ impl Service for Observed {
             let checked = prepared.or_else(|| self.checked().get(&signed).cloned());
             checked.or_else(|| Call::verify(signed, self.rules().file.fingerprint()).ok())
         };
-        let result = self.rules().operate(context, operation, verify, state);
-        self.0.time.store(context.time, Relaxed);
-        // Only duties have no result.
-        if result.is_empty() {
-            self.0.state.send_replace(Some(state.clone()));
-        }
-        let length = Books::of(state).head.length;
-        if self.0.length.swap(length, Relaxed) != length {
-            self.0.news.notify_one();
-        }
-        result
+        self.0.sequence.store(context.sequence.0, Relaxed);
+        self.rules().operate(context, operation, verify, state)
     }
 
     fn permits(

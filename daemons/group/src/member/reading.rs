@@ -67,7 +67,7 @@ impl Reading {
         let ticket = request.headers.get(header::AUTHORIZATION)?.as_bytes().strip_prefix(b"Bearer ")?;
         let ticket =
             Call::verify(Bytes::copy_from_slice(ticket), self.member.client.file().fingerprint()).ok()?;
-        let is_timely = [now_ms() / 1000, self.member.observed.time_s()]
+        let is_timely = [now_ms() / 1000, self.member.states.borrow().time / 1_000_000_000]
             .iter()
             .any(|now_s| (*now_s..=now_s + WINDOW_S).contains(&ticket.expires));
         // A call from a receipt or from the log is no ticket.

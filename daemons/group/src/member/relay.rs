@@ -45,7 +45,7 @@ impl Relay {
             return Err(problem(StatusCode::FORBIDDEN, "only a voter may send so much"));
         }
         // This only saves work, since the replicas check again.
-        if self.member.observed.finds(|state| Rules::would_answer(call, state)).await == Some(false) {
+        if self.member.finds(|state| Rules::would_answer(call, state)).await == Some(false) {
             return Err(problem(StatusCode::FORBIDDEN, call.not_admitted()));
         }
         let is_charged = !is_vote && !request.is_status();
