@@ -114,7 +114,7 @@ pub(crate) fn replica(directory: &Path, index: u32, journal: &str, service: &str
         setup.journal = sync.map(|sync| JournalSetup { path, sync, create: true });
         Outcome::Ok(match service {
             "store" => {
-                setup.settings.batches_in_flight = 2; // as the crate's README advises for replicas that are close
+                setup.settings.batches_in_flight = 2; // as the module `runtime` advises for replicas that are close
                 setup.start(Store).await?
             }
             _ => setup.start(Exclusive::new(Empty)).await?,

@@ -9,6 +9,7 @@ mod core;
 mod etcd;
 mod group;
 mod load;
+mod node;
 mod peer;
 mod process;
 mod puts;
@@ -61,8 +62,9 @@ The CPU column is the processor time of all processes of a row, divided by the n
 operations.
 
 In \"put\" rows, Quorate and etcd do the same work: they store values of 256 bytes under
-100,000 keys, and sync them to the disk of the temporary directory (TMPDIR). In all other
-rows, Quorate's service does nothing.
+100,000 keys, and sync them to the disk of the temporary directory (TMPDIR). \"node\" rows
+run from a group file, with TLS and a retained log; \"typed\" ones deposit into the accounts
+of a struct. In all other rows, Quorate's service does nothing.
 
 \"core\" rows have no processes and no network: four replicas and the clients take turns in
 one thread. \"under\" rows have a faulty replica or faulty clients, and `share` is their
@@ -84,6 +86,9 @@ fn main() -> Outcome<()> {
         ["client", directory, load] => load::client(Path::new(directory), &serde_json::from_str(load)?),
         ["liar", directory, index, fault] => attack::replica(Path::new(directory), index.parse()?, fault),
         ["pest", directory, index, fault] => attack::client(Path::new(directory), index.parse()?, fault),
+        ["node", home, role, row, seconds] => {
+            node::play(Path::new(home), role, row.parse()?, seconds.parse()?)
+        }
         ["etcd-client", load] => etcd::client(&serde_json::from_str(load)?),
         _ => {
             let (mut asked, mut names, mut turns) = (Asked::default(), Vec::new(), 1);
@@ -148,7 +153,11 @@ impl Asked<'_> {
 
 fn measure<'a>(asked: &mut Asked<'a>, names: &[&'a str], turns: usize) -> Outcome<()> {
     if asked.list {
-        let names = scenario::names().chain(core::names()).chain(attack::names()).chain(etcd::names());
+        let names = scenario::names()
+            .chain(node::names())
+            .chain(core::names())
+            .chain(attack::names())
+            .chain(etcd::names());
         names.for_each(|name| println!("{name}"));
         return Ok(());
     }
@@ -162,6 +171,7 @@ fn measure<'a>(asked: &mut Asked<'a>, names: &[&'a str], turns: usize) -> Outcom
         for name in names {
             asked.only = name;
             scenario::measure(asked, &identities, &mut rng, &mut report)?;
+            node::measure(asked, &mut report)?;
             core::measure(asked, &identities, &mut rng, &mut report)?;
             attack::measure(asked, &identities, &mut rng, &mut report)?;
             etcd::measure(asked, &mut report)?;

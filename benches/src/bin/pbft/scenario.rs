@@ -76,6 +76,7 @@ const SCENARIOS: &[Scenario] = &[
     PUT,
     Scenario { name: "put, own connections", connections: true, ..PUT },
     Scenario { name: "put, one client", clients: 1, ..PUT },
+    Scenario { name: "put, a client with 256 in flight", clients: 1, outstanding: 256, ..PUT },
     Scenario { name: "put, failed primary", kills_primary: true, ..PUT },
 ];
 
