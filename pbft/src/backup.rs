@@ -134,6 +134,16 @@ impl Backup {
         Some(self.summary()?.operations)
     }
 
+    /// The limit that [`read_within`](Self::read_within) needs.
+    #[cfg(feature = "node")]
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let next_partition =
+            |(index, _): &(u64, Bytes)| self.service.next_page((index + 1).next_multiple_of(FAN_OUT as u64));
+        self.service.bytes()
+            + PARTITION_BYTES
+                * std::iter::successors(self.service.next_page(0), next_partition).count() as u64
+    }
+
     fn summary(&self) -> Option<Summary> {
         Summary::from_bytes(&self.summary.as_ref()?.page)
     }

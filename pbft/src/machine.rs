@@ -11,19 +11,22 @@
 //!
 //! Each process iterates over a `HashMap` or `HashSet` in another order. A machine that has one in its state, commands, queries
 //! or replies is refused at its start, with the name of the field. Use `BTreeMap` and `BTreeSet`. That check can't see behind
-//! `#[serde(flatten)]`, `untagged` or `tag`, but `simulate` (feature `sim`) can.
+//! `#[serde(flatten)]`, `untagged` or `tag`, nor behind a key that parses its text, such as a date, but `simulate` (feature `sim`) can.
 //!
 //! # Commands that fail
 //!
 //! A command that can't be decoded, or that panics, gets a [`Refused`] and changes nothing. To undo a panic, each replica rebuilds
-//! the struct, and the group answers nothing meanwhile. So it refuses the same command for the next minute without running it.
+//! the struct, and the group answers nothing meanwhile. So it refuses the same command of the same client for the next minute without running it.
 //! Report expected failures in your `Reply`, and check for them before you change anything.
 //!
 //! # Cost
 //!
 //! The struct stays in memory, and a command changes it in place. The replicated pages hold a snapshot of it and the commands
 //! since then. When these outweigh the snapshot, the replicas take the next one, so the mean cost of a command does not grow
-//! with the state. The pause for a snapshot does. For states of gigabytes, implement `Service` on a [`SortedMap`](crate::SortedMap).
+//! with the state. The pause for a snapshot does, during which the struct exists twice, because it is read back. If that fails, each
+//! replica prints why, and keeps all commands until a new version mends it.
+//!
+//! For states of gigabytes, implement `Service` on a [`SortedMap`](crate::SortedMap).
 //!
 //! A query takes one round trip, unless a command overtakes it: then it is ordered like one. Commands wait while a query runs.
 //! A reply has at most 4 MiB.
@@ -71,8 +74,13 @@
 //! Restart one replica after the other with this build. They run the former code until 2f + 1 of them, including the primary,
 //! have the new one, and then all switch at the next command. Before that, a new command is [`Refused::Undecodable`], and you can go
 //! back to the former build. Commands and replies carry the names of their variants and fields, so clients of both versions work as long as
-//! those stay. Give a new field of a command `#[serde(default)]`. [The rules of upgrades](crate::service#rolling-upgrades) say when you
+//! those stay. Give a new field of a command `#[serde(default)]`. The former version refuses that field, but behind `tag` or `untagged` only
+//! if it has `#[serde(deny_unknown_fields)]`. [The rules of upgrades](crate::service#rolling-upgrades) say when you
 //! can delete the former code.
+//!
+//! Restarts, snapshots for followers and restores execute the latest commands again. If you forget the new version, they fail
+//! as soon as one of those has another reply, and a replica does not start with other types than it or its group has. No check finds a change
+//! that shows in neither, which would apply to past commands, too.
 
 mod codec;
 mod pages;
@@ -84,6 +92,8 @@ mod simulate;
 use serde::{Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
+#[cfg(feature = "node")]
+pub(crate) use self::replicated::RESULT_BYTES_MAX;
 pub use self::replicated::{Replicated, Upgrade};
 #[cfg(feature = "sim")]
 pub use self::simulate::simulate;

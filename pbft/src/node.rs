@@ -58,7 +58,8 @@
 //! # Lost disks and backups
 //!
 //! A replica that has lost its folder must not come back with the same key, or from an older copy, because it has forgotten its
-//! votes. [Replace](Operator::replace_replica) it. If more than f are lost, create another group from a
+//! votes. The others stop it only if they have kept running, so keep no copies of replicas' folders.
+//! [Replace](Operator::replace_replica) it. If more than f are lost, create another group from a
 //! [backup](Operator::backup) with [`Plan::restore`]. Its log begins at position 0, so its followers have to begin from a snapshot.
 //! Its clients get their numbers from the new plan.
 
@@ -78,6 +79,7 @@ mod question;
 mod replica;
 mod seat;
 mod session;
+mod types;
 mod vouched;
 
 pub use self::{

@@ -77,7 +77,7 @@ fn a_replica_that_restarts_has_the_pages_of_one_that_does_not() {
     assert!(pages.len() < 22_000, "snapshots replace the commands");
     assert_eq!(
         &blake3::hash(&pages).to_hex()[..16],
-        "d40a905ce2c7d872",
+        "e9a8d83de9686020",
         "replicas of all builds have to write these pages"
     );
 }
@@ -94,6 +94,8 @@ fn a_panic_changes_nothing_and_its_retries_cost_no_rebuilding() {
         assert_eq!(list.push(7), Ok(length));
     }
     assert_eq!(APPLIED.get(), 10);
+    list.context.client = ClientId(1);
+    assert_eq!(list.push(0), Err(Refused::Panicked("zero".into())), "it may succeed for another client");
     list.context.time += 60_000_000_000;
     assert_eq!(list.push(0), Err(Refused::Panicked("zero".into())), "it may succeed in a later state");
 }
@@ -129,6 +131,40 @@ fn no_query_sees_another_state_or_costs_a_rebuilding() {
     assert_eq!(APPLIED.get(), 2);
     list.state = former; // as after a state transfer
     assert_eq!(list.push(3), Ok(2));
+}
+
+/// Its snapshots lack a field.
+#[derive(Default, Serialize, Deserialize)]
+struct Unreadable {
+    texts: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<u8>,
+}
+
+impl Machine for Unreadable {
+    type Command = String;
+    type Query = ();
+    type Reply = ();
+
+    fn apply(&mut self, _: &Context, text: String) {
+        self.texts.push(text);
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+#[test]
+fn a_snapshot_that_cannot_be_read_replaces_no_command() {
+    let Alone { mut state, context, .. } = Alone::new();
+    let service = Replicated::<Unreadable>::new().unwrap();
+    for _ in 0..10 {
+        service.execute(
+            &context,
+            &Replicated::<Unreadable>::command(&"x".repeat(20_000)).unwrap(),
+            &mut state,
+        );
+    }
+    assert_eq!(Replicated::<Unreadable>::load(&state).unwrap().texts.len(), 10);
 }
 
 #[test]

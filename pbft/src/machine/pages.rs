@@ -1,10 +1,10 @@
 //! A machine in replicated pages. All numbers are big-endian, and all constants are rules of consensus.
 //!
 //! ```text
-//! head      digest [32] · changes u64 · bytes of the snapshot u64 · bytes of the commands u64
+//! head      digest [32] · changes u64 · bytes of the snapshot u64 · bytes of the commands u64 · those at the last failed snapshot u64
 //! panics    (digest of the command [32] · agreed time u64)*
 //! snapshot  the struct in CBOR; empty for its default
-//! commands  (client u32 · time u64 · batch u64 · length u64 · the command in CBOR)*
+//! commands  (client u32 · time u64 · batch u64 · digest of the reply u64 · length u64 · the command in CBOR)*
 //! ```
 
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -66,39 +66,60 @@ pub(super) struct Head {
     pub(super) changes: u64,
     snapshot_bytes: u64,
     command_bytes: u64,
+    /// Their size when a snapshot has last failed. The next attempt waits for twice as many.
+    failed_at_bytes: u64,
 }
 
 impl Head {
     pub(super) fn of(state: &State) -> Self {
         let Some((digest, mut rest)) = state.page(HEAD).split_first_chunk() else { return Self::default() };
         let mut number = || rest.try_get_u64().unwrap_or(0);
-        Self { digest: *digest, changes: number(), snapshot_bytes: number(), command_bytes: number() }
+        Self {
+            digest: *digest,
+            changes: number(),
+            snapshot_bytes: number(),
+            command_bytes: number(),
+            failed_at_bytes: number(),
+        }
     }
 
     fn advance(&mut self, state: &mut State, digest: blake3::Hash) {
         self.digest = digest.into();
         self.changes += 1;
-        let numbers = [self.changes, self.snapshot_bytes, self.command_bytes].map(u64::to_be_bytes);
+        let numbers = [self.changes, self.snapshot_bytes, self.command_bytes, self.failed_at_bytes]
+            .map(u64::to_be_bytes);
         state.write(HEAD, &[&self.digest, numbers.as_flattened()].concat());
     }
 
     pub(super) fn is_snapshot_due(&self) -> bool {
-        self.command_bytes >= self.snapshot_bytes.max(COMMAND_BYTES_MIN)
+        self.command_bytes >= self.snapshot_bytes.max(COMMAND_BYTES_MIN).max(2 * self.failed_at_bytes)
+    }
+
+    pub(super) fn postpone_snapshot(&mut self) {
+        self.failed_at_bytes = self.command_bytes;
     }
 
     pub(super) fn write_snapshot(&mut self, state: &mut State, snapshot: &[u8]) {
         assert!(SNAPSHOT.pages(snapshot.len() as u64).end <= COMMANDS.first, "a snapshot is below 32 GiB");
+        self.failed_at_bytes = 0;
         COMMANDS.clear(state, &mut self.command_bytes);
         SNAPSHOT.clear(state, &mut self.snapshot_bytes);
         SNAPSHOT.append(state, &mut self.snapshot_bytes, snapshot);
         self.advance(state, blake3::hash(snapshot));
     }
 
-    pub(super) fn write_command(&mut self, state: &mut State, context: &Context, command: &[u8]) {
-        let mut record = Vec::with_capacity(28 + command.len());
+    pub(super) fn write_command(
+        &mut self,
+        state: &mut State,
+        context: &Context,
+        command: &[u8],
+        result: &[u8],
+    ) {
+        let mut record = Vec::with_capacity(36 + command.len());
         record.put_u32(context.client.0);
         record.put_u64(context.time);
         record.put_u64(context.sequence.0);
+        record.put_u64(short_digest(result));
         record.put_u64(command.len() as u64);
         record.put_slice(command);
         COMMANDS.append(state, &mut self.command_bytes, &record);
@@ -109,17 +130,26 @@ impl Head {
         SNAPSHOT.read(state, self.snapshot_bytes)
     }
 
-    /// The commands since the snapshot. Each version begins with a snapshot, so all have the same one.
-    pub(super) fn commands(&self, state: &State, version: u32) -> impl Iterator<Item = (Context, Bytes)> {
+    /// The commands since the snapshot, with the digests of their replies. Each version begins with a snapshot, so all have the same one.
+    pub(super) fn commands(
+        &self,
+        state: &State,
+        version: u32,
+    ) -> impl Iterator<Item = (Context, Bytes, u64)> {
         let mut rest = Bytes::from(COMMANDS.read(state, self.command_bytes));
         std::iter::from_fn(move || {
             let client = ClientId(rest.try_get_u32().ok()?);
             let context =
                 Context { client, time: rest.get_u64(), sequence: Sequence(rest.get_u64()), version };
+            let reply = rest.get_u64();
             let length = usize::try_from(rest.get_u64()).expect("it was in memory");
-            Some((context, rest.split_to(length)))
+            Some((context, rest.split_to(length), reply))
         })
     }
+}
+
+pub(super) fn short_digest(result: &[u8]) -> u64 {
+    (&blake3::hash(result).as_bytes()[..]).get_u64()
 }
 
 /// The records of the commands that are still refused, oldest first.
@@ -128,8 +158,13 @@ fn recent_panics(state: &State, now: u64) -> &[[u8; 40]] {
     &all[all.partition_point(|record| now.saturating_sub((&record[32..]).get_u64()) >= REFUSAL_NS)..]
 }
 
+/// It covers the client, so that one can't block the commands of another.
 fn panic_digest(context: &Context, command: &[u8]) -> [u8; 32] {
-    blake3::Hasher::new().update(&context.version.to_be_bytes()).update(command).finalize().into()
+    blake3::Hasher::new()
+        .update([context.version, context.client.0].map(u32::to_be_bytes).as_flattened())
+        .update(command)
+        .finalize()
+        .into()
 }
 
 pub(super) fn has_panicked(state: &State, context: &Context, command: &[u8]) -> bool {

@@ -19,8 +19,8 @@ use super::{
 use crate::service::{Context, NotReadOnly, Service, State};
 
 /// The default of `Limits::reply_bytes_max`. The replica would undo a longer result, and each retry would cost a rebuilding.
-const RESULT_BYTES_MAX: usize = 4 << 20;
-/// A snapshot up to this size is read back before it is stored. Every state is that small in its first tests.
+pub(crate) const RESULT_BYTES_MAX: usize = 4 << 20;
+/// A snapshot up to this size is encoded twice, which finds a hidden `HashMap`. Every state is that small in its first tests.
 const CHECKED_BYTES_MAX: usize = 16 << 10;
 
 /// The [`Service`] of a [`Machine`]. Each replica needs its own, and a clone shares nothing.
@@ -49,11 +49,18 @@ impl<M: Machine> Upgrade<M> {
 /// The former version, without its type.
 trait Former<M>: Send + Sync {
     fn service(&self) -> &dyn Service;
+    #[cfg(feature = "node")]
+    fn warm(&self, state: &State) -> Result<(), MachineError>;
     fn take(&self, version: u32, state: &State) -> Result<M, MachineError>;
     fn shapes(&self) -> Result<Vec<(u32, String)>, MachineError>;
 }
 
 impl<F: Machine, M> Former<M> for (Replicated<F>, fn(F) -> M) {
+    #[cfg(feature = "node")]
+    fn warm(&self, state: &State) -> Result<(), MachineError> {
+        self.0.warm(state)
+    }
+
     fn service(&self) -> &dyn Service {
         &self.0
     }
@@ -72,8 +79,14 @@ fn rebuild<M: Machine>(head: &Head, state: &State) -> Result<M, MachineError> {
         [] => M::default(),
         snapshot => decode(snapshot)?,
     };
-    for (context, command) in head.commands(state, M::VERSION) {
-        machine.apply(&context, decode(&command)?);
+    for (context, command, reply) in head.commands(state, M::VERSION) {
+        let command = decode(&command)?;
+        if caught(|| pages::short_digest(&result_of::<M>(&machine.apply(&context, command)))) != Ok(reply) {
+            return Err(MachineError(format!(
+                "a command of batch {} has another reply in this build; has the machine's behaviour changed without a new `VERSION`?",
+                context.sequence
+            )));
+        }
     }
     Ok(machine)
 }
@@ -91,12 +104,16 @@ fn caught<T>(call: impl FnOnce() -> T) -> Result<T, Refused> {
     })
 }
 
-fn snapshot_of<M: Machine>(machine: &M) -> Vec<u8> {
+/// Encodes a struct, and replaces it by the decoded copy. So no snapshot is stored that can't be read, and a replica that has restarted has
+/// the same struct as one that has not.
+fn snapshot_of<M: Machine>(machine: &mut M) -> Vec<u8> {
     let snapshot = sound(encode(&[], machine));
+    let copy = sound(decode(&snapshot));
     assert!(
-        snapshot.len() > CHECKED_BYTES_MAX || sound(encode(&[], &sound(decode::<M>(&snapshot)))) == snapshot,
+        snapshot.len() > CHECKED_BYTES_MAX || sound(encode(&[], &copy)) == snapshot,
         "a deserialised copy of the state serialises in another way; does it have a HashMap or a HashSet?"
     );
+    *machine = copy;
     snapshot
 }
 
@@ -137,7 +154,7 @@ impl<M: Machine> Replicated<M> {
     /// The struct in some pages, such as those of a [`Backup`](crate::Backup). That of a former version is upgraded.
     ///
     /// # Errors
-    /// When this build does not have their version, or they belong to another machine.
+    /// When this build does not have their version, or behaves differently in it, or they belong to another machine.
     pub fn load(state: &State) -> Result<M, MachineError> {
         Self::unchecked().take(state.version.unwrap_or(0), state)
     }
@@ -147,6 +164,15 @@ impl<M: Machine> Replicated<M> {
         let mut shapes = self.upgrade.as_ref().map_or(Ok(Vec::new()), |upgrade| upgrade.0.shapes())?;
         shapes.push((M::VERSION, shape::of::<M>()?));
         Ok(shapes)
+    }
+
+    /// Rebuilds the struct of these pages, in their own version.
+    #[cfg(feature = "node")]
+    pub(crate) fn warm(&self, state: &State) -> Result<(), MachineError> {
+        match &self.upgrade {
+            Some(upgrade) if state.version < Some(M::VERSION) => upgrade.0.warm(state),
+            _ => self.inspect(state, |_| ()),
+        }
     }
 
     /// Looks at the struct of these pages, or at a later one.
@@ -205,14 +231,14 @@ impl<M: Machine> Replicated<M> {
         }
         let mut cache = self.exclusive();
         let (mut head, mut machine) = sound(Self::take_from(&mut cache, state));
-        let applied = caught(|| {
-            let result = result_of::<M>(&machine.apply(context, command));
-            (result, head.is_snapshot_due().then(|| snapshot_of(&machine)))
-        });
-        let (result, snapshot) = applied.inspect_err(|_| pages::note_panic(state, context, encoded))?;
-        match snapshot {
-            Some(snapshot) => head.write_snapshot(state, &snapshot),
-            None => head.write_command(state, context, encoded),
+        let applied = caught(|| result_of::<M>(&machine.apply(context, command)));
+        let result = applied.inspect_err(|_| pages::note_panic(state, context, encoded))?;
+        match head
+            .is_snapshot_due()
+            .then(|| caught(|| snapshot_of(&mut machine)).inspect_err(|_| head.postpone_snapshot()))
+        {
+            Some(Ok(snapshot)) => head.write_snapshot(state, &snapshot),
+            _ => head.write_command(state, context, encoded, &result),
         }
         *cache = Some((head, machine));
         Ok(result)
@@ -228,9 +254,9 @@ impl<M: Machine> Service for Replicated<M> {
         if let Some(former) = self.former(to) {
             return former.migrate(from, to, state);
         }
-        let machine = sound(self.take(from, state));
+        let mut machine = sound(self.take(from, state));
         let mut head = Head::of(state);
-        head.write_snapshot(state, &snapshot_of(&machine));
+        head.write_snapshot(state, &snapshot_of(&mut machine));
         *self.exclusive() = Some((head, machine));
     }
 

@@ -26,17 +26,20 @@ use super::{
     line::{Line, RETRY},
     question::{Answer, Question},
 };
-use crate::{backup::Backup, group::Sequence, membership::Chain, replica::Settings};
+use crate::{backup::Backup, group::Sequence, membership::Chain};
 
 /// The backup in the folder of a replica that has not started yet.
 pub(super) const INITIAL: &str = "initial.backup";
 const MAGIC: &[u8; 12] = b"QPBFT-BACKUP";
-/// Each part but the last has this size, so a liar can't go on for ever with a trickle.
+/// Each part but the last has this size.
 const PART_BYTES: usize = 1 << 20;
-const CHECKPOINT_TIME: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(30);
+const BYTES_PER_SECOND_MIN: u64 = 512 << 10;
+/// A source sends its latest checkpoint, which may be larger than the one that was measured.
+const GROWTH_BYTES: u64 = 64 << 20;
 
-fn verify(chain: &Chain, input: impl Read) -> io::Result<Backup> {
-    Backup::read_within(chain, input, Settings::default().transfer_bytes_max).map_err(io::Error::other)
+fn verify(chain: &Chain, input: impl Read, bytes_max: u64) -> io::Result<Backup> {
+    Backup::read_within(chain, input, bytes_max).map_err(io::Error::other)
 }
 
 pub(super) fn write(path: &Path, chain: &Chain, backup: &Backup) -> Result<(), Error> {
@@ -58,7 +61,7 @@ pub(super) fn read(path: &Path) -> Result<(Backup, String), Error> {
         }
         let mut chain = Vec::new();
         input.by_ref().take((&header[MAGIC.len()..]).get_u32().into()).read_to_end(&mut chain)?;
-        let backup = verify(&Chain::from_bytes(&chain).map_err(io::Error::other)?, &mut input)?;
+        let backup = verify(&Chain::from_bytes(&chain).map_err(io::Error::other)?, &mut input, u64::MAX)?;
         input.rewind()?;
         Ok((backup, blake3::Hasher::new().update_reader(input)?.finalize().to_string()))
     };
@@ -103,60 +106,73 @@ impl Read for PartReader {
     }
 }
 
-async fn download(directory: &Directory, line: &mut Line, sequence: Sequence) -> io::Result<Backup> {
-    let (sender, parts) = mpsc::channel(1);
-    let file = directory.file();
-    let receiving = async move {
-        while let Answer::Data(part) = line.ask(Question::Part).await? {
-            let is_last = part.len() < PART_BYTES;
-            if sender.send(part).await.is_err() || is_last {
-                break;
-            }
-        }
-        Ok(())
-    };
-    let ((), backup) =
-        tokio::try_join!(receiving, blocking(move || verify(&file.chain, PartReader(Bytes::new(), parts))))?;
-    let is_recent = backup.sequence() >= sequence && backup.position().is_some();
-    is_recent.then_some(backup).ok_or_else(|| io::Error::other("its backup is outdated"))
-}
-
-/// Returns whether the asker may have the checkpoint.
-async fn await_checkpoint(line: &mut Line, sequence: Sequence) -> bool {
+/// The size of a replica's backup, once it includes a batch; `None` if the asker may not have it.
+async fn await_checkpoint(line: &mut Line, sequence: Sequence) -> Option<u64> {
     loop {
         match line.ask(Question::Checkpoint(sequence)).await {
-            Ok(Answer::Data(_)) => return true,
-            Ok(Answer::Forbidden) => return false,
+            Ok(Answer::Stable(bytes)) => return Some(bytes),
+            Ok(Answer::Forbidden) => return None,
             _ => sleep(RETRY).await,
         }
     }
 }
 
-/// Fetches a backup that includes a batch. All replicas are asked for the checkpoint, because only the primary can order it.
-pub(super) async fn fetch(directory: &Arc<Directory>, sequence: Sequence) -> Result<Backup, Error> {
-    let prepare =
-        async move |mut line| (timeout(CHECKPOINT_TIME, await_checkpoint(&mut line, sequence)).await, line);
-    let mut prepared: JoinSet<_> =
-        Line::to_all(directory).map(|line| async move { prepare(line).await }).collect();
-    let mut troubles = Vec::new();
-    let mut refusals = 0;
-    while let Some(Ok((is_permitted, line))) = prepared.join_next().await {
-        // Its connection may have been closed during another download.
-        let (is_permitted, mut line) =
-            if is_permitted == Ok(true) { prepare(line).await } else { (is_permitted, line) };
-        let trouble = match is_permitted {
-            Ok(true) => match download(directory, &mut line, sequence).await {
-                Ok(backup) => return Ok(backup),
-                Err(error) => error.to_string(),
-            },
-            Ok(false) if refusals == directory.file().chain.latest().f => return Err(Error::Forbidden),
-            Ok(false) => {
-                refusals += 1;
-                "it does not permit it".into()
+async fn download(
+    directory: &Directory,
+    line: &mut Line,
+    sequence: Sequence,
+    bytes_max: u64,
+) -> io::Result<Backup> {
+    await_checkpoint(line, sequence).await; // the connection may have been closed during another download
+    let (sender, parts) = mpsc::channel(1);
+    let file = directory.file();
+    let receiving = async move {
+        loop {
+            let Answer::Data(part) = line.ask(Question::Part).await? else { continue };
+            let is_last = part.len() < PART_BYTES;
+            if sender.send(part).await.is_err() || is_last {
+                return Ok(());
             }
-            Err(_) => "it has not reached a checkpoint".into(),
+        }
+    };
+    let verifying = blocking(move || verify(&file.chain, PartReader(Bytes::new(), parts), bytes_max));
+    let ((), backup) = tokio::try_join!(receiving, verifying)?;
+    let is_recent = backup.sequence() >= sequence && backup.position().is_some();
+    is_recent.then_some(backup).ok_or_else(|| io::Error::other("its backup is outdated"))
+}
+
+/// Fetches a backup that includes a batch. All replicas are asked for the checkpoint, because only the primary can order it.
+///
+/// Only its last page proves a backup. So the median of 2f+1 sizes limits the memory and the time that a liar can waste.
+pub(super) async fn fetch(directory: &Arc<Directory>, sequence: Sequence) -> Result<Backup, Error> {
+    let prepare = |mut line| async move { (await_checkpoint(&mut line, sequence).await, line) };
+    let mut preparing: JoinSet<_> = Line::to_all(directory).map(prepare).collect();
+    let faulty = preparing.len() / 3;
+    let mut sources = Vec::new();
+    while sources.len() <= 2 * faulty {
+        let Ok(Some(Ok((size, line)))) = timeout(PATIENCE, preparing.join_next()).await else {
+            return Err(Error::Unreachable(
+                "they have not agreed on a checkpoint; their logs tell whether they have halted".into(),
+            ));
         };
-        troubles.push(format!("{}: {trouble}", directory.describe(line.replica)));
+        sources.extend(size.map(|size| (size, line)));
+        if sources.len() + preparing.len() <= 2 * faulty {
+            return Err(Error::Forbidden);
+        }
+    }
+    sources.sort_by_key(|(size, _)| *size);
+    let size = sources[faulty].0;
+    let bytes_max = size.saturating_mul(2).saturating_add(GROWTH_BYTES);
+    let time_max = PATIENCE + Duration::from_secs(size / BYTES_PER_SECOND_MIN);
+    let mut troubles = Vec::new();
+    for (_, mut line) in sources {
+        match timeout(time_max, download(directory, &mut line, sequence, bytes_max))
+            .await
+            .unwrap_or_else(|late| Err(late.into()))
+        {
+            Ok(backup) => return Ok(backup),
+            Err(error) => troubles.push(format!("{}: {error}", directory.describe(line.replica))),
+        }
     }
     Err(Error::Unreachable(troubles.join("; ")))
 }

@@ -1,9 +1,9 @@
 //! A client from a group file.
 
-use std::{fmt, marker::PhantomData, path::Path, sync::Arc};
+use std::{fmt, marker::PhantomData, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::timeout};
 
 use super::{Error, Follower, GroupFile, backup, blocking, directory::Directory, seat::Seat};
 use crate::{
@@ -12,6 +12,9 @@ use crate::{
     machine::{Machine, Replicated},
     runtime::{self, Call, ClientFailed, ClientSetup, Response},
 };
+
+/// How long a call waits for a seat, including the attempts of the calls before it.
+const SEATING_MAX: Duration = Duration::from_secs(15);
 
 /// A client of a group that runs the machine `M`. For a [`Service`](crate::Service) of your own, use `Client<()>`.
 ///
@@ -67,7 +70,14 @@ impl<M> Client<M> {
         F: Future<Output = Result<T, ClientFailed>>,
     {
         loop {
-            let seated = self.seated().await?;
+            let seated = timeout(SEATING_MAX, self.seated())
+                .await
+                .map_err(|_| Error::Unreachable("this process has no seat".into()))??;
+            if self.group().chain.latest().clients[seated.client.id().index()]
+                != *self.directory.identity.public_key()
+            {
+                return Err(Error::Removed);
+            }
             let outcome = submit(seated.client.clone()).await;
             if let Some(superseded) = outcome.as_ref().err().and_then(ClientFailed::superseded)
                 && self.directory.file().seats(self.directory.identity.public_key()).len() > 1

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use tokio::{
-    sync::{mpsc, watch},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
     task::JoinSet,
     time::{Instant, timeout, timeout_at},
 };
@@ -20,6 +20,7 @@ use super::{
     log::{Cursor, Found, Log},
     question::{Answer, Question},
     seat::{LEASE, RENEWAL},
+    types::Types,
 };
 use crate::{
     crypto::PublicKey,
@@ -34,6 +35,8 @@ const POLL: Duration = Duration::from_secs(2);
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// The most connections of a key, besides two for each of its seats.
 const VISITS_MAX: usize = 16;
+/// The most backups that are sent to a key at once. Each keeps a thread and a former state.
+const BACKUPS_MAX: usize = 2;
 
 /// A connection with questions.
 pub(super) struct Visit {
@@ -43,12 +46,13 @@ pub(super) struct Visit {
 }
 
 /// What a connection keeps between its questions.
-#[derive(Default)]
 struct Visitor {
+    /// All connections of a key share it, which also counts them.
+    backups: Arc<Semaphore>,
     /// When it has last asked for its seat. Dropping this frees the seat.
     lease: Option<Arc<Instant>>,
     cursor: Cursor,
-    backup: Option<mpsc::Receiver<Bytes>>,
+    backup: Option<(mpsc::Receiver<Bytes>, OwnedSemaphorePermit)>,
 }
 
 pub(super) struct Desk {
@@ -56,6 +60,7 @@ pub(super) struct Desk {
     log: Arc<Log>,
     status: watch::Receiver<ReplicaStatus>,
     inquiries: Inquiries,
+    types: Types,
     leases: Mutex<HashMap<ClientId, Weak<Instant>>>,
     /// A restart forgets the leases, so their holders come first.
     claims_from: Instant,
@@ -66,6 +71,7 @@ impl Desk {
         directory: Arc<Directory>,
         log: Arc<Log>,
         replica: &ReplicaHandle,
+        types: Types,
         is_restart: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -73,6 +79,7 @@ impl Desk {
             log,
             status: replica.status(),
             inquiries: replica.inquiries.clone(),
+            types,
             leases: Mutex::default(),
             claims_from: Instant::now() + if is_restart { 2 * RENEWAL } else { Duration::ZERO },
         })
@@ -80,18 +87,19 @@ impl Desk {
 
     pub(super) async fn serve(self: Arc<Self>, mut visits: mpsc::UnboundedReceiver<Visit>) {
         let mut tasks = JoinSet::new();
-        let mut counts: HashMap<PublicKey, Arc<()>> = HashMap::new();
+        let mut keys = HashMap::new();
         while let Some(visit) = visits.recv().await {
             while tasks.try_join_next().is_some() {}
-            let count = counts.entry(visit.peer.clone()).or_default();
-            if Arc::strong_count(count) <= VISITS_MAX + 2 * self.directory.file().seats(&visit.peer).len() {
-                tasks.spawn(Arc::clone(&self).receive(visit, Arc::clone(count)));
+            let backups =
+                keys.entry(visit.peer.clone()).or_insert_with(|| Arc::new(Semaphore::new(BACKUPS_MAX)));
+            if Arc::strong_count(backups) <= VISITS_MAX + 2 * self.directory.file().seats(&visit.peer).len() {
+                tasks.spawn(Arc::clone(&self).receive(visit, Arc::clone(backups)));
             }
         }
     }
 
-    async fn receive(self: Arc<Self>, mut visit: Visit, _counted: Arc<()>) -> Option<()> {
-        let mut visitor = Visitor::default();
+    async fn receive(self: Arc<Self>, mut visit: Visit, backups: Arc<Semaphore>) -> Option<()> {
+        let mut visitor = Visitor { backups, lease: None, cursor: Cursor::default(), backup: None };
         loop {
             let question = timeout(IDLE_MAX, visit.questions.recv()).await.ok()??;
             let answer = tokio::select! {
@@ -118,6 +126,9 @@ impl Desk {
                 _ => Answer::Granted(self.inquiries.incarnation(seat).await?),
             },
             _ if !file.may_follow(peer) => Answer::Forbidden,
+            Question::Types(version) => {
+                self.types.of(version).map_or(Answer::Later, |lines| Answer::Data(lines.to_owned().into()))
+            }
             Question::Entries(position) => self.entries(position, &mut visitor.cursor).await?,
             Question::Checkpoint(sequence) => {
                 visitor.backup = None;
@@ -125,9 +136,12 @@ impl Desk {
             }
             Question::Part => {
                 if visitor.backup.is_none() {
-                    visitor.backup = Some(backup::parts(self.inquiries.backup().await?));
+                    let Ok(permit) = timeout(POLL, Arc::clone(&visitor.backups).acquire_owned()).await else {
+                        return Some(Answer::Later);
+                    };
+                    visitor.backup = Some((backup::parts(self.inquiries.backup().await?), permit.ok()?));
                 }
-                Answer::Data(visitor.backup.as_mut()?.recv().await.unwrap_or_default())
+                Answer::Data(visitor.backup.as_mut()?.0.recv().await.unwrap_or_default())
             }
         })
     }
@@ -161,11 +175,16 @@ impl Desk {
 
     async fn checkpoint(&self, sequence: Sequence) -> Option<Answer> {
         let mut status = self.status.clone();
+        let has_batch =
+            timeout(POLL, status.wait_for(|status| status.last_executed >= sequence)).await.is_ok();
         let before = status.borrow().stable;
-        if before < sequence {
+        if has_batch && before < sequence {
             self.inquiries.hurry_checkpoint().await?;
             let _ = timeout(POLL, status.wait_for(|status| status.stable > before)).await;
         }
-        Some(if status.borrow().stable < sequence { Answer::Later } else { Answer::Data(Bytes::new()) })
+        if status.borrow().stable < sequence {
+            return Some(Answer::Later);
+        }
+        Some(Answer::Stable(self.inquiries.backup().await?.memory_bytes()))
     }
 }

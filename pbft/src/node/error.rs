@@ -31,8 +31,8 @@ pub enum Error {
     /// The replica can't start, or has failed.
     #[error(transparent)]
     Replica(#[from] ServeFailed),
-    /// The replica has stopped.
-    #[error("the replica has stopped")]
+    /// The replica has stopped, or was replaced. [`Replica::stopped`](super::Replica::stopped) tells why it has stopped.
+    #[error("the replica has stopped, or was replaced")]
     Stopped,
     /// Too few replicas have answered. The text tells what became of each of the others.
     #[error("too few replicas answer: {0}")]
@@ -42,6 +42,9 @@ pub enum Error {
         "all {0} seats of this client's key are taken; end one of its processes, or add a client with more seats"
     )]
     NoSeat(usize),
+    /// The operator has removed the client.
+    #[error("the operator has removed this client")]
+    Removed,
     /// A call has no result.
     #[error(transparent)]
     Call(#[from] ClientFailed),
@@ -50,7 +53,7 @@ pub enum Error {
     Refused(#[from] Refused),
     /// The client may not read the log or the whole state.
     #[error(
-        "this client may not read the log or the whole state; it needs `may_follow = true` in the replicas' group files"
+        "this client may not read the log or the whole state; it was removed, or lacks `may_follow = true` in the replicas' group files"
     )]
     Forbidden,
     /// The entry is no longer kept, or only by too few of the replicas that answer.

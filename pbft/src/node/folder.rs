@@ -46,8 +46,7 @@ pub fn create_key(folder: impl AsRef<Path>) -> Result<PublicKey, Error> {
 pub(super) fn identity(folder: &Path) -> Result<Identity, Error> {
     let path = folder.join(PRIVATE_KEY);
     if path.try_exists().is_ok_and(|exists| !exists) {
-        let reason =
-            "it has no private.key; if that is lost, the operator has to replace this replica or client";
+        let reason = "there is no private.key at this path; if it is lost, the operator has to replace this replica or client";
         return Err(Error::at(folder)(io::Error::new(io::ErrorKind::NotFound, reason)));
     }
     Identity::from_pkcs8(&read_pem(&path)?).map_err(|error| Error::invalid(&path, error))

@@ -82,7 +82,9 @@ impl Local {
     async fn next(&mut self, position: u64) -> Result<Vec<Entry>, Error> {
         let mut changes = self.log.changes();
         loop {
-            self.status.has_changed().map_err(|_| Error::Stopped)?;
+            if self.status.has_changed().is_err() || self.status.borrow().replaced {
+                return Err(Error::Stopped);
+            }
             let discards = self.log.discards();
             if let Some(wrong) = discards[self.discards..].iter().min().filter(|wrong| **wrong < position) {
                 return Err(Error::Diverged(*wrong));

@@ -12,7 +12,7 @@ use tokio::{
 use super::{
     directory::Directory,
     question::{Answer, Question},
-    session::TlsSession,
+    session::{NOT_ACCEPTED, TlsSession},
 };
 use crate::{
     group::ReplicaId,
@@ -34,10 +34,11 @@ pub(super) struct Line {
 }
 
 impl Line {
-    /// A line to each replica. It connects with its first question.
+    /// A line to each replica, except to this process itself. It connects with its first question.
     pub(super) fn to_all(directory: &Arc<Directory>) -> impl Iterator<Item = Self> {
-        let replicas = (0..directory.file().chain.latest().n()).map(ReplicaId);
-        replicas.map(|replica| Self { directory: Arc::clone(directory), replica, connection: None })
+        let replicas = (0..).map(ReplicaId).zip(directory.file().chain.latest().voters().to_vec());
+        let replicas = replicas.filter(|(_, key)| key != directory.identity.public_key());
+        replicas.map(|(replica, _)| Self { directory: Arc::clone(directory), replica, connection: None })
     }
 
     /// Asks a question, and learns the configurations that the replica knows.
@@ -82,7 +83,10 @@ impl Line {
             if timeout(SILENCE_MAX, stream.read_buf(&mut incoming)).await?? == 0 {
                 return Err(io::Error::other("it has closed the connection"));
             }
-            session.open(&mut incoming, &mut plain, &mut outgoing).map_err(io::Error::other)?;
+            match session.open(&mut incoming, &mut plain, &mut outgoing) {
+                Err(broken) if broken.0 == NOT_ACCEPTED => return Ok(Answer::Forbidden),
+                opened => opened.map_err(io::Error::other)?,
+            }
         }
         plain.advance(aside(&[]).len());
         let answer = Answer::from_bytes(plain.freeze()).ok_or(io::ErrorKind::InvalidData)?;

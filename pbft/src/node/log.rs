@@ -11,7 +11,7 @@ pub(super) mod record;
 pub(super) mod tests;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     fs::{self, File},
     io::{self, Read as _, Seek as _, SeekFrom, Write as _},
     ops::Range,
@@ -33,6 +33,8 @@ pub(super) struct Log {
     pub(super) folder: PathBuf,
     bytes_max: u64,
     index: Mutex<Index>,
+    /// The next entries that the replica is executing again after its start.
+    replayed: Mutex<VecDeque<Entry>>,
     changed: watch::Sender<()>,
     /// Tells that there may be a new hole.
     pub(super) torn: Notify,
@@ -51,6 +53,8 @@ struct Index {
     given_up: u64,
     /// The positions from which on entries were discarded as possibly wrong, one for each divergence.
     discards: Vec<u64>,
+    /// The segment that was written last, so that a batch needs no further file descriptor.
+    file: Option<(u64, File)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +113,7 @@ impl Log {
             folder,
             bytes_max,
             index: Mutex::default(),
+            replayed: Mutex::default(),
             changed: watch::Sender::new(()),
             torn: Notify::new(),
         };
@@ -159,6 +164,7 @@ impl Log {
     fn remove(&self, index: &mut Index, first: u64) -> io::Result<()> {
         let Some(segment) = index.segments.remove(&first) else { return Ok(()) };
         index.bytes -= segment.bytes;
+        index.file.take_if(|(open, _)| *open == first);
         unless_missing(fs::remove_file(self.path(&segment))).map(drop)
     }
 
@@ -195,13 +201,17 @@ impl Log {
                 record::put(&mut records, entry);
                 segment.end += 1;
             }
-            let mut file = File::options()
-                .write(true)
-                .create(true)
-                .truncate(growing.is_none())
-                .open(self.path(&segment))?;
+            let mut file = match index.file.take().filter(|(open, _)| *open == segment.first) {
+                Some((_, file)) => file,
+                None => File::options()
+                    .write(true)
+                    .create(true)
+                    .truncate(growing.is_none())
+                    .open(self.path(&segment))?,
+            };
             file.seek(SeekFrom::Start(segment.bytes))?;
             file.write_all(&records)?;
+            index.file = Some((segment.first, file));
             index.put(Segment { bytes: segment.bytes + records.len() as u64, ..segment });
             self.prune(index)?;
             self.changed.send_replace(());
@@ -209,8 +219,31 @@ impl Log {
         Ok(())
     }
 
+    /// Refuses entries that differ from those in the log. Clients have had these results, and no checkpoint may cover them yet.
+    fn compare(&self, entries: &[Entry]) -> io::Result<()> {
+        let mut held = locked(&self.replayed);
+        for entry in entries {
+            if held.front().is_none_or(|next| next.position != entry.position) {
+                *held = match self.read(entry.position, Cursor(None))?.0 {
+                    Found::Entries { entries, .. } => entries.into(),
+                    Found::Hole { .. } => continue,
+                    Found::End(_) => break,
+                };
+            }
+            if held.pop_front().as_ref() != Some(entry) {
+                return Err(io::Error::other(format!(
+                    "entry {} has another result than when it was first executed; if the behaviour has changed without a new version, \
+                     start the former build; if that one was wrong, delete this folder",
+                    entry.position
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Adds the entries that the replica has executed, and notes how far its state is.
     pub(super) fn record(&self, entries: &[Entry], end: u64) -> io::Result<()> {
+        self.compare(entries)?;
         self.insert(entries)?;
         if std::mem::replace(&mut locked(&self.index).end, end) + entries.len() as u64 != end {
             self.torn.notify_one();

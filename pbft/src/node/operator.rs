@@ -22,10 +22,15 @@ use crate::{
 /// How long an executed order may take to come into force.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+fn unnamed(seat: ClientId) -> String {
+    format!("unnamed-{seat}")
+}
+
 /// The holder of a group's operator key.
 ///
 /// Each change needs 2f + 1 running replicas, and rewrites the group file. If it fails or is interrupted, it may have taken effect
-/// nevertheless: repeat it with the same arguments to complete it.
+/// nevertheless: repeat it with the same arguments to complete it. Any other change fails once if the file lacks an earlier one,
+/// and says what to check.
 #[derive(Debug)]
 pub struct Operator(Client<()>);
 
@@ -59,8 +64,10 @@ impl Operator {
         replica.address = address.into();
         file.check().map_err(Error::Setup)?;
         let key = self.key_of(name).await?;
+        self.refuse_outdated_file(&key)?;
         if file.replica_keys().any(|known| *known == key) {
-            let advice = "the group already has or had this key; to replace the replica, move the folder away, or leave only a new public.key in it";
+            let advice = "the group already has or had this key; to replace the replica, move the folder away, or leave only a new public.key in it \
+                          (if only its address has changed, edit the group file)";
             return Err(Error::invalid(&self.folder_of(name), advice));
         }
         self.order(&mut file, |now| {
@@ -86,6 +93,10 @@ impl Operator {
         }
         file.check().map_err(Error::Setup)?;
         let key = self.key_of(name).await?;
+        self.refuse_outdated_file(&key)?;
+        if let Some(seat) = file.seats(&key).first() {
+            file.clients.remove(&unnamed(*seat));
+        }
         // A key is often removed because it was stolen, and its folder may still be here.
         let had_key = |number| file.chain.get(number).is_some_and(|former| former.clients.contains(&key));
         let was_removed = file.seats(&key).is_empty() && (0..file.chain.latest().number).any(had_key);
@@ -112,6 +123,7 @@ impl Operator {
     /// When there is no such client, or the group does not answer.
     pub async fn remove_client(&self, name: &str) -> Result<(), Error> {
         let (mut file, _lock) = self.begin().await?;
+        self.refuse_outdated_file(self.0.directory.identity.public_key())?;
         let client = file
             .clients
             .remove(name)
@@ -155,6 +167,44 @@ impl Operator {
         let file = GroupFile::read(&directory.path)?;
         directory.adopt(file.clone()).map_err(|reason| Error::invalid(&directory.path, reason))?;
         Ok((file, lock))
+    }
+
+    /// Fails if the group has new keys besides `own` whose names or addresses the file lacks. It adds them, so that it fails only once.
+    fn refuse_outdated_file(&self, own: &PublicKey) -> Result<(), Error> {
+        let path = &self.0.directory.path;
+        let stored = GroupFile::read(path)?;
+        let mut file = GroupFile { chain: self.0.group().chain.clone(), ..stored.clone() };
+        let mut news = Vec::new();
+        for replica in stored.chain.latest().other_replicas(file.chain.latest()).iter() {
+            let key = file.chain.latest().replicas.get(replica.index()).cloned();
+            news.push((
+                key,
+                format!(
+                    "the replica {} has a new key, and perhaps another address",
+                    self.0.directory.describe(replica)
+                ),
+            ));
+        }
+        for (seat, key) in (0..).map(ClientId).zip(file.chain.latest().clients.clone()) {
+            if !file.is_operator(&key) && file.client_name(seat).is_none() {
+                file.clients.insert(unnamed(seat), ClientEntry { id: seat.0, may_follow: false });
+                news.push((
+                    Some(key),
+                    format!("there is another client, which is now listed as {}", unnamed(seat)),
+                ));
+            }
+        }
+        if news.iter().all(|(key, _)| key.as_ref() == Some(own)) {
+            return Ok(());
+        }
+        self.finish(file)?;
+        let news = news.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; ");
+        Err(Error::invalid(
+            path,
+            format!(
+                "it has missed a change: {news}; use the latest copy, or correct this one, and try again"
+            ),
+        ))
     }
 
     /// Submits the order that the group still needs until it needs none, and puts the proof into `file`.

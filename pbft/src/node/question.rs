@@ -20,6 +20,8 @@ pub(super) enum Question {
     /// Asks for a stable checkpoint that includes a batch. Then `Part` begins with its backup.
     Checkpoint(Sequence),
     Part,
+    /// The types of a version of the machine.
+    Types(u32),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,12 +34,14 @@ pub(super) enum Answer {
     /// With the highest incarnation that has had the seat.
     Granted(Incarnation),
     Taken,
-    /// Records of the log, a part of a backup, or nothing at its beginning and end.
+    /// Records of the log, a part of a backup, or types.
     Data(Bytes),
     /// The replica lacks the entries before this position.
     Gone(u64),
     /// The log ends at this position, before the wanted one.
     End(u64),
+    /// The checkpoint is stable, and its backup needs this many bytes of memory.
+    Stable(u64),
 }
 
 impl Question {
@@ -48,6 +52,7 @@ impl Question {
             Self::Entries(position) => (2, position),
             Self::Checkpoint(sequence) => (3, sequence.0),
             Self::Part => (4, 0),
+            Self::Types(version) => (5, version.into()),
         };
         [&[kind][..], &configuration.to_be_bytes(), &argument.to_be_bytes()].concat()
     }
@@ -62,6 +67,7 @@ impl Question {
             2 => Self::Entries(argument),
             3 => Self::Checkpoint(Sequence(argument)),
             4 => Self::Part,
+            5 => Self::Types(argument.try_into().ok()?),
             _ => return None,
         };
         Some((question, configuration))
@@ -79,6 +85,7 @@ impl Answer {
             Self::Taken => join(4, &[]),
             Self::Data(bytes) => join(5, bytes),
             Self::Gone(position) => join(6, &position.to_be_bytes()),
+            Self::Stable(bytes) => join(8, &bytes.to_be_bytes()),
             Self::End(position) => join(7, &position.to_be_bytes()),
         }
     }
@@ -93,6 +100,7 @@ impl Answer {
             5 => Self::Data(bytes),
             6 => Self::Gone(bytes.try_get_u64().ok()?),
             7 => Self::End(bytes.try_get_u64().ok()?),
+            8 => Self::Stable(bytes.try_get_u64().ok()?),
             _ => return None,
         })
     }

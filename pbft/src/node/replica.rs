@@ -21,14 +21,15 @@ use super::{
     desk::Desk,
     directory::Directory,
     file::split_address,
-    folder::{self, Readers, UNUSED},
+    folder::{self, UNUSED},
     log::Log,
+    types::Types,
 };
 use crate::{
     crypto::SeedRng,
     group::{Configuration, ReplicaId},
     journal::{JournalFailed, JournalSetup, create_journal},
-    machine::{Machine, Replicated},
+    machine::{Machine, RESULT_BYTES_MAX, Replicated},
     replica::Readiness,
     runtime::{LocalState, Metrics, ReplicaHandle, ReplicaSetup, ServeFailed},
     service::{Service, State},
@@ -66,21 +67,21 @@ impl<M: Machine> Replica<M> {
         adjust: impl FnOnce(&mut ReplicaSetup),
     ) -> Result<Self, Error> {
         let machine = Arc::new(Replicated::<M>::new()?);
-        let path_of = |version| folder.as_ref().join(format!("types-{version}.txt"));
-        let mut unknown = Vec::new();
-        for (version, shape) in machine.shapes()? {
-            match fs::read_to_string(path_of(version)) {
-                Ok(former) => compare_shapes(&former, &shape)
-                    .map_err(|reason| Error::invalid(&path_of(version), reason))?,
-                Err(_) => unknown.push((path_of(version), shape)),
-            }
+        let types = Types(machine.shapes()?);
+        let mut replica =
+            Self::launch(group_file.as_ref(), folder.as_ref(), Arc::clone(&machine), types.clone(), adjust)
+                .await?;
+        replica.machine = Some(Arc::clone(&machine));
+        let folder = folder.as_ref().to_owned();
+        let warming = async {
+            let state = replica.state().await?.borrow().state.clone();
+            blocking(move || machine.warm(&state).map_err(Error::from).and_then(|()| types.store(&folder)))
+                .await
+        };
+        match warming.await {
+            Ok(()) => Ok(replica),
+            Err(error) => replica.shutdown().await.and(Err(error)),
         }
-        let Replica { handle, log, tasks, .. } =
-            Replica::start_service(group_file, folder, Arc::clone(&machine), adjust).await?;
-        for (path, shape) in unknown {
-            folder::write(&path, Readers::All, |out| out.write_all(shape.as_bytes()))?;
-        }
-        Ok(Self { handle, log, machine: Some(machine), tasks })
     }
 
     /// Looks at this replica's own struct, without asking the others. It may lag behind the group. Commands wait meanwhile.
@@ -97,23 +98,6 @@ impl<M: Machine> Replica<M> {
     }
 }
 
-/// Two builds with different types for one version would reach different states, and two of each halt the group.
-fn compare_shapes(former: &str, current: &str) -> Result<(), String> {
-    let only_in = |one: &str, other: &str| {
-        one.lines().find(|line| !other.lines().any(|known| known == *line)).map(str::to_owned)
-    };
-    let change = match (only_in(current, former), only_in(former, current)) {
-        _ if former.lines().eq(current.lines()) => return Ok(()),
-        (Some(added), _) => format!("`{added}` is new"),
-        (_, Some(removed)) => format!("`{removed}` is gone"),
-        _ => "their order differs".into(),
-    };
-    Err(format!(
-        "the machine's types have changed without a new `VERSION`: {change}; keep the former code, and add an `upgrade` \
-         (if the group has never switched to this version and no replica runs it, delete this file instead)"
-    ))
-}
-
 impl Replica<()> {
     /// Starts a replica of a service. `adjust` may change its settings.
     ///
@@ -125,9 +109,27 @@ impl Replica<()> {
         service: impl Service + Send + Sync + 'static,
         adjust: impl FnOnce(&mut ReplicaSetup),
     ) -> Result<Self, Error> {
-        let folder = std::path::absolute(&folder).map_err(Error::at(folder.as_ref()))?;
-        let directory = Directory::open(group_file.as_ref(), &folder)?;
+        Self::launch(group_file.as_ref(), folder.as_ref(), service, Types::default(), adjust).await
+    }
+}
+
+impl<M> Replica<M> {
+    async fn launch(
+        group_file: &Path,
+        folder: &Path,
+        service: impl Service + Send + Sync + 'static,
+        types: Types,
+        adjust: impl FnOnce(&mut ReplicaSetup),
+    ) -> Result<Self, Error> {
+        let folder = std::path::absolute(folder).map_err(Error::at(folder))?;
+        let directory = Directory::open(group_file, &folder)?;
+        types.check(&directory, &folder).await?;
         let file = directory.file();
+        if !types.0.is_empty() && (file.chain.genesis().limits.reply_bytes_max as usize) < RESULT_BYTES_MAX {
+            return Err(Error::Setup(format!(
+                "a typed machine needs a group whose `reply_bytes_max` is at least {RESULT_BYTES_MAX}"
+            )));
+        }
         let (id, joined) = place(&directory, &folder)?;
         let lock = File::open(&folder).map_err(Error::at(&folder))?;
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
@@ -169,7 +171,9 @@ impl Replica<()> {
             fs::remove_file(&initial).map_err(Error::at(&initial))?; // the journal has it
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn(Desk::new(Arc::clone(&directory), Arc::clone(&log), &handle, is_restart).serve(visitors));
+        tasks.spawn(
+            Desk::new(Arc::clone(&directory), Arc::clone(&log), &handle, types, is_restart).serve(visitors),
+        );
         tasks.spawn(host::repair(directory, Arc::clone(&log)));
         Ok(Self { handle, log, machine: None, tasks })
     }
@@ -253,7 +257,7 @@ impl<M> Replica<M> {
                 _ = changes.changed() => {}
             }
         }
-        Ok(())
+        status.has_changed().map(drop).map_err(|_| Error::Stopped)
     }
 
     /// Follows [the log](super#the-log) from a position on, on this replica's own word. The first entry has position 0.

@@ -71,7 +71,7 @@ fn unreachable(directory: &Directory, heard: &Heard) -> Error {
     let troubles = (0..).map(ReplicaId).zip(heard).filter_map(|(replica, heard)| {
         let trouble = match heard {
             Some((_, Ok(Answer::Granted(_) | Answer::Taken))) => return None,
-            Some((_, Ok(Answer::Forbidden))) => "it does not accept this key",
+            Some((_, Ok(Answer::Forbidden))) => super::session::NOT_ACCEPTED,
             Some((_, Err(error))) => error,
             _ => "no answer",
         };

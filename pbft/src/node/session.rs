@@ -13,6 +13,8 @@ use crate::{
     runtime::{Broken, Session},
 };
 
+pub(super) const NOT_ACCEPTED: &str = "it does not accept this key";
+
 pub(super) struct TlsSession {
     connection: Result<Connection, rustls::Error>,
     /// The keys that the peer may have.
@@ -49,9 +51,7 @@ fn explained(error: rustls::Error) -> io::Error {
         rustls::Error::InvalidCertificate(_) => {
             io::Error::other("it has another key than the group file says")
         }
-        rustls::Error::AlertReceived(AlertDescription::AccessDenied) => {
-            io::Error::other("it does not accept this key")
-        }
+        rustls::Error::AlertReceived(AlertDescription::AccessDenied) => io::Error::other(NOT_ACCEPTED),
         _ => io::Error::other(error),
     }
 }

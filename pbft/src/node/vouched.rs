@@ -135,15 +135,16 @@ impl Vouched {
         if ends.len() > 2 * faulty {
             return Err(Error::BeyondEnd { position, end: ends[faulty] });
         }
-        if firsts.len().max(refusals) <= faulty {
+        // A replica that fills a hole lacks the entry, too.
+        let lacking = firsts.len() + 3 * faulty + 1 - self.sources.len();
+        let unable = lacking.max(refusals);
+        if unable <= faulty {
             self.lacking_since = None;
-        } else if firsts.len() > 2 * faulty
+        } else if unable > 2 * faulty
             || self.lacking_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE
-            || refusals > 2 * faulty
         {
-            return Err(firsts
-                .get(faulty)
-                .map_or(Error::Forbidden, |first| Error::TooLate { position, first: *first }));
+            let first = firsts.get(faulty).or(firsts.last()).filter(|_| lacking > faulty);
+            return Err(first.map_or(Error::Forbidden, |first| Error::TooLate { position, first: *first }));
         }
         Ok(())
     }
@@ -162,7 +163,7 @@ mod tests {
     }
 
     /// What a follower at position 5 makes of these answers within a minute.
-    async fn verdict(all: [Said; 4]) -> Option<Result<Vec<Entry>, Error>> {
+    async fn verdict<const N: usize>(all: [Said; N]) -> Option<Result<Vec<Entry>, Error>> {
         let sources = all.map(|said| (said, mpsc::channel(1).1)).into();
         let mut vouched = Vouched {
             faulty: 1,
@@ -210,5 +211,8 @@ mod tests {
         ])
         .await;
         assert!(matches!(late, Some(Err(Error::TooLate { position: 5, first: 9 }))), "{late:?}");
+        let repair =
+            verdict([excuse(Answer::Gone(u64::MAX)), excuse(Answer::Gone(9)), Said::default()]).await;
+        assert!(matches!(repair, Some(Err(Error::TooLate { first: 9, .. }))), "{repair:?}");
     }
 }

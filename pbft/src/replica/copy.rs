@@ -50,6 +50,8 @@ pub(super) struct Copies {
     asked: bool,
     /// Approximate number of bytes written since the last copy began, without its pages.
     since: u64,
+    /// The size of the results that were handed out since they last brought a checkpoint forward.
+    results: u64,
     /// The size of the pages in the last copy, in bytes.
     last: u64,
     /// The version of the service in the last durable copy, from which a restart begins.
@@ -200,6 +202,16 @@ impl<S: Service> Replica<S> {
         let certificate = &Certificate { sequence: image.sequence, state: image.digest, votes: [].into() };
         self.begin_state(&NextState { image, certificate, durable: true, end: None });
         self.copy_at_once();
+    }
+
+    /// A restart holds the entries since the last copy in memory, so their results count like records.
+    pub(super) fn count_results(&mut self, bytes: u64) {
+        self.copies.since += bytes;
+        self.copies.results += bytes;
+        if self.copies.results / STORE_PATIENCE > self.settings.snapshot_bytes_min {
+            self.copies.results = 0;
+            self.want_checkpoint(self.executed());
+        }
     }
 
     /// Begins a copy at a new stable checkpoint, if it is time for one.

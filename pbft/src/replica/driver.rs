@@ -90,6 +90,7 @@ impl<S: Service> Replica<S> {
         }
         let entries = self.execution.entries.as_mut().map(std::mem::take).unwrap_or_default();
         if !entries.is_empty() && !self.checkpoints.has_diverged() {
+            self.count_results(entries.iter().map(|entry| entry.result.len() as u64).sum());
             return Some(Output::Entries(entries));
         }
         self.next_page_action().map(Output::Pages).or_else(|| self.next_task(now).map(Output::Task))

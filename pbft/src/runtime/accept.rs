@@ -137,7 +137,7 @@ async fn came_in<S: Service>(shared: Rc<Shared<S>>, outgoing: Rc<ConnectionWrite
     let inner = &mut *shared.inner.borrow_mut();
     inner.refuse(ended.refusal());
     inner.incoming.no_stranger(&outgoing);
-    inner.incoming.joined -= usize::from(!principals.is_empty());
+    inner.incoming.joined -= usize::from(!principals.is_empty() || reader.questions.is_some());
     for principal in principals.into_keys() {
         inner.routes.leave(principal, &outgoing);
     }
@@ -198,7 +198,11 @@ impl<S: Service> IncomingConnection<'_, S> {
         if let Some(answers) = self.answers.take() {
             let inner = &mut *self.shared.inner.borrow_mut();
             let (host, peer) = inner.host.as_ref().zip(self.outgoing.peer()).ok_or(Refusal::Kind)?;
+            if inner.incoming.joined >= self.shared.transport.connections_max {
+                return Err(Refusal::Full);
+            }
             self.questions = Some(host.admit(peer, answers));
+            inner.incoming.joined += 1;
             inner.incoming.no_stranger(self.outgoing);
         }
         let questions =

@@ -23,7 +23,8 @@ async fn a_client_is_added_by_its_public_key_and_removed() {
     }
 
     operator.remove_client("new").await.unwrap();
-    fails_with(deposit(&clients[0]).await, "replaced the client's key");
+    soon(async { while !matches!(deposit(&clients[0]).await.unwrap_err(), Error::Removed) {} }).await;
+    assert!(matches!(soon(clients[0].follow(0).next()).await, Err(Error::Forbidden)));
     fails_with(operator.add_client("new", Role::default()).await, "has or had this key");
     count(&home.client("app").await.unwrap(), [5]).await;
 }
@@ -68,4 +69,18 @@ async fn another_group_goes_on_from_a_backup_with_every_answered_command() {
             replica.shutdown().await.unwrap();
         }
     }
+}
+
+#[tokio::test]
+async fn an_outdated_group_file_hides_no_client_from_the_operator() {
+    let home = Home::new();
+    let _replicas = home.start_all::<Bank>().await;
+    let outdated = fs::read(home.file()).unwrap();
+    home.operator().await.add_client("web", Role::shared(2)).await.unwrap();
+    fs::write(home.file(), outdated).unwrap();
+    let operator = home.operator().await;
+    fails_with(operator.remove_client("single").await, "now listed as unnamed-9");
+    operator.remove_client("single").await.unwrap();
+    operator.add_client("web", Role::shared(2)).await.unwrap();
+    assert!(!fs::read_to_string(home.file()).unwrap().contains("unnamed"));
 }

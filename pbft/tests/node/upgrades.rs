@@ -6,20 +6,21 @@ use serde::{Deserialize, Serialize};
 use super::*;
 
 #[derive(Default, Serialize, Deserialize)]
-struct Former(u64);
+struct Former<const STEP: u64 = 1, const VERSION: u32 = 0>(u64);
 
 #[derive(Serialize, Deserialize)]
 enum FormerCommand {
     Add(String),
 }
 
-impl Machine for Former {
+impl<const STEP: u64, const VERSION: u32> Machine for Former<STEP, VERSION> {
+    const VERSION: u32 = VERSION;
     type Command = FormerCommand;
     type Query = ();
     type Reply = u64;
 
     fn apply(&mut self, _: &Context, _: FormerCommand) -> u64 {
-        self.0 += 1;
+        self.0 += STEP;
         self.0
     }
 
@@ -47,7 +48,7 @@ impl Machine for Next {
     const VERSION: u32 = 1;
 
     fn upgrade() -> Option<Upgrade<Self>> {
-        Some(Upgrade::new(|Former(count)| Self { count, step: 1 }))
+        Some(Upgrade::new(|Former(count): Former| Self { count, step: 1 }))
     }
 
     fn apply(&mut self, _: &Context, command: Command) -> u64 {
@@ -89,4 +90,32 @@ async fn both_builds_write_the_same_snapshots_until_the_group_switches() {
     for replica in &upgraded {
         assert_eq!(replica.handle().status().borrow().evidence[..], []);
     }
+}
+
+#[tokio::test]
+async fn a_change_without_a_version_or_an_upgrade_alters_no_past_result() {
+    let home = Home::new();
+    let mut replicas = Vec::new();
+    for name in ["a", "b", "c"] {
+        replicas.push(home.start::<Former>(name).await.unwrap());
+    }
+    fails_with(home.start::<Bank>("d").await, "compared with the other replicas");
+    let client = Client::<Former<2>>::connect(home.file(), home.path("app")).await.unwrap();
+    assert_eq!(client.call(FormerCommand::Add(String::new())).await.unwrap(), 1);
+    for replica in replicas {
+        replica.shutdown().await.unwrap();
+    }
+    fails_with(home.start::<Bank>("a").await, "types-0.txt");
+    fails_with(home.start::<Former<1, 1>>("a").await, "has no `upgrade`");
+    fails_with(
+        soon(async { home.start::<Former<2>>("a").await?.stopped().await }).await,
+        "entry 0 has another result",
+    );
+
+    let _replicas = home.start_all::<Former>().await;
+    fails_with(client.snapshot().await, "another reply");
+    home.operator().await.backup(home.path("backup")).await.unwrap();
+    let restored = Home::with(|plan| plan.restore(home.path("backup")));
+    fails_with(restored.start::<Former<2>>("a").await, "another reply");
+    assert_eq!(restored.start::<Former>("a").await.unwrap().inspect(|former| former.0).await.unwrap(), 1);
 }

@@ -87,12 +87,17 @@ pub(crate) fn measure(asked: &Asked, report: &mut Report) -> Outcome<()> {
             |role| Process::start(&["node", path, role, &row.to_string(), &asked.seconds().to_string()]);
         let mut processes = REPLICAS.into_iter().chain(["app"]).map(start).collect::<Outcome<Vec<_>>>()?;
         processes[4].expect("begin")?;
+        processes[0].tell("\n")?;
         let before = cpu(&processes)?;
         processes[4].expect("end")?;
         let used = cpu(&processes)? - before;
         let measured: Measured = serde_json::from_str(&processes[4].line()?)?;
         processes[0].tell("\n")?;
-        eprintln!("{name}: {} view changes", processes[0].line()?);
+        eprintln!(
+            "{name}: view changes at the beginning {}, at the end {}",
+            processes[0].line()?,
+            processes[0].line()?
+        );
         let load = Load {
             clients: 1,
             outstanding: OUTSTANDING,
@@ -128,8 +133,12 @@ pub(crate) async fn play(home: &Path, role: &str, row: usize, seconds: f64) -> O
 }
 
 async fn serve<M>(replica: Replica<M>) -> Outcome<()> {
-    tokio::task::spawn_blocking(|| std::io::stdin().read_line(&mut String::new())).await??;
-    println!("{}", replica.metrics().await?.view_changes);
+    for _ in ["begin", "end"] {
+        tokio::task::spawn_blocking(|| std::io::stdin().read_line(&mut String::new())).await??;
+        let reason =
+            replica.handle().details().borrow().view_change_reason.map(|(_, reason)| format!(" ({reason})"));
+        println!("{}{}", replica.metrics().await?.view_changes, reason.unwrap_or_default());
+    }
     Ok(())
 }
 

@@ -27,7 +27,9 @@ pub(super) struct Node {
 
 impl Node {
     fn blame(&self, result: io::Result<()>) -> Result<(), JournalFailed> {
-        result.map_err(|source| JournalFailed::Io { path: self.log.folder.clone(), source })
+        result
+            .inspect_err(|error| tracing::error!(%error, "stopping the replica"))
+            .map_err(|source| JournalFailed::Io { path: self.log.folder.clone(), source })
     }
 }
 
@@ -68,12 +70,16 @@ pub(super) async fn repair(directory: Arc<Directory>, log: Arc<Log>) {
     loop {
         let _ = timeout(REPAIR_PERIOD, log.torn.notified()).await;
         let mut position = 0;
+        // A liar can name the very next position each time.
+        let mut skips = (0..u64::BITS).map(|power| 1 << power);
         while let Some(hole) = log.hole(position) {
             position = match fill(&directory, &log, hole.clone()).await {
                 Ok(()) => hole.end,
-                Err(Error::TooLate { first, .. }) => {
-                    log.give_up_before(first.min(hole.end));
-                    first.min(hole.end)
+                Err(Error::TooLate { position, first }) => {
+                    let next =
+                        first.max(position.saturating_add(skips.next().unwrap_or(u64::MAX))).min(hole.end);
+                    log.give_up_before(next);
+                    next
                 }
                 Err(error) => {
                     tracing::warn!(%error, ?hole, "can't fetch the missing entries of the log yet");
