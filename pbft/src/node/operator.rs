@@ -30,7 +30,7 @@ fn unnamed(seat: ClientId) -> String {
 ///
 /// Each change needs 2f + 1 running replicas, and rewrites the group file. If it fails or is interrupted, it may have taken effect
 /// nevertheless: repeat it with the same arguments to complete it. Any other change fails once if the file lacks an earlier one,
-/// and says what to check.
+/// and says what to correct in it, which completes the earlier one.
 #[derive(Debug)]
 pub struct Operator(Client<()>);
 
@@ -64,13 +64,12 @@ impl Operator {
         replica.address = address.into();
         file.check().map_err(Error::Setup)?;
         let key = self.key_of(name).await?;
-        self.refuse_outdated_file(&key)?;
         if file.replica_keys().any(|known| *known == key) {
             let advice = "the group already has or had this key; to replace the replica, move the folder away, or leave only a new public.key in it \
                           (if only its address has changed, edit the group file)";
             return Err(Error::invalid(&self.folder_of(name), advice));
         }
-        self.order(&mut file, |now| {
+        self.order(&mut file, &key, |now| {
             let latest = now.chain.latest();
             let order =
                 Reconfigure { replacements: vec![(id, key.clone())], ..Reconfigure::unsigned(latest) };
@@ -93,7 +92,6 @@ impl Operator {
         }
         file.check().map_err(Error::Setup)?;
         let key = self.key_of(name).await?;
-        self.refuse_outdated_file(&key)?;
         if let Some(seat) = file.seats(&key).first() {
             file.clients.remove(&unnamed(*seat));
         }
@@ -106,7 +104,7 @@ impl Operator {
                 "the group already has or had this key; move the folder away",
             ));
         }
-        self.order(&mut file, |now| {
+        self.order(&mut file, &key, |now| {
             let latest = now.chain.latest();
             let clients =
                 (0..).skip(latest.clients.len()).take(seats).map(|id| (ClientId(id), key.clone())).collect();
@@ -123,13 +121,12 @@ impl Operator {
     /// When there is no such client, or the group does not answer.
     pub async fn remove_client(&self, name: &str) -> Result<(), Error> {
         let (mut file, _lock) = self.begin().await?;
-        self.refuse_outdated_file(self.0.directory.identity.public_key())?;
         let client = file
             .clients
             .remove(name)
             .ok_or_else(|| Error::Setup(format!("the group has no client {name:?}")))?;
         let own = self.0.directory.identity.public_key();
-        self.order(&mut file, |now| {
+        self.order(&mut file, own, |now| {
             let key = now.key_of(&client).filter(|key| *key != own)?;
             let clients = now.seats(key).into_iter().map(|seat| (seat, own.clone())).collect();
             Some(Reconfigure { clients, ..Reconfigure::unsigned(now.chain.latest()) })
@@ -170,10 +167,10 @@ impl Operator {
     }
 
     /// Fails if the group has new keys besides `own` whose names or addresses the file lacks. It adds them, so that it fails only once.
-    fn refuse_outdated_file(&self, own: &PublicKey) -> Result<(), Error> {
+    fn refuse_outdated_file(&self, now: &GroupFile, own: &PublicKey) -> Result<(), Error> {
         let path = &self.0.directory.path;
         let stored = GroupFile::read(path)?;
-        let mut file = GroupFile { chain: self.0.group().chain.clone(), ..stored.clone() };
+        let mut file = GroupFile { chain: now.chain.clone(), ..stored.clone() };
         let mut news = Vec::new();
         for replica in stored.chain.latest().other_replicas(file.chain.latest()).iter() {
             let key = file.chain.latest().replicas.get(replica.index()).cloned();
@@ -207,16 +204,18 @@ impl Operator {
         ))
     }
 
-    /// Submits the order that the group still needs until it needs none, and puts the proof into `file`.
+    /// Submits the order for `key` that the group still needs until it needs none, and puts the proof into `file`.
     async fn order(
         &self,
         file: &mut GroupFile,
+        key: &PublicKey,
         needed: impl Fn(&GroupFile) -> Option<Reconfigure>,
     ) -> Result<(), Error> {
         use ReconfigureRefused::{OtherBase, Pending};
         let directory = &self.0.directory;
         loop {
             let now = directory.file();
+            self.refuse_outdated_file(&now, key)?; // an interrupted change may come into force at any time
             let Some(order) = needed(&now) else {
                 file.chain = now.chain.clone();
                 return Ok(());
