@@ -12,7 +12,7 @@
 //! bank/a/            a replica's key, and later its journal and log
 //! ```
 //!
-//! Whoever creates or changes a group looks for a participant's key in the folder of its name, beside the group file, and
+//! A plan or an operator looks for a participant's key in the folder of its name, beside the group file, and
 //! generates one there if there is none. You then move that folder to its machine. To keep a private key from ever leaving its machine, call
 //! [`create_key`] there, and copy only its `public.key` into that folder beforehand.
 //!
