@@ -104,7 +104,7 @@ fn function_around(lines: &[&str], place: usize) -> Option<(usize, usize)> {
         let line = line.trim_start();
         let words =
             line.strip_prefix("pub(").and_then(|rest| rest.split_once(") ")).map_or(line, |(_, words)| words);
-        words.trim_start_matches("pub ").starts_with("fn ")
+        words.trim_start_matches("pub ").trim_start_matches("async ").starts_with("fn ")
     };
     (0..place).rev().filter(|start| is_function(lines[*start])).find_map(|head| {
         let same = |line: &&str| !line.is_empty() && indentation(line) == indentation(lines[head]);
