@@ -91,6 +91,7 @@ impl Local {
             }
             self.discards = discards.len();
             match self.log.find(position, &mut self.cursor).await.map_err(Error::at(&self.log.folder))? {
+                _ if self.log.discards().len() > self.discards => continue,
                 Found::Entries { entries, .. } => return Ok(entries),
                 Found::Hole { lost_before: first, .. } if position < first => {
                     return Err(Error::TooLate { position, first });

@@ -180,7 +180,7 @@ impl Log {
     }
 
     /// Adds the entries that it lacks, without a sync.
-    pub(super) fn insert(&self, entries: &[Entry]) -> io::Result<()> {
+    fn insert(&self, entries: &[Entry]) -> io::Result<()> {
         let mut entries = entries.iter().peekable();
         while let Some(position) = entries.peek().map(|entry| entry.position) {
             let index = &mut *locked(&self.index);
@@ -219,9 +219,8 @@ impl Log {
         Ok(())
     }
 
-    /// Refuses entries that differ from those in the log. Clients have had these results, and no checkpoint may cover them yet.
-    fn compare(&self, entries: &[Entry]) -> io::Result<()> {
-        let mut held = locked(&self.replayed);
+    /// The position of the first entry that differs from the log's. `held` keeps the next ones of a segment between calls.
+    fn first_difference(&self, entries: &[Entry], held: &mut VecDeque<Entry>) -> io::Result<Option<u64>> {
         for entry in entries {
             if held.front().is_none_or(|next| next.position != entry.position) {
                 *held = match self.read(entry.position, Cursor(None))?.0 {
@@ -231,14 +230,52 @@ impl Log {
                 };
             }
             if held.pop_front().as_ref() != Some(entry) {
-                return Err(io::Error::other(format!(
-                    "entry {} has another result than when it was first executed; if the behaviour has changed without a new version, \
-                     start the former build; if that one was wrong, delete this folder",
-                    entry.position
-                )));
+                return Ok(Some(entry.position));
             }
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// Refuses entries that differ from those in the log. Clients have had these results, and no checkpoint may cover them yet.
+    fn compare(&self, entries: &[Entry]) -> io::Result<()> {
+        let Some(position) = self.first_difference(entries, &mut locked(&self.replayed))? else {
+            return Ok(());
+        };
+        Err(io::Error::other(format!(
+            "entry {position} has another result than when it was first executed; if the behaviour has changed without a new version, \
+             start the former build; if that one was wrong, delete this folder"
+        )))
+    }
+
+    /// Adds entries that f+1 replicas vouch for, durably. They prevail over this replica's own.
+    pub(super) fn adopt(&self, entries: &[Entry]) -> io::Result<()> {
+        if let Some(position) = self.first_difference(entries, &mut VecDeque::new())? {
+            tracing::warn!(
+                position,
+                "this replica has computed another result than its group; fetching the log from there on"
+            );
+            self.discard_from(position)?;
+        }
+        self.insert(entries)?;
+        self.sync()
+    }
+
+    /// Where the last `batches` before a position begin, as far as the log has them without a hole.
+    pub(super) fn back_from(&self, mut position: u64, batches: u64) -> io::Result<u64> {
+        let mut last = None;
+        while let Some(segment) =
+            position.checked_sub(1).and_then(|before| locked(&self.index).holding(before))
+            && let Found::Entries { entries, .. } = self.read(segment.first, Cursor(None))?.0
+        {
+            for entry in entries.iter().rev().skip_while(move |entry| entry.position >= position) {
+                let batch = entry.context.sequence.0;
+                if last.get_or_insert(batch).saturating_sub(batch) >= batches {
+                    return Ok(position);
+                }
+                position = entry.position;
+            }
+        }
+        Ok(position)
     }
 
     /// Adds the entries that the replica has executed, and notes how far its state is.

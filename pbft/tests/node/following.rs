@@ -86,3 +86,56 @@ async fn wrong_results_of_a_replica_reach_no_client_and_are_replaced() {
     assert!(matches!(local.next().await, Err(Error::Diverged(0))));
     assert_eq!(entries_until(&mut faulty.follow(0), 20).await[..3], right);
 }
+
+#[tokio::test]
+async fn a_wrong_result_does_not_outlast_a_transfer_that_skips_its_checkpoint() {
+    let home = Home::new();
+    let mut replicas = home.start_all::<Bank>().await;
+    replicas.pop().unwrap().shutdown().await.unwrap();
+    let start =
+        || Replica::start_service(home.file(), home.path("d"), Faulty(Replicated::new().unwrap()), |_| {});
+    let faulty = start().await.unwrap();
+    let client = home.client("app").await.unwrap();
+    count(&client, 1..=3).await;
+    let wrong = entries_until(&mut faulty.follow(0), 3).await;
+    faulty.shutdown().await.unwrap();
+    count(&client, 4..=60).await;
+    let right = entries_until(&mut client.follow(0), 60).await;
+    assert_ne!(wrong, right[..3]);
+    // After a restart, the others can send their state, but not the batches before it.
+    for name in &NAMES[..3] {
+        replicas.remove(0).shutdown().await.unwrap();
+        replicas.push(home.start(name).await.unwrap());
+    }
+
+    let faulty = start().await.unwrap();
+    soon(faulty.state().await.unwrap().wait_for(|state| state.position == 60)).await.unwrap();
+    soon(faulty.ready()).await.unwrap();
+    assert_eq!(entries_until(&mut faulty.follow(0), 60).await, right);
+}
+
+struct Verbose;
+
+impl Service for Verbose {
+    fn execute(&self, _: &Context, _: &[u8], _: &mut State) -> Bytes {
+        vec![1; 100_000].into()
+    }
+}
+
+/// A restart holds all results since the last copy of the state in memory.
+#[tokio::test]
+async fn large_results_of_small_operations_bring_a_checkpoint_forward() {
+    let home = Home::new();
+    let mut replicas = Vec::new();
+    for name in NAMES {
+        let starting = Replica::start_service(home.file(), home.path(name), Verbose, |setup| {
+            setup.settings.snapshot_bytes_min = 64 << 10
+        });
+        replicas.push(starting.await.unwrap());
+    }
+    let client = home.client("single").await.unwrap();
+    for _ in 0..3 {
+        client.submit(vec![0]).await.unwrap();
+    }
+    soon(replicas[0].handle().status().wait_for(|status| status.stable.0 > 0)).await.unwrap();
+}

@@ -125,3 +125,16 @@ fn any_damage_becomes_a_hole_that_can_be_filled() {
         assert_eq!(held(&log), (0..200).collect());
     }
 }
+
+#[test]
+fn the_last_batches_are_found_across_segments_but_not_beyond_a_hole() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = Log::open(folder.path().into(), 64 << 10).unwrap();
+    insert(&log, 0..10);
+    insert(&log, 20..200);
+    for (position, batches, start) in
+        [(200, 1, 198), (200, 80, 40), (101, 2, 98), (200, 99, 20), (15, 9, 15), (10, 9, 0)]
+    {
+        assert_eq!(log.back_from(position, batches).unwrap(), start);
+    }
+}

@@ -1,6 +1,6 @@
 //! Connects a running replica with its log, its directory and its desk.
 
-use std::{fs::File, io, sync::Arc, time::Duration};
+use std::{fs::File, io, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{sync::mpsc, time::timeout};
@@ -73,11 +73,12 @@ pub(super) async fn repair(directory: Arc<Directory>, log: Arc<Log>) {
         // A liar can name the very next position each time.
         let mut skips = (0..u64::BITS).map(|power| 1 << power);
         while let Some(hole) = log.hole(position) {
-            position = match fill(&directory, &log, hole.clone()).await {
+            position = match fill(&directory, &log, hole.clone(), position).await {
                 Ok(()) => hole.end,
                 Err(Error::TooLate { position, first }) => {
+                    let limit = if position < hole.start { hole.start } else { hole.end };
                     let next =
-                        first.max(position.saturating_add(skips.next().unwrap_or(u64::MAX))).min(hole.end);
+                        first.max(position.saturating_add(skips.next().unwrap_or(u64::MAX))).min(limit);
                     log.give_up_before(next);
                     next
                 }
@@ -90,20 +91,26 @@ pub(super) async fn repair(directory: Arc<Directory>, log: Arc<Log>) {
     }
 }
 
+/// Fills a hole. The transfer that left it has skipped the checkpoint which would have shown wrong results in the window before it. So
+/// those are compared first, but none before `earliest`.
 async fn fill(
     directory: &Arc<Directory>,
     log: &Arc<Log>,
-    mut hole: std::ops::Range<u64>,
+    hole: Range<u64>,
+    earliest: u64,
 ) -> Result<(), Error> {
-    let mut vouched = Vouched::new(directory, hole.start);
-    while !hole.is_empty() {
+    let window = directory.file().chain.latest().limits.window;
+    let reader = Arc::clone(log);
+    let unconfirmed =
+        blocking(move || reader.back_from(hole.start, window)).await.map_err(Error::at(&log.folder))?;
+    let mut wanted = unconfirmed.max(earliest)..hole.end;
+    let mut vouched = Vouched::new(directory, wanted.start);
+    while !wanted.is_empty() {
         let mut entries = vouched.next().await?;
-        entries.retain(|entry| hole.contains(&entry.position));
-        hole.start += entries.len() as u64;
+        entries.retain(|entry| wanted.contains(&entry.position));
+        wanted.start += entries.len() as u64;
         let writer = Arc::clone(log);
-        blocking(move || writer.insert(&entries).and_then(|()| writer.sync()))
-            .await
-            .map_err(Error::at(&log.folder))?;
+        blocking(move || writer.adopt(&entries)).await.map_err(Error::at(&log.folder))?;
     }
     Ok(())
 }
