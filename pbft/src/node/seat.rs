@@ -27,6 +27,8 @@ pub(super) const LEASE: Duration = Duration::from_secs(10);
 pub(super) const RENEWAL: Duration = Duration::from_secs(1);
 /// How long a process waits for a quorum.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// How long replicas may take to accept a key that was just added.
+const NEWS: Duration = Duration::from_secs(2);
 /// How long it goes on trying while all seats are taken. Processes that start together may block one another for a moment.
 const CROWDED: Duration = Duration::from_secs(2);
 
@@ -103,8 +105,16 @@ impl Seat {
                 question.send_if_modified(|asked| std::mem::replace(asked, Question::Claim(id)) != *asked);
                 let has_quorum = |heard: &Heard| matches!(tally(heard, id), (grants, refusals) if grants.len() + refusals >= quorum);
                 let began = Instant::now();
-                if timeout(PATIENCE, heard.wait_for(has_quorum)).await.is_err() {
-                    return Err(unreachable(directory, &heard.borrow()));
+                while timeout(NEWS, heard.wait_for(has_quorum)).await.is_err() {
+                    let heard = heard.borrow();
+                    if heard.iter().flatten().filter(|(_, answer)| *answer == Ok(Answer::Forbidden)).count()
+                        >= quorum
+                    {
+                        return Err(Error::Removed);
+                    }
+                    if began.elapsed() >= PATIENCE {
+                        return Err(unreachable(directory, &heard));
+                    }
                 }
                 // A liar may have refused, and a slower replica may make up for it.
                 let is_decided = |heard: &Heard| matches!(tally(heard, id), (grants, refusals) if grants.len() >= quorum || refusals > faulty);

@@ -43,7 +43,9 @@ pub enum RecoveryFailed {
     },
     /// Executing the batches again led to another state than 2f+1 replicas had. The service is not deterministic, or it is not
     /// the one that wrote the journal.
-    #[error("state after batch {sequence} is {now:?}, but was {before:?}: the service has changed")]
+    #[error(
+        "state after batch {sequence} is {now:?}, but was {before:?}: the service has changed without a new version, or is not deterministic"
+    )]
     Diverged {
         /// The last batch in the state.
         sequence: Sequence,

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::Replica;
-use crate::group::{ClientId, Incarnation, ReplicaId};
+use super::{Replica, versions::FAILED_STEP};
+use crate::group::{ClientId, Incarnation, ReplicaId, Sequence};
+use crate::journal::Record;
 use crate::service::Service;
 
 impl<S: Service> Replica<S> {
@@ -32,5 +33,12 @@ impl<S: Service> Replica<S> {
         }
         let Some(stable) = self.checkpoints.stable() else { return Some(0) };
         Some(self.checkpoints.image(stable.sequence)?.size)
+    }
+}
+
+impl Record {
+    /// The batch whose step of migration has panicked, if that is what this record says.
+    pub(crate) fn failed_step(&self) -> Option<Sequence> {
+        if let Self::Checkpoint { sequence, state: FAILED_STEP } = self { Some(*sequence) } else { None }
     }
 }

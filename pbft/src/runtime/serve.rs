@@ -665,6 +665,10 @@ impl<S: Service> Inner<S> {
                 }
             }
             Action::Append { position, record } => {
+                if let Some(batch) = record.failed_step() {
+                    let replica = self.replica.id();
+                    tracing::error!(%replica, %batch, "the migration has panicked, so the service keeps its former version");
+                }
                 self.replay.note(&record);
                 self.records.push((position, record));
             }

@@ -22,9 +22,14 @@ async fn a_client_is_added_by_its_public_key_and_removed() {
         count(client, [balance]).await;
     }
 
+    fs::copy(home.file(), home.path("stale.toml")).unwrap();
     operator.remove_client("new").await.unwrap();
     soon(async { while !matches!(deposit(&clients[0]).await.unwrap_err(), Error::Removed) {} }).await;
     assert!(matches!(soon(clients[0].follow(0).next()).await, Err(Error::Forbidden)));
+    fails_with(
+        Client::<Bank>::connect(home.path("stale.toml"), home.path("elsewhere")).await,
+        "the operator has removed",
+    );
     fails_with(operator.add_client("new", Role::default()).await, "has or had this key");
     count(&home.client("app").await.unwrap(), [5]).await;
 }
@@ -83,4 +88,22 @@ async fn an_outdated_group_file_hides_no_client_from_the_operator() {
     operator.remove_client("single").await.unwrap();
     operator.add_client("web", Role::shared(2)).await.unwrap();
     assert!(!fs::read_to_string(home.file()).unwrap().contains("unnamed"));
+}
+
+#[tokio::test]
+async fn of_two_changes_at_once_from_two_copies_of_the_file_the_later_one_notices_the_other() {
+    let home = Home::new();
+    let _replicas = home.start_all::<Bank>().await;
+    let mut operators = Vec::new();
+    for desk in ["here", "there"] {
+        create_key(home.path(desk).join("web")).unwrap();
+        let copy = home.path(desk).join("group.toml");
+        fs::copy(home.file(), &copy).unwrap();
+        operators.push(Operator::connect(copy, home.path("operator")).await.unwrap());
+    }
+    let add = |desk: usize| operators[desk].add_client("web", Role::default());
+    let ((Ok(()), later) | (later, Ok(()))) = tokio::join!(add(0), add(1)) else {
+        panic!("both have failed")
+    };
+    fails_with(later, "it has missed a change");
 }
