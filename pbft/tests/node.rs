@@ -3,12 +3,14 @@
 
 mod files;
 mod following;
+mod liars;
 #[path = "../examples/bank/logic.rs"]
 pub(crate) mod logic;
 #[path = "../examples/sqlite/mirror.rs"]
 mod mirror;
 mod operating;
 mod processes;
+mod provider;
 mod sharing;
 mod upgrades;
 

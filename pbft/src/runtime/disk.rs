@@ -322,6 +322,9 @@ impl SpareTime {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use tokio::sync::mpsc::Sender;
+
     use super::*;
     use crate::{
         crypto::Digest,
@@ -387,6 +390,42 @@ mod tests {
         disk.append(vec![(JournalPosition(1), record)]);
         assert_eq!(disk.progress().borrow().durable, JournalPosition(1));
         disk.finish().unwrap();
+    }
+
+    /// A host whose log can't be synced.
+    struct Unsynced;
+
+    impl Host for Unsynced {
+        fn sync(&self) -> Result<(), JournalFailed> {
+            Err(JournalFailed::Io { path: "log".into(), source: std::io::ErrorKind::StorageFull.into() })
+        }
+
+        fn record(&self, _: &[crate::Entry], _: u64) -> Result<(), JournalFailed> {
+            unreachable!()
+        }
+
+        fn discard_from(&self, _: u64) -> Result<(), JournalFailed> {
+            unreachable!()
+        }
+
+        fn learn(&self, _: &[crate::membership::Succession]) {}
+
+        fn admit(&self, _: crate::crypto::PublicKey, _: Sender<Bytes>) -> Sender<Bytes> {
+            unreachable!()
+        }
+    }
+
+    #[test]
+    fn no_copy_of_the_state_is_durable_before_the_log() {
+        let folder = tempfile::tempdir().unwrap();
+        let Opened { store, .. } = open(&JournalSetup { create: true, ..JournalSetup::new(folder.path()) });
+        let scope = Configuration::new(OWNER.group, Vec::new(), Vec::new()).scope();
+        let copy = crate::journal::StateCopy::of_service(&mut crate::State::default(), &scope);
+        let ((actions, actions_in), (reports_out, reports)) = (mpsc::channel(), mpsc::channel());
+        actions.send(PageAction::Store { position: JournalPosition(1), copy }).unwrap();
+        drop(actions);
+        keep_pages(store, Some(Arc::new(Unsynced)), SCRUB_PERIOD, &actions_in, &reports_out);
+        assert!(matches!(reports.recv(), Ok(DiskCommand::Stored(Err(JournalFailed::Io { .. })))));
     }
 
     #[test]
