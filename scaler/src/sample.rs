@@ -25,7 +25,8 @@ pub struct Sample {
     /// The number of requests that pods have taken and not finished, which SQS calls `ApproximateNumberOfMessagesNotVisible`.
     /// Without it, the measurement has failed, too.
     pub in_flight: Option<u64>,
-    /// The number of requests that have arrived since the last sample that did not fail.
+    /// The number of requests that have arrived since the last sample that did not fail. Leave out a counter that is updated
+    /// less often than you sample it, because each update would look like a burst.
     pub arrivals: Option<u64>,
     /// The number of requests that were finished since then.
     pub completions: Option<u64>,

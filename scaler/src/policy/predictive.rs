@@ -66,7 +66,7 @@ const OWED: f64 = 0.8;
 /// 4. The load `a` at `h` is a distribution. A late request costs as much as serving `worth` others. The
 ///    policy chooses the number of slots `n` with the lowest cost, which is `n` plus `worth` times the
 ///    requests that wait too long, `a·ErlangC(n, a)·exp(−2(n − a)·objective/(S·(1 + c²)))` (Allen and
-///    Cunneen), averaged over the distribution.
+///    Cunneen), averaged over the distribution. `a` is at most the present requests and those that arrive until `h`.
 /// 5. Look-ahead: requests that are [expected](crate::Expected) at `h` are added to `a`. When they arrive,
 ///    they are subtracted from the arrivals from which the bank learns. Pods that will be needed for earlier
 ///    expected work are kept.
@@ -77,7 +77,8 @@ const OWED: f64 = 0.8;
 ///    hour at which such loads occurred before. For sudden bursts, only existing pods help.
 /// 8. Hold: the policy removes slots only after they were not worth their cost for `H` ticks, with a `worth`
 ///    five times as high. Removing a single pod takes 90 ticks, and within this time the number falls at most
-///    by a little more than half. (`LEAN` has no such limit; `STRICT` has only a long `H`.)
+///    by a little more than half. (`LEAN` has no such limit; `STRICT` has only a long `H`.) If a tick is longer than
+///    a second, these times are seconds.
 ///
 /// Every constant is in [`PredictiveSettings`].
 #[derive(Clone, Debug)]
@@ -104,12 +105,16 @@ pub struct PredictiveState {
     /// Expected requests of future ticks, and overdue ones that have not arrived.
     announced: Recent<f64>,
     owed: f64,
+    /// The slots that the former arrivals would keep busy now, for observations that do not count the requests in service.
+    occupied: f64,
     standing: BurstReserve,
     hold: Peak<u32>,
     calm: Peak<u32>,
     ticks: u64,
     /// The number of successive invalid samples.
     unseen: u32,
+    /// The time of the last valid one.
+    seen_at: Option<Seconds>,
     desired: u32,
 }
 
@@ -174,8 +179,19 @@ impl Predictive {
         to_count(self.delay_ticks().ceil()) as usize + 1
     }
 
+    /// Durations are given in ticks of at most a second. A longer tick counts as so many of them.
+    fn pace(&self) -> u32 {
+        to_count(self.conditions.tick.as_f64()).max(1)
+    }
+
+    /// The length of the window that covers such a duration before this tick.
+    fn window(&self, duration: usize) -> usize {
+        (duration - 1).div_ceil(self.pace() as usize) + 1
+    }
+
     fn hold_ticks(&self, delay_ticks: f64) -> usize {
-        (to_count((self.settings.hold_delays * delay_ticks).ceil()) as usize).max(self.settings.hold_ticks)
+        (to_count((self.settings.hold_delays * delay_ticks).ceil()) as usize)
+            .max(self.window(self.settings.hold_ticks))
     }
 
     /// Allocates space for the longest start delay, which can change, and removes surplus data of a stored
@@ -222,11 +238,14 @@ impl Predictive {
         self.learn_times(observation);
         let PredictiveSettings { worth, standing: standing_worth, .. } = self.settings;
         let (horizon, delay_ticks) = (self.horizon(), self.delay_ticks());
-        let tick = self.conditions.tick;
+        let (tick, pace) = (self.conditions.tick, self.pace());
         let (tick_s, slo) = (tick.as_f64(), self.conditions.wait_objective.as_f64());
         let state = &mut self.state;
-        // After failed samples, the next valid one has the arrivals of the whole time, which are not a burst.
-        let ticks = f64::from(state.unseen.saturating_add(1));
+        // After failed or late samples, the next valid one has the arrivals of the whole time, which are not a burst.
+        let ticks = match state.seen_at.filter(|at| *at < observation.now) {
+            Some(at) => (observation.now.saturating_sub(at).as_f64() / tick_s).round().max(1.0),
+            None => f64::from(state.unseen.saturating_add(1)),
+        };
         let arrivals = observation.arrivals.min(REQUESTS_MAX) as f64 / ticks;
         let service = state.service;
         let expected = observation.expected.per_second(state.delay, EXPECTED_SPAN * state.delay + tick_s);
@@ -240,10 +259,14 @@ impl Predictive {
         let corrected = state.course.correct(arrivals - announced, rate, horizon);
         let correction = if rate > 0.0 { corrected / rate } else { 1.0 };
         let known = service * expected;
+        // A rate takes a service time to build up its load. Until the horizon, each arrival adds one busy slot at most.
+        state.occupied = state.occupied * (-tick_s / service).exp() + arrivals;
+        let present = state.occupied.max(observation.waiting as f64 + observation.in_service as f64);
+        let reachable = |load: f64| load.min(present + load / service * tick_s * horizon as f64);
         for it in loads.iter_mut().filter(|it| it.weight > 0.0) {
-            it.load = correction * it.load + known;
+            it.load = reachable(correction * it.load) + known;
         }
-        let load = service / tick_s * corrected + known;
+        let load = reachable(service / tick_s * corrected) + known;
         let wait = slo / service * 2.0 / (1.0 + state.variability);
         let [servers, kept] = Staffing::new(&loads, wait).cheapest([worth, KEPT_WORTH * worth]);
 
@@ -252,6 +275,7 @@ impl Predictive {
         state.standing.observe(&TickLoad {
             now: observation.now,
             requests: arrivals,
+            pace,
             provided: state.forecasts.push((load, servers), horizon).map_or(ready, |(_, servers)| servers),
             served: tick_s / service,
             // A free slot accepts one request, however long its service takes.
@@ -292,13 +316,15 @@ impl Predictive {
             return 0;
         }
         let within = settings.backlog_seconds + settings.backlog_per_delay * delay;
-        to_count((load + left * service / within).ceil())
+        let one_each = observation.in_service as f64 + waiting + coming;
+        to_count((load + (left * service / within).min(one_each)).ceil())
     }
 
     /// Delays the removal of pods. `kept` is at least the needed number.
     fn hold(&mut self, need: u32, kept: u32, observation: &Observation, decision: &mut Decision) {
         let current = observation.current();
-        let (hold_ticks, calm_ticks) = (self.hold_ticks(self.delay_ticks()), self.settings.calm_ticks);
+        let (hold_ticks, calm_ticks) =
+            (self.hold_ticks(self.delay_ticks()), self.window(self.settings.calm_ticks));
         let held = self.state.hold.push(kept, hold_ticks).min(current.max(need));
         let calm = self.state.calm.push(kept, calm_ticks);
         if held > need {
@@ -328,6 +354,7 @@ impl Policy for Predictive {
             decision.replace(decision.desired.max(self.conditions.pods_min), Reason::PodsMin);
         }
         self.state.unseen = if observation.valid { 0 } else { self.state.unseen.saturating_add(1) };
+        self.state.seen_at = observation.valid.then_some(observation.now).or(self.state.seen_at);
         self.state.ticks = self.state.ticks.saturating_add(1);
         self.state.desired = decision.desired;
         decision
@@ -346,6 +373,7 @@ impl Policy for Predictive {
         let service = state.service;
         sound(&mut state.recent_service, 1e-6, service);
         sound(&mut state.variability, 0.0, 1.0);
+        sound(&mut state.occupied, 0.0, 0.0);
         sound(&mut state.delay, 0.0, conditions.start_delay.as_f64());
         let possible = |requests: f64| (0.0..=REQUESTS_MAX as f64).contains(&requests);
         if !(possible(state.owed) && state.announced.iter().all(possible)) {

@@ -79,3 +79,51 @@ proptest! {
         prop_assert_eq!((seen.arrivals, seen.service_time), (10, Seconds::new(5)));
     }
 }
+
+/// The pods that `balanced` wants after each of these seconds, with so many requests waiting and in flight. Pods start at once.
+fn pods(service_s: u64, tick_s: u64, gauges: impl Iterator<Item = (u64, u64, u64)>) -> Vec<u32> {
+    let conditions = Conditions { tick: Seconds::new(tick_s), ..prior(service_s * 1_000_000) };
+    let mut policy = AnyPolicy::new(Name::Balanced, &conditions);
+    let mut estimator = Estimator::new(&conditions);
+    let mut ready = 0;
+    let decide = |(second, waiting, in_flight): (u64, u64, u64)| {
+        ready = ready.max(u32::try_from(in_flight).expect("they are few"));
+        ready = policy.decide(&estimator.observe(&sample(second, ready, waiting, in_flight))).desired;
+        ready
+    };
+    gauges.map(decide).collect()
+}
+
+#[test]
+fn late_and_repeated_samples_show_the_same_load() {
+    let at = |seconds: &[u64]| {
+        let times =
+            (0..60).flat_map(|minute| seconds.iter().map(move |second| (60 * minute + second, 0, 20)));
+        pods(2, 3, times).pop().unwrap()
+    };
+    let regular: Vec<_> = (0..60).step_by(3).collect();
+    let repeated: Vec<_> = regular.iter().flat_map(|second| [*second; 2]).collect();
+    let all = [&regular[..], &repeated, &[0, 3, 12, 45]].map(at);
+    assert!(all.iter().all(|pods| pods.abs_diff(all[0]) <= all[0] / 10), "{all:?}");
+}
+
+#[test]
+fn pods_are_held_for_minutes_however_long_a_tick_is() {
+    for tick in [1, 3, 15, 60] {
+        let gauges = (0..1800 / tick)
+            .map(|count| count * tick)
+            .map(|second| (second, 0, if (300..600).contains(&second) { 100 } else { 0 }));
+        let pods = pods(2, tick, gauges);
+        assert!(pods.iter().any(|pods| *pods >= 100) && pods.last() <= Some(&2), "{tick}: {pods:?}");
+    }
+}
+
+#[test]
+fn few_slow_requests_start_few_pods() {
+    for requests in [1, 10] {
+        let gauges =
+            (0..60).map(|tick| if tick < 4 { (3 * tick, requests, 0) } else { (3 * tick, 0, requests) });
+        let most = u64::from(pods(180, 3, gauges).into_iter().max().unwrap());
+        assert!((requests..2 * requests + 15).contains(&most), "{most} for {requests}");
+    }
+}

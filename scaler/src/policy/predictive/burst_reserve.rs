@@ -60,6 +60,8 @@ struct Phase {
 pub(super) struct TickLoad {
     pub(super) now: Seconds,
     pub(super) requests: f64,
+    /// For how many idle ticks it counts, if it is one.
+    pub(super) pace: u32,
     /// The number of slots that the forecast requested.
     pub(super) provided: u32,
     /// The number of requests that a slot serves in a tick, and until the first of them has waited too long.
@@ -81,7 +83,7 @@ impl BurstReserve {
             *bin *= kept;
         }
         self.ticks = kept * self.ticks + 1.0;
-        self.idle = if arrived.requests > 0.0 { 0 } else { self.idle.saturating_add(1) };
+        self.idle = if arrived.requests > 0.0 { 0 } else { self.idle.saturating_add(arrived.pace) };
         let phase = phase_of(arrived.now);
         let seen = &mut self.phases[phase];
         if self.phase.replace(phase) != Some(phase) {
