@@ -76,7 +76,8 @@ pub enum Error {
         /// The number of entries.
         end: u64,
     },
-    /// The local replica's state has turned out to differ from the group's.
+    /// The local replica's state has turned out to differ from the group's. Undo the entries from this position on, and follow
+    /// them again. A follower that begins among the entries in doubt, or right after them, gets this error, too.
     #[error(
         "this replica has computed another state than its group, so the results from position {0} on may be wrong"
     )]

@@ -38,6 +38,8 @@ struct Local {
     cursor: Cursor,
     /// The number of the log's discards that do not concern this follower.
     discards: usize,
+    /// The first entry before its position that may have been wrong when it was read, also by a former process.
+    wrong: Option<u64>,
     beyond_since: Option<Instant>,
 }
 
@@ -47,8 +49,11 @@ impl Follower {
     }
 
     pub(super) fn of_replica(log: Arc<Log>, status: watch::Receiver<ReplicaStatus>, position: u64) -> Self {
+        let discards = log.discards();
+        let read = discards.iter().filter(|doubted| doubted.start < position && position <= doubted.end);
         let local = Local {
-            discards: log.discards().len(),
+            wrong: read.map(|doubted| doubted.start).min(),
+            discards: discards.len(),
             log,
             status,
             cursor: Cursor::default(),
@@ -86,8 +91,9 @@ impl Local {
                 return Err(Error::Stopped);
             }
             let discards = self.log.discards();
-            if let Some(wrong) = discards[self.discards..].iter().min().filter(|wrong| **wrong < position) {
-                return Err(Error::Diverged(*wrong));
+            let starts = discards[self.discards..].iter().map(|doubted| doubted.start).chain(self.wrong);
+            if let Some(wrong) = starts.min().filter(|wrong| *wrong < position) {
+                return Err(Error::Diverged(wrong));
             }
             self.discards = discards.len();
             match self.log.find(position, &mut self.cursor).await.map_err(Error::at(&self.log.folder))? {

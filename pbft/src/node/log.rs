@@ -4,7 +4,8 @@
 //! left, and which the same `insert` fills that appends at the end. Memory holds only the list of the segments.
 //!
 //! `FIRST.open` may lack its end after a crash, so a start reads it. The journal then has these entries, because the log is synced
-//! before each copy of the state. `FIRST-END.log` is synced and never grows, so a start only reads its name.
+//! before each copy of the state. `FIRST-END.log` is synced and never grows, so a start only reads its name. `FIRST-END.wrong` is empty, and says that
+//! followers may have read wrong entries at these positions.
 
 pub(super) mod record;
 #[cfg(test)]
@@ -51,8 +52,10 @@ struct Index {
     floor: u64,
     /// The other replicas could not fill the holes before this position.
     given_up: u64,
-    /// The positions from which on entries were discarded as possibly wrong, one for each divergence.
-    discards: Vec<u64>,
+    /// The positions whose entries were discarded as possibly wrong, for each divergence that this replica has ever had.
+    discards: Vec<Range<u64>>,
+    /// Where the last of them in this process begins. The replica reports it again and again until it is repaired.
+    diverged_from: Option<u64>,
     /// The segment that was written last, so that a batch needs no further file descriptor.
     file: Option<(u64, File)>,
 }
@@ -92,6 +95,15 @@ impl Index {
         self.segments.range(position..).next().map(|(first, _)| *first)
     }
 
+    /// The first position from this one on that it lacks, and that is within the limit.
+    fn next_missing(&self, from: u64) -> u64 {
+        let mut position = from.max(self.floor);
+        while let Some(segment) = self.holding(position) {
+            position = segment.end;
+        }
+        position
+    }
+
     fn put(&mut self, segment: Segment) {
         self.bytes += segment.bytes;
         self.bytes -= self.segments.insert(segment.first, segment).map_or(0, |former| former.bytes);
@@ -125,6 +137,9 @@ impl Log {
             let stem = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
             let (first, end) = stem.split_once('-').unwrap_or((stem, stem));
             let (Ok(first), Ok(end)) = (first.parse(), end.parse()) else { continue };
+            if path == log.path_of_discard(first..end) {
+                index.discards.push(first..end);
+            }
             let mut segment =
                 Segment { first, end, bytes: fs::metadata(&path)?.len(), is_sealed: end > first };
             if path != log.path(&segment) {
@@ -159,6 +174,10 @@ impl Log {
         } else {
             format!("{first:020}.open")
         })
+    }
+
+    fn path_of_discard(&self, Range { start, end }: Range<u64>) -> PathBuf {
+        self.folder.join(format!("{start:020}-{end:020}.wrong"))
     }
 
     fn remove(&self, index: &mut Index, first: u64) -> io::Result<()> {
@@ -243,7 +262,8 @@ impl Log {
         };
         Err(io::Error::other(format!(
             "entry {position} has another result than when it was first executed; if the behaviour has changed without a new version, \
-             start the former build; if that one was wrong, delete this folder"
+             start the former build; if the first result was wrong, delete {}, and let this replica's followers begin again at that entry",
+            self.folder.display()
         )))
     }
 
@@ -311,10 +331,13 @@ impl Log {
     /// Turns the entries from a position on into a hole.
     pub(super) fn discard_from(&self, position: u64) -> io::Result<()> {
         let mut index = locked(&self.index);
-        if index.discards.last() == Some(&position) {
+        if index.diverged_from.replace(position) == Some(position) {
             return Ok(());
         }
-        index.discards.push(position);
+        let doubted = position..index.next_missing(position);
+        File::create(self.path_of_discard(doubted.clone()))?;
+        folder::sync(&self.folder)?;
+        index.discards.push(doubted);
         let mut kept = Vec::new();
         while let Some(last) = index.segments.values().next_back().copied().filter(|last| last.end > position)
         {
@@ -332,7 +355,7 @@ impl Log {
         self.insert(&kept)
     }
 
-    pub(super) fn discards(&self) -> Vec<u64> {
+    pub(super) fn discards(&self) -> Vec<Range<u64>> {
         locked(&self.index).discards.clone()
     }
 
@@ -343,10 +366,7 @@ impl Log {
     /// The first missing entries from a position on that are within the limit.
     pub(super) fn hole(&self, from: u64) -> Option<Range<u64>> {
         let index = locked(&self.index);
-        let mut start = from.max(index.floor);
-        while let Some(segment) = index.holding(start) {
-            start = segment.end;
-        }
+        let start = index.next_missing(from);
         Some(start..index.next_held(start).unwrap_or(index.end)).filter(|hole| !hole.is_empty())
     }
 

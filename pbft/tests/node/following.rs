@@ -112,6 +112,11 @@ async fn a_wrong_result_does_not_outlast_a_transfer_that_skips_its_checkpoint() 
     soon(faulty.state().await.unwrap().wait_for(|state| state.position == 60)).await.unwrap();
     soon(faulty.ready()).await.unwrap();
     assert_eq!(entries_until(&mut faulty.follow(0), 60).await, right);
+
+    faulty.shutdown().await.unwrap();
+    let repaired = home.start::<Bank>("d").await.unwrap();
+    assert!(matches!(soon(repaired.follow(3).next()).await, Err(Error::Diverged(..2))));
+    assert_eq!(entries_until(&mut repaired.follow(40), 60).await, right[40..]);
 }
 
 struct Verbose;

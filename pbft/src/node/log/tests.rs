@@ -71,7 +71,7 @@ fn it_holds_what_was_inserted_in_any_order_and_not_discarded() {
             match below(10) {
                 0 => log = open(),
                 1 => log.sync().unwrap(),
-                2 if log.discards().last() != Some(&start) => {
+                2 if locked(&log.index).diverged_from != Some(start) => {
                     log.discard_from(start).unwrap();
                     model.split_off(&start);
                 }
