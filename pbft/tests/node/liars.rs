@@ -7,7 +7,10 @@ use std::{
 };
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use quorate_pbft::crypto::{Identity, tls};
+use quorate_pbft::{
+    crypto::{Identity, tls},
+    node::GroupFile,
+};
 use rustls::{ServerConnection, StreamOwned};
 
 use super::*;
@@ -45,7 +48,10 @@ impl Liar {
         let key = BASE64_STANDARD
             .decode(pem.lines().filter(|line| !line.starts_with('-')).collect::<String>())
             .unwrap();
-        let settings = tls::server(&tls::own(&Identity::from_pkcs8(&key).unwrap()).unwrap(), None).unwrap();
+        let clients = GroupFile::read(home.file()).unwrap().chain().latest().clients.clone();
+        let clients = tls::Pinned::new(clients.iter().map(|key| key.to_der()));
+        let settings =
+            tls::server(&tls::own(&Identity::from_pkcs8(&key).unwrap()).unwrap(), Some(clients)).unwrap();
         let file: toml::Table = fs::read_to_string(home.file()).unwrap().parse().unwrap();
         let listener =
             tokio::net::TcpListener::bind(file["replicas"]["d"]["address"].as_str().unwrap()).await.unwrap();
