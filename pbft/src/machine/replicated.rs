@@ -33,7 +33,7 @@ pub struct Replicated<M> {
 pub struct Upgrade<M>(Box<dyn Former<M>>);
 
 impl<M: Machine> Upgrade<M> {
-    /// `convert` has to be deterministic. If it panics, the group keeps the former version.
+    /// `convert` has to be deterministic. If it panics, the group [keeps the former version](super#upgrades).
     #[must_use]
     pub fn new<F: Machine>(convert: fn(F) -> M) -> Self {
         const {

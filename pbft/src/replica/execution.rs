@@ -32,6 +32,7 @@ pub(super) struct Execution<S> {
     stage: Stage,
     /// The group's current version, if this build does not support it.
     missing: Option<u32>,
+    pub(super) rehearsal: Rehearsal,
     /// What the service says about the builds that have to be able to follow.
     is_reversible: bool,
     /// The number of batches that have asked for an early checkpoint.
@@ -46,6 +47,19 @@ pub(super) struct Execution<S> {
     protocol: State,
     /// The executed operations that the driver has not polled yet, if it wants them.
     pub(super) entries: Option<Vec<Entry>>,
+}
+
+/// What has become of trying this build's step of migration on a copy of the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "runtime"), expect(dead_code, reason = "only the runtime asks for it"))]
+pub(super) enum Rehearsal {
+    /// Nobody has asked for it, or there is nothing to migrate yet.
+    Open,
+    /// The batches of the journal have to be executed first.
+    Waiting,
+    Passed,
+    /// With the version that it leads to.
+    Panicked(u32),
 }
 
 /// The whole replicated state after a batch.
@@ -110,6 +124,7 @@ impl<S: Service> Execution<S> {
             keeps_history: configuration.history,
             stage: Stage::new(configuration),
             missing: None,
+            rehearsal: Rehearsal::Open,
             table: Table::new(configuration.clients.len(), &configuration.limits),
             history: History::new(configuration.scope()),
             last: (Bytes::new(), outcome_digest(&configuration.scope(), &[])),
@@ -143,7 +158,8 @@ impl<S: Service> Execution<S> {
     /// The newest version that this build can switch to, or the current one.
     pub(super) fn newest(&self) -> u32 {
         let newest = *self.service.versions().end();
-        if newest > self.stage.failed { newest.max(self.version()) } else { self.version() }
+        let is_offered = matches!(self.rehearsal, Rehearsal::Open | Rehearsal::Passed);
+        if is_offered && newest > self.stage.failed { newest.max(self.version()) } else { self.version() }
     }
 
     pub(super) fn can_compute(&self, version: u32) -> bool {
@@ -157,6 +173,9 @@ impl<S: Service> Execution<S> {
         let migrates = to > from && self.stage.pages.bytes() > 0;
         let needed = [executes.then_some(to), migrates.then_some(from)];
         self.missing = needed.into_iter().flatten().find(|version| !self.can_compute(*version));
+        if migrates && self.rehearsal == Rehearsal::Panicked(to) {
+            self.missing = Some(to);
+        }
         self.missing.is_none()
     }
 

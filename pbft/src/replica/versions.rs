@@ -3,6 +3,8 @@
 //! The rules, as events:
 //!
 //! * *while this build supports a newer version than the current one*: send VERSIONS with each STATUS.
+//! * *when the driver asks for a rehearsal*: first try the step of migration on a copy of the state. If it panics, this process
+//!   counts as one without the version. Otherwise it could switch together with builds that have mended the step, and split the group.
 //! * *when 2f+1 replicas including the primary support a newer version*: the primary adds it to the next
 //!   batch. Support counts only while it is repeated, because the operator can go back to a former build. It ends with
 //!   the view, which may have failed for want of that supporter's vote.

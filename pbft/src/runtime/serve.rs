@@ -418,7 +418,7 @@ impl<S: Service> Shared<S> {
             dirty: Vec::new(),
         };
         let members = watch::Sender::new(others(&replica));
-        let inner = Inner {
+        let mut inner = Inner {
             replica,
             rng,
             routes,
@@ -442,6 +442,7 @@ impl<S: Service> Shared<S> {
             status,
             details,
         };
+        inner.rehearse();
         let first = chain.genesis();
         let genesis = if first.number == 0 { first.digest() } else { GENESIS_UNKNOWN };
         let (inner, fed) = (inner.into(), Notify::new());
@@ -617,6 +618,7 @@ impl<S: Service> Inner<S> {
     /// Carries out what the state machine wants, and returns its tasks.
     fn step(&mut self, now: crate::time::Instant) -> Result<Vec<Task>, JournalFailed> {
         self.assert_whole();
+        self.rehearse();
         if self.replica.poll_timeout() <= now {
             self.replica.handle(now, Input::Timeout);
         }
@@ -647,6 +649,15 @@ impl<S: Service> Inner<S> {
         self.meter.on_step(now, &self.replica);
         self.tell_host()?;
         Ok(tasks)
+    }
+
+    fn rehearse(&mut self) {
+        if self.host.is_some()
+            && let Some(to) = self.replica.rehearse_step()
+        {
+            let (replica, from) = (self.replica.id(), self.replica.version());
+            tracing::error!(%replica, from, to, "the migration panics on this replica's state, so it offers only the former version; deploy a mended build");
+        }
     }
 
     fn tell_host(&mut self) -> Result<(), JournalFailed> {

@@ -119,3 +119,75 @@ async fn a_change_without_a_version_or_an_upgrade_alters_no_past_result() {
     fails_with(restored.start::<Former<2>>("a").await, "another reply");
     assert_eq!(restored.start::<Former>("a").await.unwrap().inspect(|former| former.0).await.unwrap(), 1);
 }
+
+#[derive(Default, Serialize, Deserialize)]
+struct Tenfold<const IS_MENDED: bool>(u64);
+
+impl<const IS_MENDED: bool> Machine for Tenfold<IS_MENDED> {
+    const VERSION: u32 = 1;
+    type Command = FormerCommand;
+    type Query = ();
+    type Reply = u64;
+
+    fn upgrade() -> Option<Upgrade<Self>> {
+        Some(Upgrade::new(
+            |Former(count): Former| if IS_MENDED { Self(count) } else { panic!("it is broken") },
+        ))
+    }
+
+    fn apply(&mut self, _: &Context, _: FormerCommand) -> u64 {
+        self.0 += 10;
+        self.0
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0
+    }
+}
+
+async fn redeploy<From, To: Machine>(home: &Home, name: &str, replica: Replica<From>) -> Replica<To> {
+    replica.shutdown().await.unwrap();
+    let replica = home.start(name).await.unwrap();
+    soon(replica.ready()).await.unwrap();
+    replica
+}
+
+#[tokio::test]
+async fn a_broken_and_a_mended_conversion_never_switch_together() {
+    let home = Home::new();
+    let replicas = home.start_all::<Former>().await;
+    let client = Client::<Former>::connect(home.file(), home.path("app")).await.unwrap();
+    let add = async || client.call(FormerCommand::Add(String::new())).await.unwrap();
+    assert_eq!(add().await, 1);
+    let mut broken = Vec::new();
+    for (name, replica) in NAMES.into_iter().zip(replicas) {
+        soon(replica.state().await.unwrap().wait_for(|state| state.position == 1)).await.unwrap();
+        broken.push((name, redeploy::<_, Tenfold<false>>(&home, name, replica).await));
+    }
+    // The primary has to be among the first three that are mended.
+    let primary = broken[0].1.handle().status().borrow().primary;
+    broken.swap(0, primary.index());
+    let (last, outdated) = broken.pop().unwrap();
+    let mut mended = Vec::new();
+    for (name, replica) in broken {
+        if mended.len() == 2 {
+            for count in 2..=30 {
+                assert_eq!(add().await, count);
+            }
+        }
+        mended.push(redeploy::<_, Tenfold<true>>(&home, name, replica).await);
+    }
+    soon(async {
+        while outdated.handle().details().borrow().missing_version.is_none()
+            && NAMES[outdated.handle().status().borrow().primary.index()] != last
+        {
+            add().await;
+        }
+    })
+    .await;
+    mended.push(redeploy(&home, last, outdated).await);
+    soon(async { while add().await + 10 != add().await {} }).await;
+    for replica in &mended {
+        assert_eq!(replica.handle().status().borrow().evidence[..], []);
+    }
+}
