@@ -8,7 +8,7 @@ use super::task::{Served, Stage};
 use super::versions::initial_version;
 use crate::crypto::{Digest, PublicKey, Scope};
 use crate::entry::Entry;
-use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp};
+use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp, Voters};
 use crate::history::History;
 use crate::membership::{Reconfigure, ReconfigureRefused};
 use crate::message::{
@@ -57,7 +57,8 @@ pub(super) enum Rehearsal {
     Open,
     /// The batches of the journal have to be executed first.
     Waiting,
-    Passed,
+    /// With the replicas for whose sake it was repeated.
+    Passed(Voters),
     /// With the version that it leads to.
     Panicked(u32),
 }
@@ -158,7 +159,7 @@ impl<S: Service> Execution<S> {
     /// The newest version that this build can switch to, or the current one.
     pub(super) fn newest(&self) -> u32 {
         let newest = *self.service.versions().end();
-        let is_offered = matches!(self.rehearsal, Rehearsal::Open | Rehearsal::Passed);
+        let is_offered = matches!(self.rehearsal, Rehearsal::Open | Rehearsal::Passed(_));
         if is_offered && newest > self.stage.failed { newest.max(self.version()) } else { self.version() }
     }
 

@@ -5,6 +5,9 @@
 //! * *while this build supports a newer version than the current one*: send VERSIONS with each STATUS.
 //! * *when the driver asks for a rehearsal*: first try the step of migration on a copy of the state. If it panics, this process
 //!   counts as one without the version. Otherwise it could switch together with builds that have mended the step, and split the group.
+//!   It sends VERSIONS as after a failed step (see below).
+//! * *when a replica says so, and its batch is executed here*: try the step again, once for each replica. The data on which it panics may
+//!   have arrived after the first rehearsal.
 //! * *when 2f+1 replicas including the primary support a newer version*: the primary adds it to the next
 //!   batch. Support counts only while it is repeated, because the operator can go back to a former build. It ends with
 //!   the view, which may have failed for want of that supporter's vote.
@@ -36,7 +39,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use super::{Action, Replica};
+use super::{Action, Replica, execution::Rehearsal};
 use crate::backup::Backup;
 use crate::crypto::{Digest, Principal};
 use crate::group::{ReplicaId, Sequence};
@@ -116,13 +119,51 @@ impl<S: Service> Replica<S> {
         self.execution.newest() > self.version()
     }
 
+    /// The version that this process does not offer, because its rehearsal has panicked.
+    pub(crate) fn failing_version(&self) -> Option<u32> {
+        let Rehearsal::Panicked(version) = self.execution.rehearsal else { return None };
+        (version > self.version()).then_some(version)
+    }
+
+    /// Tries the step to this build's newest version on a copy of the state, if that is due.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn rehearse_step(&mut self) {
+        let to = *self.execution.service().versions().end();
+        if to <= self.version() {
+            return;
+        }
+        let has_failed = self.execution.stage().failed >= to;
+        let warns =
+            |told: &Told| told.newest < to && told.reached.is_some_and(|(batch, _)| batch <= self.executed());
+        let warners = self.abilities.0.iter().filter(|(_, told)| warns(told)).map(|(id, _)| *id);
+        let heeded = match self.execution.rehearsal {
+            Rehearsal::Panicked(_) => return,
+            Rehearsal::Passed(heeded) if !has_failed && warners.clone().all(|id| heeded.has(id)) => return,
+            Rehearsal::Passed(heeded) => heeded.iter().chain(warners).collect(),
+            Rehearsal::Open | Rehearsal::Waiting => warners.collect(),
+        };
+        self.execution.rehearsal = if self.promised_version() > self.version() {
+            Rehearsal::Open // its vote binds it
+        } else if has_failed {
+            Rehearsal::Panicked(to)
+        } else if self.executed() < self.health.replayed {
+            Rehearsal::Waiting
+        } else if self.state().bytes() == 0 {
+            Rehearsal::Open
+        } else {
+            let mut copy = self.execution.stage().fork();
+            copy.migrate(self.execution.service(), to);
+            if copy.version() == to { Rehearsal::Passed(heeded) } else { Rehearsal::Panicked(to) }
+        };
+    }
+
     /// Sends VERSIONS.
     pub(super) fn tell_versions(&mut self) {
         if self.is_learner() {
             return;
         }
         let versions = Versions { newest: self.execution.newest() };
-        if !self.failed_steps.0.is_empty() && self.may_answer() {
+        if (!self.failed_steps.0.is_empty() || self.failing_version().is_some()) && self.may_answer() {
             let bytes = added::encode_versions(&versions, (self.executed(), self.version()));
             let message =
                 Message::Versions(versions).proven_as(bytes, &self.keychain, Principal::Replica(self.me));

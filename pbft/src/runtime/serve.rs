@@ -652,11 +652,8 @@ impl<S: Service> Inner<S> {
     }
 
     fn rehearse(&mut self) {
-        if self.host.is_some()
-            && let Some(to) = self.replica.rehearse_step()
-        {
-            let (replica, from) = (self.replica.id(), self.replica.version());
-            tracing::error!(%replica, from, to, "the migration panics on this replica's state, so it offers only the former version; deploy a mended build");
+        if self.host.is_some() {
+            self.replica.rehearse_step();
         }
     }
 

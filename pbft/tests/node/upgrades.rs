@@ -131,7 +131,7 @@ impl<const IS_MENDED: bool> Machine for Tenfold<IS_MENDED> {
 
     fn upgrade() -> Option<Upgrade<Self>> {
         Some(Upgrade::new(
-            |Former(count): Former| if IS_MENDED { Self(count) } else { panic!("it is broken") },
+            |Former(count): Former| if IS_MENDED || count < 2 { Self(count) } else { panic!("it is broken") },
         ))
     }
 
@@ -158,11 +158,19 @@ async fn a_broken_and_a_mended_conversion_never_switch_together() {
     let replicas = home.start_all::<Former>().await;
     let client = Client::<Former>::connect(home.file(), home.path("app")).await.unwrap();
     let add = async || client.call(FormerCommand::Add(String::new())).await.unwrap();
-    assert_eq!(add().await, 1);
     let mut broken = Vec::new();
-    for (name, replica) in NAMES.into_iter().zip(replicas) {
-        soon(replica.state().await.unwrap().wait_for(|state| state.position == 1)).await.unwrap();
+    // The first two pass their rehearsal, because the count on which it panics comes later.
+    for ((name, replica), count) in NAMES.into_iter().zip(replicas).zip([1, 1, 2, 2]) {
+        if broken.len() % 2 == 0 {
+            assert_eq!(add().await, count);
+        }
+        soon(replica.state().await.unwrap().wait_for(|state| state.position == count)).await.unwrap();
         broken.push((name, redeploy::<_, Tenfold<false>>(&home, name, replica).await));
+    }
+    for (_, replica) in &broken {
+        soon(replica.handle().details().wait_for(|details| details.failing_version == Some(1)))
+            .await
+            .unwrap();
     }
     // The primary has to be among the first three that are mended.
     let primary = broken[0].1.handle().status().borrow().primary;
@@ -171,7 +179,7 @@ async fn a_broken_and_a_mended_conversion_never_switch_together() {
     let mut mended = Vec::new();
     for (name, replica) in broken {
         if mended.len() == 2 {
-            for count in 2..=30 {
+            for count in 3..=30 {
                 assert_eq!(add().await, count);
             }
         }

@@ -65,6 +65,8 @@ pub struct ReplicaDetails {
     /// The group's version of the service, if this build does not support it. The replica does nothing until
     /// it is upgraded ([`Service::versions`]).
     pub missing_version: Option<u32>,
+    /// The version that a replica of `node` does not offer, because its migration panics on the state. Deploy a mended build.
+    pub failing_version: Option<u32>,
     /// The oldest version of the service that a restart of this replica needs
     /// ([`Replica::oldest_version`](crate::Replica::oldest_version)). It is 0 until the replica has a state.
     pub oldest_version: u32,
@@ -173,6 +175,10 @@ impl<S: Service> Inner<S> {
                 tracing::info!(replica = %replica.id(), "no longer halted");
             }
             details.missing_version = replica.missing_version();
+            details.failing_version = replica.failing_version();
+            if let (None, Some(to)) = (before.failing_version, details.failing_version) {
+                tracing::error!(replica = %replica.id(), to, "the migration panics, so this replica offers only the former version; deploy a mended build");
+            }
             details.view_change_reason = replica.view_change_reason();
             details.is_rewound = replica.is_rewound();
             details.oldest_version = replica.oldest_version();
