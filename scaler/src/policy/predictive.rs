@@ -71,7 +71,7 @@ const OWED: f64 = 0.8;
 ///    they are subtracted from the arrivals from which the bank learns. Pods that will be needed for earlier
 ///    expected work are kept.
 /// 6. Backlog: the requests that will be left when a new pod is ready (`Q` and new arrivals, minus `R·d/S`
-///    and `G·d/(2S)`) have to be served within `T`.
+///    and `G·d/(2S)`) have to be served within `T`. Requests that take longer than `h` keep their slots.
 /// 7. Reserve: the policy remembers loads for which it had provided too few slots, and keeps as many slots in
 ///    reserve as are worth their cost at this frequency. It keeps more of them at the minutes of the half
 ///    hour at which such loads occurred before. For sudden bursts, only existing pods help.
@@ -262,7 +262,8 @@ impl Predictive {
         // A rate takes a service time to build up its load. Until the horizon, each arrival adds one busy slot at most.
         state.occupied = state.occupied * (-tick_s / service).exp() + arrivals;
         let present = state.occupied.max(observation.waiting as f64 + observation.in_service as f64);
-        let reachable = |load: f64| load.min(present + load / service * tick_s * horizon as f64);
+        let horizon_s = tick_s * horizon as f64;
+        let reachable = |load: f64| load.min(present + load / service * horizon_s);
         for it in loads.iter_mut().filter(|it| it.weight > 0.0) {
             it.load = reachable(correction * it.load) + known;
         }
@@ -293,6 +294,10 @@ impl Predictive {
 
         let mut need = Need { slots: servers, reason: Reason::Forecast };
         need.at_least(self.backlog(observation, self.state.bank.rate / tick_s, load), Reason::Backlog);
+        if service > horizon_s {
+            let outlasting = observation.in_service as f64 + BACKLOG_MIN.min(observation.waiting as f64);
+            need.at_least(to_count(outlasting), Reason::Backlog);
+        }
         let there = observation.current().saturating_mul(observation.slots_per_pod.get());
         need.at_least(to_count(ready.ceil()), Reason::Standing);
         need.at_least(to_count(recurring_soon.ceil()).min(there), Reason::Standing);

@@ -127,3 +127,20 @@ fn few_slow_requests_start_few_pods() {
         assert!((requests..2 * requests + 15).contains(&most), "{most} for {requests}");
     }
 }
+
+#[test]
+fn slow_requests_keep_their_pods_and_a_waiting_one_gets_another() {
+    let conditions = prior(180_000_000);
+    let mut policy = AnyPolicy::new(Name::Balanced, &conditions);
+    for second in 0..150 {
+        let waiting = u32::from(second == 149);
+        let seen = Observation {
+            now: Seconds::new(second),
+            ready: 50,
+            in_service: 50,
+            waiting: waiting.into(),
+            ..Observation::default()
+        };
+        assert!(policy.decide(&seen).desired >= 50 + waiting, "at {second} s");
+    }
+}
