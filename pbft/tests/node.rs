@@ -1,6 +1,7 @@
 //! Tests groups that run from a group file, on loopback.
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking, as tests do")]
 
+mod conversions;
 mod files;
 mod following;
 mod liars;

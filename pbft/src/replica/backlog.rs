@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::Replica;
-use super::execution::NewlyExecuted;
+use super::execution::{NewlyExecuted, Rehearsal};
 use super::log::Learned;
 use super::table::{Known, Table};
 use super::task::{Done, Finished, Served, Stage, Task, Ticket, Work};
@@ -151,7 +151,13 @@ impl<S: Service> Replica<S> {
                     return;
                 };
                 self.excuses.task_took(now, now.since(since), self.configuration.limits.window);
-                if !self.is_halted() {
+                let (batch, _) = self.backlog.batches.front().expect("its batch is the first one");
+                if stage.version() < batch.switch() && self.execution.rehearsal != Rehearsal::Off {
+                    self.execution.rehearsal = Rehearsal::Panicked(batch.switch());
+                    self.execution.admits(batch);
+                    self.tell_versions();
+                    self.skip_failed_steps();
+                } else if !self.is_halted() {
                     let (batch, _) = self.backlog.batches.pop_front().expect("its batch is the first one");
                     self.execute(&batch, Some((*stage, served)), false);
                     self.execute_committed();
@@ -211,7 +217,7 @@ impl<S: Service> Replica<S> {
     pub(super) fn replay_backlog(&mut self, until: Sequence) {
         while self.executed() < until
             && let Some((batch, _)) =
-                self.backlog.batches.pop_front_if(|(batch, _)| self.execution.admits(batch))
+                self.backlog.batches.pop_front_if(|(batch, _)| self.execution.admits_in_place(batch))
         {
             self.execute(&batch, None, false);
         }

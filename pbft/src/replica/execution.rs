@@ -8,7 +8,7 @@ use super::task::{Served, Stage};
 use super::versions::initial_version;
 use crate::crypto::{Digest, PublicKey, Scope};
 use crate::entry::Entry;
-use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp, Voters};
+use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Timestamp};
 use crate::history::History;
 use crate::membership::{Reconfigure, ReconfigureRefused};
 use crate::message::{
@@ -53,13 +53,14 @@ pub(super) struct Execution<S> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "runtime"), expect(dead_code, reason = "only the runtime asks for it"))]
 pub(super) enum Rehearsal {
-    /// Nobody has asked for it, or there is nothing to migrate yet.
+    /// The driver wants none.
+    Off,
+    /// There has been nothing to migrate yet.
     Open,
     /// The batches of the journal have to be executed first.
     Waiting,
-    /// With the replicas for whose sake it was repeated.
-    Passed(Voters),
-    /// With the version that it leads to.
+    Passed,
+    /// With the version that it leads to. A task that switches versions counts as a rehearsal, too.
     Panicked(u32),
 }
 
@@ -125,7 +126,7 @@ impl<S: Service> Execution<S> {
             keeps_history: configuration.history,
             stage: Stage::new(configuration),
             missing: None,
-            rehearsal: Rehearsal::Open,
+            rehearsal: Rehearsal::Off,
             table: Table::new(configuration.clients.len(), &configuration.limits),
             history: History::new(configuration.scope()),
             last: (Bytes::new(), outcome_digest(&configuration.scope(), &[])),
@@ -159,7 +160,7 @@ impl<S: Service> Execution<S> {
     /// The newest version that this build can switch to, or the current one.
     pub(super) fn newest(&self) -> u32 {
         let newest = *self.service.versions().end();
-        let is_offered = matches!(self.rehearsal, Rehearsal::Open | Rehearsal::Passed(_));
+        let is_offered = !matches!(self.rehearsal, Rehearsal::Waiting | Rehearsal::Panicked(_));
         if is_offered && newest > self.stage.failed { newest.max(self.version()) } else { self.version() }
     }
 
@@ -174,10 +175,29 @@ impl<S: Service> Execution<S> {
         let migrates = to > from && self.stage.pages.bytes() > 0;
         let needed = [executes.then_some(to), migrates.then_some(from)];
         self.missing = needed.into_iter().flatten().find(|version| !self.can_compute(*version));
-        if migrates && self.rehearsal == Rehearsal::Panicked(to) {
+        if migrates && matches!(self.rehearsal, Rehearsal::Panicked(_)) {
             self.missing = Some(to);
         }
         self.missing.is_none()
+    }
+
+    /// The same for a batch that is executed in place, where a step of migration could not be taken back.
+    pub(super) fn admits_in_place(&mut self, batch: &Batch) -> bool {
+        if self.admits(batch)
+            && batch.switch() > self.version()
+            && self.rehearsal != Rehearsal::Off
+            && !self.can_migrate(batch.switch())
+        {
+            self.rehearsal = Rehearsal::Panicked(batch.switch());
+        }
+        self.admits(batch)
+    }
+
+    /// Tries a step of migration on a copy of the state.
+    pub(super) fn can_migrate(&self, to: u32) -> bool {
+        let mut copy = self.stage.fork();
+        copy.migrate(&self.service, to);
+        copy.version() == to
     }
 
     /// The next batches may need no other version after all.

@@ -280,6 +280,9 @@ impl<S: Service> Replica<S> {
             Readiness::Halted if self.is_group_rewound() => {
                 "halted: too many other replicas were started from old copies of their journals; a restart of this one would adopt their history"
             }
+            Readiness::Halted if self.missing_version().and(self.failing_version()).is_some() => {
+                "outdated: its migration panics, so it needs a mended build unless 2f+1 replicas fail alike"
+            }
             Readiness::Halted if self.missing_version().is_some() => {
                 "outdated: the group runs a newer version of the service"
             }

@@ -1,5 +1,6 @@
 //! What a replica starts from.
 
+use super::execution::Rehearsal;
 use super::{RecoveryFailed, Replica, Settings};
 use crate::crypto::Keychain;
 use crate::group::ReplicaId;
@@ -21,6 +22,7 @@ pub struct Start {
     has_tasks: bool,
     has_arrivals: bool,
     has_entries: bool,
+    rehearsal: Rehearsal,
     is_synced: bool,
 }
 
@@ -51,6 +53,7 @@ impl Start {
             has_tasks: false,
             has_arrivals: false,
             has_entries: false,
+            rehearsal: Rehearsal::Off,
             is_synced: true,
         }
     }
@@ -98,6 +101,12 @@ impl Start {
         Self { has_entries: true, ..self }
     }
 
+    /// Turns on the rules for rehearsals in `versions`, which need tasks.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn rehearsals(self) -> Self {
+        Self { rehearsal: Rehearsal::Open, ..self.tasks() }
+    }
+
     /// Tells whether the journal is synced with each record, or only when it is opened.
     #[cfg(feature = "runtime")]
     pub(crate) fn synced(self, is_synced: bool) -> Self {
@@ -135,11 +144,13 @@ impl<S: Service> Replica<S> {
             has_tasks,
             has_arrivals,
             has_entries,
+            rehearsal,
             is_synced,
         } = start;
         let mut replica = Self::begin(&chain, me, keychain, service, settings);
         replica.arrivals.are_reported = has_arrivals;
         replica.execution.entries = (has_entries && chain.latest().history).then(Vec::new);
+        replica.execution.rehearsal = rehearsal;
         replica.outbox.is_synced = is_synced;
         if pages.is_some() {
             replica.copies.use_store();

@@ -91,6 +91,9 @@ impl<S: Service> Replica<S> {
         }
         if self.is_halted() {
             self.retransmission.due = self.now + self.retransmission.idle;
+            if self.failing_version().is_some() {
+                self.tell_versions();
+            }
             return;
         }
         self.ask_for_operations();
@@ -243,6 +246,12 @@ impl<S: Service> Replica<S> {
         }
         *answered = Some(self.now);
         if halted {
+            // The other one may be missing from the quorum that has stopped before a failed step.
+            if self.failing_version().is_some() {
+                for place in message.executed.max(self.log.low()).0..committed.0 {
+                    self.attest(from, Sequence(place).next(), Progress::Empty as u8);
+                }
+            }
             // A halted replica sends its checkpoints, so that the other one learns why and halts, too.
             return self.send_checkpoints(from, message.stable);
         }

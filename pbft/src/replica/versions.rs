@@ -3,11 +3,6 @@
 //! The rules, as events:
 //!
 //! * *while this build supports a newer version than the current one*: send VERSIONS with each STATUS.
-//! * *when the driver asks for a rehearsal*: first try the step of migration on a copy of the state. If it panics, this process
-//!   counts as one without the version. Otherwise it could switch together with builds that have mended the step, and split the group.
-//!   It sends VERSIONS as after a failed step (see below).
-//! * *when a replica says so, and its batch is executed here*: try the step again, once for each replica. The data on which it panics may
-//!   have arrived after the first rehearsal.
 //! * *when 2f+1 replicas including the primary support a newer version*: the primary adds it to the next
 //!   batch. Support counts only while it is repeated, because the operator can go back to a former build. It ends with
 //!   the view, which may have failed for want of that supporter's vote.
@@ -32,6 +27,14 @@
 //!   report it. A newer build can continue from the journal.
 //! * *when f+1 replicas have executed that batch and still have this replica's version*: its step has failed. Record that, and
 //!   go on.
+//!
+//! These rules assume that a step panics on all builds with its version, or on none. With *rehearsals*, a mended build may keep the
+//! version, because no replica goes on alone after a panic:
+//!
+//! * *when the state is there after a start*: try the step on a copy of it.
+//! * *when the step panics, then or at the switch*: this process counts as one without the version, so it stops before that batch.
+//!   It sends VERSIONS as after a failed step.
+//! * *when 2f+1 replicas have stopped there, or left the step out*: it has failed. Record that, and go on.
 //!
 //! The version is part of the replicated state, so a restart executes each batch of the journal with its
 //! original version.
@@ -129,31 +132,19 @@ impl<S: Service> Replica<S> {
     #[cfg(feature = "runtime")]
     pub(crate) fn rehearse_step(&mut self) {
         let to = *self.execution.service().versions().end();
-        if to <= self.version() {
+        if to <= self.version() || !matches!(self.execution.rehearsal, Rehearsal::Open | Rehearsal::Waiting) {
             return;
         }
-        let has_failed = self.execution.stage().failed >= to;
-        let warns =
-            |told: &Told| told.newest < to && told.reached.is_some_and(|(batch, _)| batch <= self.executed());
-        let warners = self.abilities.0.iter().filter(|(_, told)| warns(told)).map(|(id, _)| *id);
-        let heeded = match self.execution.rehearsal {
-            Rehearsal::Panicked(_) => return,
-            Rehearsal::Passed(heeded) if !has_failed && warners.clone().all(|id| heeded.has(id)) => return,
-            Rehearsal::Passed(heeded) => heeded.iter().chain(warners).collect(),
-            Rehearsal::Open | Rehearsal::Waiting => warners.collect(),
-        };
         self.execution.rehearsal = if self.promised_version() > self.version() {
-            Rehearsal::Open // its vote binds it
-        } else if has_failed {
-            Rehearsal::Panicked(to)
+            Rehearsal::Open // the switch will tell
         } else if self.executed() < self.health.replayed {
             Rehearsal::Waiting
         } else if self.state().bytes() == 0 {
             Rehearsal::Open
+        } else if self.execution.can_migrate(to) {
+            Rehearsal::Passed
         } else {
-            let mut copy = self.execution.stage().fork();
-            copy.migrate(self.execution.service(), to);
-            if copy.version() == to { Rehearsal::Passed(heeded) } else { Rehearsal::Panicked(to) }
+            Rehearsal::Panicked(to)
         };
     }
 
@@ -185,12 +176,27 @@ impl<S: Service> Replica<S> {
         }
     }
 
+    /// Whether 2f+1 replicas, including this one, can't take the step in the next batch.
+    fn has_quorum_stopped(&self) -> bool {
+        let has_stopped = |told: &&Told| {
+            let is_here = |(batch, version)| batch >= self.executed() && version == self.version();
+            told.newest == self.version()
+                && told.reached.is_some_and(is_here)
+                && self.now.since(told.at) <= self.settings.view_timeout_max
+        };
+        let stopped = 1 + self.abilities.0.values().filter(has_stopped).count();
+        self.failing_version().is_some() && stopped >= self.group.quorum() as usize
+    }
+
     /// Leaves out the switches of versions that have failed on the other replicas, and goes on.
-    fn skip_failed_steps(&mut self) {
+    pub(super) fn skip_failed_steps(&mut self) {
         let reached = self.abilities.0.values().filter_map(|told| told.reached);
         let mut same: Vec<_> = reached.filter(|(_, version)| *version == self.version()).collect();
         same.sort_unstable_by(|a, b| b.cmp(a));
-        let Some((until, _)) = same.get(self.group.f() as usize) else { return };
+        let attested = same.get(self.group.f() as usize).map(|(batch, _)| *batch);
+        let Some(until) = attested.max(self.has_quorum_stopped().then(|| self.executed().next())) else {
+            return;
+        };
         for sequence in (self.executed().next().0..=until.0.min(self.log.high().0)).map(Sequence) {
             if let Some(batch) = self.committed_batch(sequence)
                 && batch.switch() > self.version()

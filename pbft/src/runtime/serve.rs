@@ -395,12 +395,13 @@ impl<S: Service> Shared<S> {
         let records = (first.0..).map(JournalPosition).zip(records);
         let began = std::time::Instant::now();
         let start = Start::new(chain.clone(), index, keychain, records).settings(settings).synced(is_synced);
-        let start = if host.is_some() { start.entries() } else { start };
+        let start = if host.is_some() { start.entries().rehearsals() } else { start };
         let mut replica = Replica::open(start.pages(copy).initial(setup.state).tasks().arrivals(), service)?;
         if let (Some((journal, store)), Sequence(0)) = (&mut files, replica.committed()) {
             write_initial_state(&mut replica, clock.now(), journal, store)?;
         }
         let replayed = began.elapsed();
+        replica.rehearse_step();
         let (executed, view) = (replica.executed(), replica.view());
         tracing::info!(replica = %index, %executed, %view, records = count, took = ?replayed, "starting the replica");
         if replica.readiness(clock.now()) == Readiness::Diverged {
@@ -418,7 +419,7 @@ impl<S: Service> Shared<S> {
             dirty: Vec::new(),
         };
         let members = watch::Sender::new(others(&replica));
-        let mut inner = Inner {
+        let inner = Inner {
             replica,
             rng,
             routes,
@@ -442,7 +443,6 @@ impl<S: Service> Shared<S> {
             status,
             details,
         };
-        inner.rehearse();
         let first = chain.genesis();
         let genesis = if first.number == 0 { first.digest() } else { GENESIS_UNKNOWN };
         let (inner, fed) = (inner.into(), Notify::new());
@@ -618,7 +618,7 @@ impl<S: Service> Inner<S> {
     /// Carries out what the state machine wants, and returns its tasks.
     fn step(&mut self, now: crate::time::Instant) -> Result<Vec<Task>, JournalFailed> {
         self.assert_whole();
-        self.rehearse();
+        self.replica.rehearse_step();
         if self.replica.poll_timeout() <= now {
             self.replica.handle(now, Input::Timeout);
         }
@@ -649,12 +649,6 @@ impl<S: Service> Inner<S> {
         self.meter.on_step(now, &self.replica);
         self.tell_host()?;
         Ok(tasks)
-    }
-
-    fn rehearse(&mut self) {
-        if self.host.is_some() {
-            self.replica.rehearse_step();
-        }
     }
 
     fn tell_host(&mut self) -> Result<(), JournalFailed> {
