@@ -78,9 +78,12 @@
 //! if it has `#[serde(deny_unknown_fields)]`. [The rules of upgrades](crate::service#rolling-upgrades) say when you
 //! can delete the former code.
 //!
-//! A replica of `node` tries the conversion on its state when it starts. If it panics, then or at the switch, the replica logs an error,
-//! shows `failing_version` in its details, and behaves like the former build. Mend the conversion, keep the version, and roll out again.
-//! If mended builds switch while it panics on others, those wait for the mended build, and so do the calls until 2f + 1 have it.
+//! A replica of `node` tries the conversion on its state when it starts. If it panics, the replica logs an error, shows `failing_version`
+//! in its details, and behaves like the former build. Mend the conversion, keep the version, and roll out again.
+//!
+//! If it panics only at the switch, the replica waits there. When 2f + 1 replicas do, the group goes on with the former version, and
+//! one that has switched fetches their state. Otherwise the waiting ones need the mended build, and start with no other. Calls pause until 2f + 1
+//! replicas have it.
 //!
 //! Restarts, snapshots for followers and restores execute the latest commands again. If you forget the new version, they fail
 //! as soon as one of those has another reply, and a replica does not start with other types than it or its group has. No check finds a change

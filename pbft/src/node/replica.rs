@@ -30,7 +30,7 @@ use crate::{
     group::{Configuration, ReplicaId},
     journal::{JournalFailed, JournalSetup, create_journal},
     machine::{Machine, RESULT_BYTES_MAX, Replicated},
-    replica::Readiness,
+    replica::{Readiness, RecoveryFailed},
     runtime::{LocalState, Metrics, ReplicaHandle, ReplicaSetup, ServeFailed},
     service::{Service, State},
 };
@@ -166,7 +166,13 @@ impl<M> Replica<M> {
 
         let (visits, visitors) = mpsc::unbounded_channel();
         let host = host::Node { directory: Arc::clone(&directory), log: Arc::clone(&log), visits, lock };
-        let handle = setup.start_in(Some(Arc::new(host)), service).await?;
+        let versions = service.versions();
+        let handle = setup.start_in(Some(Arc::new(host)), service).await.map_err(|failed| match failed {
+    ServeFailed::Recovery(RecoveryFailed::Version { version }) if versions.contains(&version) => {
+        Error::Setup(format!("the group has ordered the switch to version {version}, but its migration panics; start a mended build"))
+    }
+    _ => failed.into(),
+})?;
         if is_restored {
             fs::remove_file(&initial).map_err(Error::at(&initial))?; // the journal has it
         }

@@ -178,7 +178,7 @@ async fn broken_builds_wait_when_mended_ones_have_switched() {
     for index in 0..2 {
         group.shows(index, |details| details.missing_version == Some(1)).await;
     }
-    fails_with(group.restart::<Broken>(0).await, "version 1");
+    fails_with(group.restart::<Broken>(0).await, "version 1, but its migration panics");
     for index in 0..2 {
         group.restart::<Mended>(index).await.unwrap();
     }
