@@ -168,11 +168,11 @@ impl<M> Replica<M> {
         let host = host::Node { directory: Arc::clone(&directory), log: Arc::clone(&log), visits, lock };
         let versions = service.versions();
         let handle = setup.start_in(Some(Arc::new(host)), service).await.map_err(|failed| match failed {
-    ServeFailed::Recovery(RecoveryFailed::Version { version }) if versions.contains(&version) => {
-        Error::Setup(format!("the group has ordered the switch to version {version}, but its migration panics; start a mended build"))
-    }
-    _ => failed.into(),
-})?;
+            ServeFailed::Recovery(RecoveryFailed::Version { version }) if versions.contains(&version) => {
+                Error::Setup(format!("the group has ordered the switch to version {version}, but its migration panics; start a mended build"))
+            }
+            _ => failed.into(),
+        })?;
         if is_restored {
             fs::remove_file(&initial).map_err(Error::at(&initial))?; // the journal has it
         }
