@@ -23,6 +23,11 @@ VERSION = MANIFEST["workspace"]["package"]["version"]
 ADDRESS = "https://example.org/quorate"
 PUBLISH = "release/run --only crates --no-verify --publish loopback"
 COMMIT = "git -c user.name=Test -c user.email=test@example.org -c commit.gpgsign=false commit -qam Test"
+DEPOSITS = """
+trap 'kill $(jobs -p); wait' EXIT
+for name in a b c d; do timeout 300 "$bank" run $name & done
+for _ in 1 2; do timeout 120 "$bank" deposit ann 5; done
+"""
 
 
 class Clone(unittest.TestCase):
@@ -130,15 +135,16 @@ class Crates(Clone):
 
     def test_the_library_runs_the_example_of_its_page(self) -> None:
         page = self.registry.crates["quorate-pbft"][0]["readme"]
-        program, commands, profile = (re.findall(f"```{it}\n(.*?)```", page, re.S)[0] for it in ["rust", "sh", "toml"])
-        for name, source in {"counter": "", "counter-from-git": '--git "$CLONE"'}.items():
+        commands, profile, program = re.findall(r"```\S+\n(.*?)```", page, re.S)[:3]
+        for name, source in {"bank": "", "bank-from-git": '--git "$CLONE"'}.items():
             with self.subTest(name):
                 self.shell(f"cargo new {name}")
                 (self.scratch / name / "src/main.rs").write_text(program)
                 with (self.scratch / name / "Cargo.toml").open("a") as manifest:
                     manifest.write(profile)
                 self.shell(commands.replace("--path ../quorate/pbft", source), name)
-                self.shell('cargo run --target-dir "$BUILDS"', name)
+                self.shell('cargo run --target-dir "$BUILDS" -- init', name)
+                self.assertEqual(self.shell(f'bank="$BUILDS/debug/{name}"; {DEPOSITS}', name).split(), ["5", "10"])
 
     def test_the_installed_program_runs_the_first_function(self) -> None:
         commit = self.shell("git rev-parse HEAD", "clone")[:12]
