@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use quorate_pbft::{
-    Input, ReplicaId, Timestamp, View,
+    ClientId, Input, Options, ReplicaId, Timestamp, View,
     message::Message,
-    sim::{Adversary, Ledger, Setup, Weather},
+    sim::{Adversary, Cluster, Ledger, Setup, Weather},
 };
 
 use crate::fixtures::{Busy, operation, request, signed};
@@ -50,6 +50,39 @@ fn a_primary_in_a_slow_network_is_kept() {
         work_long(&mut group);
         assert_eq!(group.view(), View(0), "messages take {delay:?} µs");
     }
+}
+
+/// The view after some seconds with a request in each. In the last second of each period, the primary stalls for a fifth
+/// of the view time-out while a burst arrives.
+fn view_after_stalls(period: u64, stalls: u64) -> View {
+    let mut cluster = Cluster::new(Setup::new(1, 16), Ledger);
+    for second in 1..=period * stalls {
+        let is_stalled = second % period == 0;
+        if is_stalled {
+            cluster.pause(ReplicaId(0), Duration::from_millis(50));
+        }
+        for client in 0..if is_stalled { 16 } else { 1 } {
+            cluster.submit(ClientId(client), operation(second), Options::default()).unwrap();
+            cluster.run_for(Duration::from_millis(1));
+        }
+        cluster.run_for(Duration::from_secs(1));
+    }
+    cluster.replica(ReplicaId(1)).unwrap().view()
+}
+
+#[test]
+fn a_primary_is_kept_when_many_requests_wait_for_one_stall() {
+    assert_eq!(view_after_stalls(4, 1), View(0));
+}
+
+#[test]
+fn rare_stalls_of_a_primary_do_not_add_up() {
+    assert_eq!(view_after_stalls(20, 8), View(0));
+}
+
+#[test]
+fn a_primary_that_stalls_in_every_observation_is_replaced() {
+    assert_eq!(view_after_stalls(2, 8), View(1));
 }
 
 /// Then the reason is the network, and another primary would not help.

@@ -9,7 +9,8 @@
 //!   the request was late, unless the primary was excused meanwhile (`excuses`). The time for large operations does not
 //!   count (`transit`).
 //! * *when most requests were late, and the primary could have proposed more batches while they waited*: want the next
-//!   view.
+//!   view. Requests that have waited together show only one delay, which any machine has now and then. So it takes
+//!   several delays, one after the other, without an observation in between that clears the primary.
 //! * *when most are in batches with a wrong time* (`clock`): the same.
 //! * *when agreements mostly wait for a single vote, and took at most half as long under the primary before*: the same.
 //!   The primary may have delayed its batches to some backups, and not voted itself.
@@ -38,6 +39,8 @@ use crate::time::Instant;
 const OBSERVATION: u32 = 4;
 /// The fewest requests in an observation.
 const REQUESTS: u32 = 8;
+/// The fewest delays that prove a slow primary. They are a majority of the fewest requests.
+const DELAYS: u32 = REQUESTS / 2 + 1;
 /// How often the length of an observation may double.
 const DOUBLINGS_MAX: u32 = 8;
 /// The number of usual agreements that fit into a view time-out. A batch may have to wait for the disks' current syncs,
@@ -59,6 +62,9 @@ pub(super) struct Pace {
     /// Those whose waiting time is known, and how many of them were late. Too few of them count for the next observation.
     timed: u32,
     late: u32,
+    /// The late requests whose waits do not overlap, since the primary was last cleared, and the end of the last such wait.
+    delays: u32,
+    delayed_until: Instant,
     /// The number of unfinished batches since the last change.
     unfinished: u32,
     since: Instant,
@@ -101,12 +107,17 @@ impl Pace {
     }
 
     /// The primary proposed a request that has arrived here, too.
-    fn order(&mut self, waited: Option<Duration>, is_mistimed: bool) {
+    fn order(&mut self, now: Instant, waited: Option<Duration>, is_mistimed: bool) {
         self.requests = self.requests.saturating_add(1);
         self.mistimed += u32::from(is_mistimed);
         if let Some(waited) = waited {
             self.timed = self.timed.saturating_add(1);
-            self.late += u32::from(waited > self.usual() * 2);
+            let is_late = waited > self.usual() * 2;
+            self.late += u32::from(is_late);
+            if is_late && waited <= now.since(self.delayed_until) {
+                self.delays = self.delays.saturating_add(1);
+                self.delayed_until = now;
+            }
         }
     }
 
@@ -125,8 +136,9 @@ impl Pace {
         let most = self.requests / 2;
         let is_slower = self.before.is_none_or(|before| self.usual() > before * 2);
         let holds_up = self.awaited > self.busy * 3 / 4 && is_slower;
-        let is_late = self.timed >= REQUESTS && self.late > self.timed / 2;
-        self.is_slow = is_late && could_do_more || self.mistimed > most || holds_up;
+        let is_suspect = self.timed >= REQUESTS && self.late > self.timed / 2 && could_do_more;
+        let keeps_delaying = is_suspect && self.delays >= DELAYS;
+        self.is_slow = keeps_delaying || self.mistimed > most || holds_up;
         self.doublings = match self.is_slow {
             true => DOUBLINGS_MAX.min(self.doublings + 1),
             false => self.doublings.saturating_sub(1),
@@ -135,6 +147,9 @@ impl Pace {
         (self.requests, self.mistimed) = (0, 0);
         if self.timed >= REQUESTS {
             (self.timed, self.late) = (0, 0);
+            if !is_suspect {
+                self.delays = 0;
+            }
         }
         (self.waiting, self.agreeing, self.awaited, self.busy) = Default::default();
         self.agreed = (self.agreed.0 / 2, self.agreed.1 / 2);
@@ -173,7 +188,7 @@ impl<S: Service> Replica<S> {
                 let transit = self.transit_share(request.batched_bytes(), batch.bytes.len(), waited);
                 if was_excused { Duration::ZERO } else { waited.saturating_sub(transit) }
             });
-            self.pace.order(counted, is_mistimed);
+            self.pace.order(self.now, counted, is_mistimed);
         }
         self.pace.judge(self.now, self.shortest_view_timeout(), in_flight);
     }
@@ -215,7 +230,7 @@ mod tests {
         while now < start + Duration::from_secs(1000) {
             now = now + Duration::from_millis(delay);
             pace.wait(Duration::from_millis(delay));
-            pace.order(Some(Duration::from_millis(delay)), false);
+            pace.order(now, Some(Duration::from_millis(delay)), false);
             pace.pass(now, 1, false, longest);
             now = now + Duration::from_millis(10);
             pace.pass(now, 0, false, longest);
