@@ -55,6 +55,12 @@
 //! # Ok(()) }
 //! ```
 //!
+//! # Failover
+//!
+//! One replica, the primary, orders the calls. If it crashes or hangs, calls wait for a little more than a second until another one
+//! takes over. For a shorter pause, lower [`view_timeout`](crate::Settings::view_timeout) in [`Replica::start_with`], but keep it
+//! above the slowest sync of your disks.
+//!
 //! # Lost disks and backups
 //!
 //! A replica that has lost its folder must not come back with the same key, or from an older copy, because it has forgotten its

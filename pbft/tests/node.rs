@@ -175,6 +175,34 @@ async fn a_replica_shows_its_state_and_its_metrics() {
     assert_eq!(client.query("ann".into()).await.unwrap(), Ok(5));
 }
 
+/// The simulator runs the settings of a real replica, so that the stall has an exact length.
+#[cfg(feature = "sim")]
+#[tokio::test]
+async fn a_primary_keeps_its_place_through_a_stall_of_less_than_a_second() {
+    use quorate_pbft::{
+        ClientId, Options, ReplicaId, View,
+        sim::{Cluster, Ledger, Setup},
+    };
+
+    let home = Home::new();
+    let mut view_timeout = Duration::ZERO;
+    let starting = Replica::<Bank>::start_with(home.file(), home.path("a"), |setup| {
+        view_timeout = setup.settings.view_timeout;
+    });
+    starting.await.unwrap().shutdown().await.unwrap();
+
+    for (milliseconds, view) in [(900, View(0)), (2000, View(1))] {
+        let mut setup = Setup::new(1, 1);
+        setup.settings.view_timeout = view_timeout;
+        let mut cluster = Cluster::new(setup, Ledger);
+        cluster.run_for(Duration::from_secs(1));
+        cluster.pause(ReplicaId(0), Duration::from_millis(milliseconds));
+        cluster.submit(ClientId(0), vec![1; 8].into(), Options::default()).unwrap();
+        cluster.run_for(Duration::from_secs(3));
+        assert_eq!(cluster.replica(ReplicaId(1)).unwrap().view(), view, "after {milliseconds} ms");
+    }
+}
+
 #[test]
 fn the_bank_has_at_most_40_lines_beside_its_logic() {
     assert!(include_str!("../examples/bank/main.rs").lines().count() <= 40);

@@ -8,6 +8,7 @@ use std::{
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
 use tokio::{
@@ -36,6 +37,10 @@ use crate::{
 };
 
 pub(super) const JOURNAL: &str = "journal";
+
+/// A single sync can take a quarter of a second while a large state is being copied. This is the same as etcd's election timeout
+/// (<https://etcd.io/docs/v3.5/tuning>).
+const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running replica of the machine `M`, or of a [`Service`] of your own as `Replica<()>`. Dropping it stops it like a crash,
 /// which loses nothing.
@@ -157,6 +162,7 @@ impl<M> Replica<M> {
             .cloned()
             .collect();
         setup.journal = Some(JournalSetup::new(folder.join(JOURNAL)));
+        setup.settings.view_timeout = VIEW_TIMEOUT;
         setup.transport.protection = directory.protection();
         let initial = folder.join(backup::INITIAL);
         let log;

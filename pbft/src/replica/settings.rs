@@ -30,7 +30,8 @@ pub struct Settings {
     /// How long a backup waits for a request, while nothing is committed, before it wants another primary. This is
     /// the shortest time. It is at least five round trips between replicas, doubles with each view that is left, and falls
     /// again only as far as the usual agreement takes at most a quarter of it. While large operations are in transit, a backup
-    /// waits longer, by at most the time that their bytes above 64 KiB take at 512 KiB/s. Default: 250 ms.
+    /// waits longer, by at most the time that their bytes above 64 KiB take at 512 KiB/s. Default: 250 ms, and 1 s for a
+    /// replica that starts from a group file.
     pub view_timeout: Duration,
     /// The largest value of this time-out, without the time for large or slow operations. That time ends when the
     /// primary has been silent for twice `status_idle`. Default: 8 s.
