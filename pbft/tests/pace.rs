@@ -85,6 +85,24 @@ fn a_primary_that_stalls_in_every_observation_is_replaced() {
     assert_eq!(view_after_stalls(2, 8), View(1));
 }
 
+/// Each agreement then waits for the primary's own vote.
+#[test]
+fn a_primary_is_kept_when_it_stalls_once_while_a_backup_is_down() {
+    for milliseconds in 0..8 {
+        let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
+        cluster.crash(ReplicaId(3));
+        for second in 1..=12 {
+            cluster.submit(ClientId(0), operation(second), Options::default()).unwrap();
+            if second == 4 {
+                cluster.run_for(Duration::from_millis(milliseconds));
+                cluster.pause(ReplicaId(0), Duration::from_millis(200));
+            }
+            cluster.run_for(Duration::from_secs(1));
+        }
+        assert_eq!(cluster.replica(ReplicaId(1)).unwrap().view(), View(0), "a stall after {milliseconds} ms");
+    }
+}
+
 /// Then the reason is the network, and another primary would not help.
 #[test]
 #[ignore = "slow: tests/all slow"]

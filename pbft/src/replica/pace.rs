@@ -8,12 +8,12 @@
 //! * *upon a proposal with a request that has waited here for more than twice the usual time of an agreement*:
 //!   the request was late, unless the primary was excused meanwhile (`excuses`). The time for large operations does not
 //!   count (`transit`).
-//! * *when most requests were late, and the primary could have proposed more batches while they waited*: want the next
-//!   view. Requests that have waited together show only one delay, which any machine has now and then. So it takes
-//!   several delays, one after the other, without an observation in between that clears the primary.
-//! * *when most are in batches with a wrong time* (`clock`): the same.
+//! * *when most requests were late, and the primary could have proposed more batches while they waited*: count these
+//!   delays. Requests that have waited together show only one.
 //! * *when agreements mostly wait for a single vote, and took at most half as long under the primary before*: the same.
 //!   The primary may have delayed its batches to some backups, and not voted itself.
+//! * *when an observation finds neither*: forget the delays, because any machine stalls now and then.
+//! * *upon the fifth delay, or when most requests are in batches with a wrong time* (`clock`): want the next view.
 //! * *after that*: observe the next primary for twice as long, because the network may be the reason. *Otherwise*:
 //!   observe the same one for half as long.
 //! * *when a batch is committed*: reduce the view time-out, but not below four times the usual time of an agreement.
@@ -62,9 +62,9 @@ pub(super) struct Pace {
     /// Those whose waiting time is known, and how many of them were late. Too few of them count for the next observation.
     timed: u32,
     late: u32,
-    /// The late requests whose waits do not overlap, since the primary was last cleared, and the end of the last such wait.
-    delays: u32,
-    delayed_until: Instant,
+    /// The late ones whose waits do not overlap, and the end of the last such wait.
+    late_waits: u32,
+    late_until: Instant,
     /// The number of unfinished batches since the last change.
     unfinished: u32,
     since: Instant,
@@ -80,11 +80,16 @@ pub(super) struct Pace {
     /// For how long that was so in this observation, and for how long any batch was unfinished.
     awaited: Duration,
     busy: Duration,
+    /// The part of `awaited` that belongs to the next batch, and the largest part of any batch.
+    awaited_next: Duration,
+    awaited_longest: Duration,
+    /// The delays that successive observations have found.
+    delays: u32,
     /// The usual time of an agreement under the primary before.
     before: Option<Duration>,
     doublings: u32,
-    /// Whether the last observation found the primary too slow.
-    is_slow: bool,
+    /// Why the last observation calls for another primary.
+    verdict: Option<&'static str>,
 }
 
 impl Pace {
@@ -96,7 +101,11 @@ impl Pace {
 
         self.agreed.0 += passed * self.unfinished;
         self.busy += passed * u32::from(self.unfinished > 0);
-        self.awaited += passed * u32::from(self.awaits_one);
+        if self.awaits_one {
+            self.awaited += passed;
+            self.awaited_next += passed;
+            self.awaited_longest = self.awaited_longest.max(self.awaited_next);
+        }
         (self.unfinished, self.awaits_one) = (unfinished, awaits_one);
     }
 
@@ -114,9 +123,9 @@ impl Pace {
             self.timed = self.timed.saturating_add(1);
             let is_late = waited > self.usual() * 2;
             self.late += u32::from(is_late);
-            if is_late && waited <= now.since(self.delayed_until) {
-                self.delays = self.delays.saturating_add(1);
-                self.delayed_until = now;
+            if is_late && waited <= now.since(self.late_until) {
+                self.late_waits += 1;
+                self.late_until = now;
             }
         }
     }
@@ -127,31 +136,45 @@ impl Pace {
         total / batches.max(1)
     }
 
+    /// How often the primary has delayed a proposal, if most requests were late for that reason.
+    fn delayed_proposals(&self, batches_in_flight: u32) -> u32 {
+        let could_do_more = self.agreeing * USED < self.waiting * batches_in_flight;
+        let are_most_late = self.timed >= REQUESTS && self.late > self.timed / 2;
+        if are_most_late && could_do_more { self.late_waits } else { 0 }
+    }
+
+    /// How often a single vote has held up an agreement, if that took most of the time. Short waits count as parts of the longest.
+    fn delayed_votes(&self) -> u32 {
+        let is_slower = self.before.is_none_or(|before| self.usual() > before * 2);
+        let holds_up = self.awaited > self.busy * 3 / 4 && is_slower;
+        let waits = self.awaited.as_nanos() / self.awaited_longest.as_nanos().max(1);
+        if holds_up { u32::try_from(waits).unwrap_or(u32::MAX) } else { 0 }
+    }
+
     /// Ends an observation that was long enough.
     fn judge(&mut self, now: Instant, timeout: Duration, batches_in_flight: u32) {
         if now.since(self.began) < timeout * (OBSERVATION << self.doublings) || self.requests < REQUESTS {
             return;
         }
-        let could_do_more = self.agreeing * USED < self.waiting * batches_in_flight;
-        let most = self.requests / 2;
-        let is_slower = self.before.is_none_or(|before| self.usual() > before * 2);
-        let holds_up = self.awaited > self.busy * 3 / 4 && is_slower;
-        let is_suspect = self.timed >= REQUESTS && self.late > self.timed / 2 && could_do_more;
-        let keeps_delaying = is_suspect && self.delays >= DELAYS;
-        self.is_slow = keeps_delaying || self.mistimed > most || holds_up;
-        self.doublings = match self.is_slow {
+        let found = self.delayed_proposals(batches_in_flight).max(self.delayed_votes());
+        let is_cleared = found == 0 && self.timed >= REQUESTS;
+        self.delays = if is_cleared { 0 } else { self.delays.saturating_add(found) };
+        self.verdict = if self.mistimed > self.requests / 2 {
+            Some("the primary has given its batches wrong times")
+        } else {
+            (found > 0 && self.delays >= DELAYS).then_some("the primary has been slow")
+        };
+        self.doublings = match self.verdict.is_some() {
             true => DOUBLINGS_MAX.min(self.doublings + 1),
             false => self.doublings.saturating_sub(1),
         };
         self.began = now;
         (self.requests, self.mistimed) = (0, 0);
         if self.timed >= REQUESTS {
-            (self.timed, self.late) = (0, 0);
-            if !is_suspect {
-                self.delays = 0;
-            }
+            (self.timed, self.late, self.late_waits) = (0, 0, 0);
         }
-        (self.waiting, self.agreeing, self.awaited, self.busy) = Default::default();
+        (self.waiting, self.agreeing, self.busy) = Default::default();
+        (self.awaited, self.awaited_next, self.awaited_longest) = Default::default();
         self.agreed = (self.agreed.0 / 2, self.agreed.1 / 2);
     }
 }
@@ -193,9 +216,9 @@ impl<S: Service> Replica<S> {
         self.pace.judge(self.now, self.shortest_view_timeout(), in_flight);
     }
 
-    /// Whether this replica should ask for another primary, because this one is too slow.
-    pub(super) fn has_slow_primary(&mut self) -> bool {
-        std::mem::take(&mut self.pace.is_slow) && self.pace.view == self.view
+    /// Why this replica should ask for another primary, if an observation has just found a reason.
+    pub(super) fn take_verdict(&mut self) -> Option<&'static str> {
+        self.pace.verdict.take().filter(|_| self.pace.view == self.view)
     }
 
     /// How often the shortest view time-out has to double until enough agreements fit into it.
@@ -212,7 +235,10 @@ impl<S: Service> Replica<S> {
         let most = self.group.quorum() - 1;
         let awaits_one = next.is_some_and(|slot| slot.prepared_durable && slot.has_commit_quorum(most));
         self.pace.pass(self.now, unfinished, awaits_one, self.settings.view_timeout_max);
-        self.pace.agreed.1 += u32::from(committed);
+        if committed {
+            self.pace.agreed.1 += 1;
+            self.pace.awaited_next = Duration::ZERO;
+        }
     }
 }
 
@@ -236,7 +262,7 @@ mod tests {
             pace.pass(now, 0, false, longest);
             pace.agreed.1 += 1;
             pace.judge(now, Duration::from_millis(250), 4);
-            if std::mem::take(&mut pace.is_slow) {
+            if pace.verdict.take().is_some() {
                 left.push(now.since(start).as_secs());
             }
         }

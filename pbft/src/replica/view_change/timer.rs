@@ -86,8 +86,11 @@ impl<S: Service> Replica<S> {
 
     pub(in crate::replica) fn on_view_tick(&mut self) {
         let is_due = self.view_due().is_some_and(|due| due <= self.now);
-        if self.has_slow_primary() && !self.is_changing() && !self.transfer.is_active() {
-            return self.want_next_view("the primary has been slow, or has given its batches wrong times");
+        if let Some(reason) = self.take_verdict()
+            && !self.is_changing()
+            && !self.transfer.is_active()
+        {
+            return self.want_next_view(reason);
         }
         if !is_due && !self.passes_somebody_over(self.view_timeout() * PATIENCE) {
             return;
