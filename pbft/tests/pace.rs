@@ -62,12 +62,12 @@ fn view_after_stalls(period: u64, stalls: u64) -> View {
             cluster.pause(ReplicaId(0), Duration::from_millis(50));
         }
         for client in 0..if is_stalled { 16 } else { 1 } {
-            cluster.submit(ClientId(client), operation(second), Options::default()).unwrap();
+            cluster.submit(ClientId(client), operation(second), Options::default()).expect("it has room");
             cluster.run_for(Duration::from_millis(1));
         }
         cluster.run_for(Duration::from_secs(1));
     }
-    cluster.replica(ReplicaId(1)).unwrap().view()
+    cluster.replica(ReplicaId(1)).expect("it runs").view()
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_primary_is_kept_when_a_burst_follows_a_quiet_time() {
     setup.settings.batches_in_flight = 1;
     setup.configuration.limits.batch_operations_max = 1;
     let mut net = Net::new(setup, [Ledger; 4], None);
-    for numbers in [1..2, 2..40] {
+    for numbers in [1..2, 2..40, 40..60, 60..80, 80..100, 100..120, 120..140, 140..160] {
         for number in numbers {
             let request = signed(&net.configuration, request(Timestamp(number), operation(number)));
             net.replicas
@@ -139,7 +139,7 @@ fn a_primary_is_kept_when_a_burst_follows_a_quiet_time() {
         net.run_for(Duration::from_secs(3));
     }
     for replica in &net.replicas {
-        assert_eq!((replica.view(), replica.executed().0), (View(0), 39));
+        assert_eq!((replica.view(), replica.executed().0), (View(0), 159));
     }
 }
 
