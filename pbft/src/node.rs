@@ -60,7 +60,8 @@
 //! One replica, the primary, orders the calls. The status of each [`Replica::handle`] names it. If it is shut down, crashes or hangs,
 //! calls wait for a little more than a second until another one takes over. For a shorter pause, lower
 //! [`view_timeout`](crate::Settings::view_timeout) in [`Replica::start_with`], but keep it above the slowest sync of your disks.
-//! Shorter stalls cost a primary its place only if five of them delay most calls, without some seconds of prompt calls in between.
+//! Shorter stalls cost a primary its place only if five of them delay most calls, without eight seconds of prompt calls in between.
+//! While f other replicas are down, every call needs the primary's vote, so no other primary could shorten its stalls.
 //!
 //! # Lost disks and backups
 //!
