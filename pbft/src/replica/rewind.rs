@@ -5,7 +5,7 @@
 //! * *with every STATUS*, and to each replica when it is first heard: tell where the journal ended when this process began,
 //!   and how far it is durable.
 //! * *upon the STATUS of a process that began before a position which its replica has announced as durable*: tell it so.
-//! * *upon f+1 replicas that say so*: halt.
+//! * *upon f+1 voters that say so*: halt.
 //! * *while f+1 voters run on old copies*: halt, too. Every quorum has one of them, and may agree on batches that do not continue
 //!   this replica's history.
 //!
@@ -51,8 +51,12 @@ impl<S: Service> Replica<S> {
 
     /// Whether so many others run on old copies that no quorum is without one.
     pub(super) fn is_group_rewound(&self) -> bool {
-        let rewound = self.rewinds.old_copies.keys().filter(|id| self.group.has(**id));
-        rewound.count() > self.group.f() as usize
+        self.has_correct_voter(|id| self.rewinds.old_copies.contains_key(&id))
+    }
+
+    /// Whether this holds for f+1 of today's voters. A larger group may have had more liars, who are learners now.
+    fn has_correct_voter(&self, holds: impl Fn(ReplicaId) -> bool) -> bool {
+        self.group.replicas().filter(|id| holds(*id)).count() > self.group.f() as usize
     }
 
     /// Tells a replica where this process began, when it is first heard. So it knows that before it has any vote of this process.
@@ -91,7 +95,7 @@ impl<S: Service> Replica<S> {
     pub(super) fn on_rewound(&mut self, from: ReplicaId, rewound: Rewound) {
         if rewound == (Rewound { replica: self.me, began: self.outbox.began().0 }) {
             self.rewinds.witnesses.insert(from);
-            self.rewinds.is_rewound |= self.rewinds.witnesses.count() >= self.group.weak_quorum();
+            self.rewinds.is_rewound |= self.has_correct_voter(|id| self.rewinds.witnesses.has(id));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A replica on an old copy of its journal stops, and nothing else stops one.
 
 use quorate_pbft::{
-    Readiness, ReplicaId,
+    ClientId, Readiness, ReplicaId,
     sim::{Adversary, Ledger, Setup},
 };
 
@@ -101,4 +101,19 @@ fn f_liars_cannot_stop_a_replica() {
     [5, 6].into_iter().for_each(|id| load.cluster.corrupt_as(ReplicaId(id), Adversary::Amnesia));
     load.work(3 * SECOND);
     assert!((0..5).all(|id| !load.cluster.replica(ReplicaId(id)).unwrap().is_rewound()));
+}
+
+#[test]
+fn the_liars_of_a_larger_group_cannot_stop_a_smaller_one() {
+    let mut setup = Setup::new(2, 1);
+    setup.with_operator();
+    let mut load = Load::new(setup, Ledger, &[]);
+    [3, 6].into_iter().for_each(|id| load.cluster.corrupt_as(ReplicaId(id), Adversary::Amnesia));
+    load.work(2 * SECOND);
+    load.cluster.order_size(ClientId(0), 1).unwrap();
+    load.work(5 * SECOND);
+    for id in 0..3 {
+        let replica = load.cluster.replica(ReplicaId(id)).unwrap();
+        assert_eq!((replica.configuration().f, replica.is_rewound()), (1, false));
+    }
 }
