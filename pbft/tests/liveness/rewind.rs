@@ -114,6 +114,6 @@ fn the_liars_of_a_larger_group_cannot_stop_a_smaller_one() {
     load.work(5 * SECOND);
     for id in 0..3 {
         let replica = load.cluster.replica(ReplicaId(id)).unwrap();
-        assert_eq!((replica.configuration().f, replica.is_rewound()), (1, false));
+        assert_eq!((replica.configuration().f, replica.readiness(load.cluster.now())), (1, Readiness::Ready));
     }
 }
