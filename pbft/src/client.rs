@@ -698,11 +698,10 @@ impl Client {
         if operation.reading && entry.result.is_none() {
             self.download = (timestamp, entry.times[1] + self.result_time());
         }
-        let (announced, attempts) = operation.tally.awaited(entry);
         let content = match &entry.result {
             Some(result) => Content::Full(result.clone()),
-            None if attempts < ATTEMPTS_FOR_EXTRAS || self.may_download(timestamp, announced) => return,
-            None => Content::Digest(verdict.digest),
+            None if operation.tally.is_lost(entry, self.group.quorum()) => Content::Digest(verdict.digest),
+            None => return,
         };
         let disagreed = operation.tally.disagreed(&verdict);
         let remark = tally::remark(&operation.remarks, agreed, self.group.weak_quorum());
@@ -740,10 +739,10 @@ impl Client {
         }));
     }
 
-    /// Whether a result may still be in transit whose digests arrived at this time. It may be behind those of earlier operations.
-    fn may_download(&self, timestamp: Timestamp, announced: Instant) -> bool {
+    /// Until when a result may be in transit whose digests arrived at this time. It may be behind those of earlier operations.
+    fn downloads_until(&self, timestamp: Timestamp, announced: Instant) -> Instant {
         let (last, at) = self.downloaded;
-        self.now < (if last < timestamp { announced.max(at) } else { announced }) + self.result_time()
+        (if last < timestamp { announced.max(at) } else { announced }) + self.result_time()
     }
 
     /// The transit time of the largest result.

@@ -63,6 +63,7 @@ mod checkpoint;
 mod clock;
 mod compat;
 mod copy;
+mod displaced;
 mod distance;
 mod driver;
 mod durable;

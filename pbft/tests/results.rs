@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_pbft::{
-    ClientId, Options,
+    ClientId, Options, ReplicaId,
     message::Message,
     sim::{Cluster, Ledger, Setup},
 };
@@ -36,20 +36,34 @@ fn a_result_outlasts_an_outage_of_the_client() {
 
 #[test]
 fn a_result_that_the_replicas_have_discarded_is_given_up() {
-    let mut setup = Setup::new(1, 1);
-    setup.configuration.limits.reply_bytes_max = 1024;
-    let mut cluster = Cluster::new(setup, Ledger);
+    let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
     (0..4).for_each(|id| cluster.cut(replica(id), CLIENT));
-    cluster.submit_all(
-        ClientId(0),
-        &[1, 2].map(|name| (Ledger::sized(name, 0, 1024, false), Options::default())),
-    );
+    // One fits into the client table, and eight beside it.
+    let operations = (1..=10).map(|name| (Ledger::sized(name, 0, 4 << 20, false), Options::default()));
+    let requests = cluster.submit_all(ClientId(0), &operations.collect::<Vec<_>>());
     cluster.settle();
     cluster.mend();
-    cluster.run_for(Duration::from_secs(20));
-    let results: Vec<_> =
-        cluster.take_outcomes().iter().map(|(_, outcome)| outcome.result().is_some()).collect();
-    assert_eq!(results, [true, false]);
+    cluster.run_for(Duration::from_secs(200));
+    let outcomes = cluster.take_outcomes();
+    let lost = outcomes.iter().filter(|(_, outcome)| outcome.result().is_none());
+    assert_eq!(lost.map(|(_, outcome)| outcome.request).collect::<Vec<_>>(), requests[..1]);
+    assert_eq!((outcomes.len(), cluster.violation()), (10, None));
+}
+
+/// One of the backups is to send the results, and the others only their digests.
+#[test]
+fn results_beyond_the_client_table_arrive_while_a_replica_is_down() {
+    for down in 1..4 {
+        let mut setup = Setup::new(1, 1);
+        setup.configuration.limits.reply_bytes_max = 1024;
+        let mut cluster = Cluster::new(setup, Ledger);
+        cluster.crash(ReplicaId(down));
+        let operations = [1, 2, 3].map(|name| (Ledger::sized(name, 0, 1024, false), Options::default()));
+        cluster.submit_all(ClientId(0), &operations);
+        cluster.run_for(Duration::from_secs(20));
+        let results = cluster.take_outcomes().into_iter().filter(|(_, outcome)| outcome.result().is_some());
+        assert_eq!(results.count(), 3, "without replica {down}");
+    }
 }
 
 /// The client may need its answer later, and replicas keep no remarks.

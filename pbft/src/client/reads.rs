@@ -127,7 +127,7 @@ impl Client {
             return self.order_read(timestamp);
         }
         let is_behind_result = match tally.winner(quorum) {
-            Some(announced) => self.may_download(timestamp, announced.times[1]),
+            Some(announced) => self.now < self.downloads_until(timestamp, announced.times[1]),
             None => timestamp > self.download.0 && self.now < self.download.1,
         };
         if is_late && (is_behind_result || self.uploads.is_in_transit(self.now, read.upload)) {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::{Bundle, Client};
+use super::{ATTEMPTS_FOR_EXTRAS, Bundle, Client};
 use crate::bandwidth::is_large;
 use crate::group::{ReplicaId, Timestamp, Voters};
 use crate::message::Busy;
-use crate::message::wire::added::READING_PERIOD;
+use crate::message::wire::added::{self, READING_PERIOD};
 use crate::time::Instant;
 
 /// For how long the replicas count as executing a request after they have said so.
@@ -34,10 +34,35 @@ impl Client {
             if let Some(operation) = self.operation_mut(timestamp) {
                 operation.tally.ask_again(quorum);
             }
+            self.insist_if_overdue(first, timestamp);
             self.settle(timestamp); // without a missing result or receipt
         }
         if self.bundles.contains_key(&first) {
             self.transmit(first, true);
+        }
+    }
+
+    /// Asks for a result that the client table may have discarded, once it can no longer be in transit. Asking sooner would make
+    /// all replicas repeat all large results on a slow link.
+    fn insist_if_overdue(&mut self, first: Timestamp, timestamp: Timestamp) {
+        let Some(tally) = self.operation(timestamp).map(|operation| &operation.tally) else { return };
+        let Some(entry) = tally.winner(self.group.quorum()).filter(|entry| entry.result.is_none()) else {
+            return;
+        };
+        let (announced, attempts) = tally.awaited(entry);
+        let until = self.downloads_until(timestamp, announced);
+        if self.now < until {
+            return self
+                .set_due(first, self.bundles.get(&first).map_or(until, |bundle| bundle.due.min(until)));
+        }
+        if attempts < ATTEMPTS_FOR_EXTRAS {
+            return;
+        }
+        self.operation_mut(timestamp).expect("it was found above").tally.insist(attempts);
+        if let Some(bundle) =
+            self.bundles.get_mut(&first).filter(|bundle| !added::overdue_in_request(&bundle.bytes))
+        {
+            (bundle.bytes, bundle.signature) = (added::encode_overdue(&bundle.request), None);
         }
     }
 
@@ -47,7 +72,7 @@ impl Client {
         let is_coming = |timestamp| {
             let since =
                 self.operation(timestamp).and_then(|one| one.tally.awaited_since(self.group.quorum()));
-            since.is_some_and(|since| self.may_download(timestamp, since))
+            since.is_some_and(|since| self.now < self.downloads_until(timestamp, since))
         };
         self.uploads.is_in_transit(self.now, last)
             || is_large(bundle.weight) && bundle.request.timestamps().any(is_coming)

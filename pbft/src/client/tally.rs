@@ -29,6 +29,8 @@ pub(super) struct Tally {
     entries: Vec<Entry>,
     /// When a quorum of an earlier configuration first announced the result, and how often the client has asked for it since.
     awaited: Option<(Instant, u32)>,
+    /// After how many of these attempts it has told the replicas that the result is overdue.
+    insisted: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -115,6 +117,20 @@ impl Tally {
                 (entry.repeaters, entry.asked_again) = (Voters::default(), entry.asked_again + 1);
             }
         }
+    }
+
+    /// The client tells the replicas that the result is overdue. Only later answers show that they lack it.
+    pub(super) fn insist(&mut self, attempts: u32) {
+        if self.insisted.is_none() {
+            self.insisted = Some(attempts);
+            self.entries.iter_mut().for_each(|entry| entry.repeaters = Voters::default());
+        }
+    }
+
+    /// Whether a quorum has answered even that without the result.
+    pub(super) fn is_lost(&self, winner: &Entry, quorum: u32) -> bool {
+        self.insisted
+            .is_some_and(|before| winner.repeaters.count() >= quorum || self.awaited(winner).1 > before)
     }
 
     /// When 2f+1 digests announced a result that the client has asked for since, without an answer so far.

@@ -531,6 +531,9 @@ impl<S: Service> Replica<S> {
         if !self.may_answer() {
             answers.clear();
         }
+        if !answers.is_empty() && added::overdue_in_request(&request.bytes) {
+            answers.iter_mut().for_each(|answer| self.execution.table().complete(answer));
+        }
         let seals = if receipt { self.admission.seals(client, incarnation, &answers) } else { Vec::new() };
         self.admission.drop_answers_in_transit(self.now, &request.body, &mut answers);
         self.send_answers(client, answers);

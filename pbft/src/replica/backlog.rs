@@ -109,8 +109,8 @@ impl Backlog {
             for timestamp in request.timestamps() {
                 if self.look(table, request, timestamp) == Known::New {
                     self.clients.entry(client).or_default().timestamps.insert(timestamp);
-                    let (request, remark, result) = (index, bytes::Bytes::new(), None);
-                    fresh.push(NewlyExecuted { client, incarnation, timestamp, request, remark, result });
+                    let (request, remark) = (index, bytes::Bytes::new());
+                    fresh.push(NewlyExecuted { client, incarnation, timestamp, request, remark });
                 }
             }
         }

@@ -12,7 +12,7 @@ use crate::group::{ClientId, Configuration, Incarnation, Limits, Sequence, Times
 use crate::history::History;
 use crate::membership::{Reconfigure, ReconfigureRefused};
 use crate::message::{
-    Answer, Batch, Certificate, Content, Ending, Leaf, Request, Signatures, operation_digest, outcome_digest,
+    Answer, Batch, Certificate, Ending, Leaf, Request, Signatures, operation_digest, outcome_digest,
     state_digest,
 };
 use crate::service::{Service, Snapshot, State};
@@ -87,9 +87,6 @@ pub(super) struct Image {
 /// backups by the summary, do not read it.
 const EARLY_PAGE: u64 = 1;
 
-/// The most bytes of results that a batch keeps for its answers, besides those in the client table.
-const FRESH_BYTES_MAX: usize = 32 << 20;
-
 /// An operation that a batch newly executed.
 #[derive(Debug)]
 pub(super) struct NewlyExecuted {
@@ -100,16 +97,14 @@ pub(super) struct NewlyExecuted {
     pub(super) request: usize,
     /// What the service remarked on it.
     pub(super) remark: Bytes,
-    /// Its result for the first answer, because a later operation of the batch may displace it from the client table.
-    pub(super) result: Option<Bytes>,
 }
 
 impl NewlyExecuted {
     /// Its first answer, unless a later request of the batch has raised the client's floor above it.
     pub(super) fn answer(&self, table: &Table, full: bool) -> Option<Answer> {
         let mut answer = table.answer(self.client, self.timestamp, full)?;
-        if let (true, Content::Digest(_), Some(result)) = (full, &answer.content, &self.result) {
-            answer.content = Content::Full(result.clone());
+        if full {
+            table.complete(&mut answer);
         }
         Some(answer)
     }
@@ -271,7 +266,7 @@ impl<S: Service> Execution<S> {
         self.pending.take_if(|(_, boundary)| *boundary < self.stage.sequence);
         self.early_checkpoints += u64::from(batch.is_checkpoint());
         self.history.forget(); // only the paths of this batch's leaves are needed
-        let (mut fresh, mut fresh_bytes) = (Vec::with_capacity(batch.requests.len()), 0usize);
+        let mut fresh = Vec::with_capacity(batch.requests.len());
         for (index, request) in batch.requests.iter().enumerate() {
             let request = &request.body;
             // A request with a floor above its own operations has nothing to execute.
@@ -295,17 +290,8 @@ impl<S: Service> Execution<S> {
                     Some(served) => served.next().expect("a task has all new operations of its batch"),
                     None => self.stage.serve(&self.service, client, operation),
                 };
-                fresh_bytes = fresh_bytes.saturating_add(result.len());
-                let kept = (fresh_bytes <= FRESH_BYTES_MAX).then(|| result.clone());
                 self.record(request, timestamp, operation, ending, result);
-                fresh.push(NewlyExecuted {
-                    client,
-                    incarnation,
-                    timestamp,
-                    request: index,
-                    remark,
-                    result: kept,
-                });
+                fresh.push(NewlyExecuted { client, incarnation, timestamp, request: index, remark });
             }
         }
         assert!(served.is_none_or(|rest| rest.len() == 0), "a task has only new operations");

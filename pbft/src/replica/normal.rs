@@ -357,7 +357,6 @@ impl<S: Service> Replica<S> {
                 continue;
             }
             let mut answers = Vec::with_capacity(group.len());
-            let mut bytes = 0;
             for operation in group {
                 // A spared replica sends its remark, too: it may be asked for its answer later, and keeps no remarks.
                 self.send_remark(client, incarnation, operation.timestamp, &operation.remark);
@@ -367,13 +366,7 @@ impl<S: Service> Replica<S> {
                     continue; // the client has enough answers without this one, or will ask for it
                 }
                 let full = request.body.wants_full(&self.group, self.me);
-                let Some(answer) = operation.answer(self.execution.table(), full) else { continue };
-                bytes += answer.weight();
-                answers.push(answer);
-                if bytes >= REPLY_BYTES {
-                    bytes = 0;
-                    self.send_answers(client, std::mem::take(&mut answers));
-                }
+                answers.extend(operation.answer(self.execution.table(), full));
             }
             self.send_answers(client, answers);
         }
@@ -398,13 +391,19 @@ impl<S: Service> Replica<S> {
     }
 
     /// Sends answers to a client's current incarnation.
-    pub(super) fn send_answers(&mut self, client: ClientId, answers: Vec<Answer>) {
-        if answers.is_empty() {
-            return;
+    pub(super) fn send_answers(&mut self, client: ClientId, mut answers: Vec<Answer>) {
+        while !answers.is_empty() {
+            let mut bytes = 0;
+            let last = answers.iter().position(|answer| {
+                bytes += answer.weight();
+                bytes >= REPLY_BYTES
+            });
+            let later = last.map(|last| answers.split_off(last + 1)).unwrap_or_default();
+            let incarnation = self.execution.table().incarnation(client);
+            let reply = Reply { view: self.views.active(), client, incarnation, answers };
+            self.send_to_client(client, Message::Reply(reply));
+            answers = later;
         }
-        let incarnation = self.execution.table().incarnation(client);
-        let reply = Reply { view: self.views.active(), client, incarnation, answers };
-        self.send_to_client(client, Message::Reply(reply));
     }
 
     /// Signs the history's root after a sealed batch for the clients that asked for it. A replica that may not answer yet,

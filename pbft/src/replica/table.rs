@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::displaced::Displaced;
 use crate::crypto::Digest;
 use crate::group::{ClientId, Incarnation, Limits, Sequence, Timestamp};
 use crate::message::{Answer, Content, Ending};
@@ -17,6 +18,8 @@ pub(super) struct Table {
     /// Clients whose current record is not in the protocol's pages yet.
     dirty: Vec<ClientId>,
     limits: Limits,
+    /// Only for answers, because it differs between replicas.
+    displaced: Displaced,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -75,7 +78,8 @@ const SHORT_RESULT_BYTES: usize = 32;
 
 impl Table {
     pub(super) fn new(clients: usize, limits: &Limits) -> Self {
-        Self { records: vec![Record::new(); clients], dirty: Vec::new(), limits: limits.clone() }
+        let (dirty, displaced) = Default::default();
+        Self { records: vec![Record::new(); clients], dirty, limits: limits.clone(), displaced }
     }
 
     /// Adds new clients, and forgets those with another key. What the former owner did must not restrict the
@@ -140,6 +144,15 @@ impl Table {
         })
     }
 
+    /// Adds the result to an answer, if it is among those that were discarded last.
+    pub(super) fn complete(&self, answer: &mut Answer) {
+        if let Content::Digest(digest) = &answer.content
+            && let Some(result) = self.displaced.get(digest)
+        {
+            answer.content = Content::Full(result.clone());
+        }
+    }
+
     /// Updates a client from an ordered request: a higher incarnation ends the lower ones, and the floor
     /// advances the window.
     pub(super) fn admit(&mut self, client: ClientId, incarnation: Incarnation, floor: Timestamp) {
@@ -185,8 +198,12 @@ impl Table {
         assert!(before.is_none(), "an operation is executed once");
         while record.result_bytes > self.limits.reply_bytes_max as usize {
             let oldest = usize::try_from(record.kept_from.0 - record.floor.0).expect("inside the window");
-            let dropped = record.answers[oldest].as_mut().and_then(|answer| answer.result.take());
-            record.result_bytes -= dropped.map_or(0, |result| result.len());
+            if let Some(Executed { digest, result, .. }) = &mut record.answers[oldest]
+                && let Some(result) = result.take()
+            {
+                record.result_bytes -= result.len();
+                self.displaced.keep(*digest, result);
+            }
             record.kept_from = record.kept_from.plus(1);
         }
         self.touch(client);

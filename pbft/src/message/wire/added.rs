@@ -22,8 +22,9 @@ const REMARK: u8 = 5;
 const READING: u8 = 6;
 const CHECKPOINT: u8 = 7;
 const SUPERSEDED: u8 = 8;
-/// The field of a REQUEST.
+/// The fields of a REQUEST.
 const PIN: u8 = 11;
+const OVERDUE: u8 = 12;
 /// The field of a WANT.
 const SOURCE: u8 = 3;
 /// The fields of VERSIONS.
@@ -202,6 +203,18 @@ pub(crate) fn encode_pinned(request: &Request, position: Sequence) -> Bytes {
 /// The batch that an encoded read is pinned to.
 pub(crate) fn pin_in_request(bytes: &Bytes) -> Option<Sequence> {
     number(bytes, PIN).map(Sequence)
+}
+
+/// Encodes a repeated request of which a result can no longer be in transit.
+pub(crate) fn encode_overdue(request: &Request) -> Bytes {
+    let mut out = super::encode_request(request).to_vec();
+    put_number(OVERDUE, 1, &mut out);
+    out.into()
+}
+
+/// Whether an encoded request says so.
+pub(crate) fn overdue_in_request(bytes: &Bytes) -> bool {
+    number(bytes, OVERDUE).is_some()
 }
 
 /// The encoded body of a WANT for the run of batches from its own on, which one replica is to send.
