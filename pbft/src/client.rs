@@ -703,7 +703,7 @@ impl Client {
             None if operation.tally.is_lost(entry, self.group.quorum()) => Content::Digest(verdict.digest),
             None => return,
         };
-        let disagreed = operation.tally.disagreed(&verdict);
+        let (disagreed, is_overdue) = (operation.tally.disagreed(&verdict), operation.tally.is_overdue());
         let remark = tally::remark(&operation.remarks, agreed, self.group.weak_quorum());
         let (request, wants_receipt, is_order) =
             (operation.id, operation.options.receipt, operation.reconfigure);
@@ -723,7 +723,7 @@ impl Client {
         self.keep(timestamp, request, verdict, remark);
         ordered.into_iter().for_each(|took| self.ordered_latency.note(took, self.settings.retry_after / 2));
         read.into_iter().for_each(|took| self.read_latency.note(took, took));
-        if matches!(&content, Content::Full(result) if is_large(result.len())) {
+        if matches!(&content, Content::Full(result) if is_large(result.len())) && !is_overdue {
             self.downloaded = (timestamp, self.now);
         }
         self.repliers.heard(agreed);

@@ -54,15 +54,14 @@ fn a_result_that_the_replicas_have_discarded_is_given_up() {
 #[test]
 fn results_beyond_the_client_table_arrive_while_a_replica_is_down() {
     for down in 1..4 {
-        let mut setup = Setup::new(1, 1);
-        setup.configuration.limits.reply_bytes_max = 1024;
-        let mut cluster = Cluster::new(setup, Ledger);
+        let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
         cluster.crash(ReplicaId(down));
-        let operations = [1, 2, 3].map(|name| (Ledger::sized(name, 0, 1024, false), Options::default()));
+        let operations =
+            [1, 2, 3, 4].map(|name| (Ledger::sized(name, 0, 3 << 19, false), Options::default()));
         cluster.submit_all(ClientId(0), &operations);
-        cluster.run_for(Duration::from_secs(20));
+        cluster.run_for(Duration::from_secs(9)); // the largest result may be in transit for 8 seconds
         let results = cluster.take_outcomes().into_iter().filter(|(_, outcome)| outcome.result().is_some());
-        assert_eq!(results.count(), 3, "without replica {down}");
+        assert_eq!(results.count(), 4, "without replica {down}");
     }
 }
 

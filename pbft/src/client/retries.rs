@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ATTEMPTS_FOR_EXTRAS, Bundle, Client};
+use super::{Bundle, Client};
 use crate::bandwidth::is_large;
 use crate::group::{ReplicaId, Timestamp, Voters};
 use crate::message::Busy;
@@ -54,9 +54,6 @@ impl Client {
         if self.now < until {
             return self
                 .set_due(first, self.bundles.get(&first).map_or(until, |bundle| bundle.due.min(until)));
-        }
-        if attempts < ATTEMPTS_FOR_EXTRAS {
-            return;
         }
         self.operation_mut(timestamp).expect("it was found above").tally.insist(attempts);
         if let Some(bundle) =

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::Client;
+use super::{ATTEMPTS_FOR_EXTRAS, Client};
 use crate::crypto::{Digest, Signature};
 use crate::group::{ReplicaId, Sequence, Voters};
 use crate::message::{Ending, wire};
@@ -129,8 +129,13 @@ impl Tally {
 
     /// Whether a quorum has answered even that without the result.
     pub(super) fn is_lost(&self, winner: &Entry, quorum: u32) -> bool {
-        self.insisted
-            .is_some_and(|before| winner.repeaters.count() >= quorum || self.awaited(winner).1 > before)
+        let (_, attempts) = self.awaited(winner);
+        attempts >= ATTEMPTS_FOR_EXTRAS
+            && self.insisted.is_some_and(|before| attempts > before || winner.repeaters.count() >= quorum)
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.insisted.is_some()
     }
 
     /// When 2f+1 digests announced a result that the client has asked for since, without an answer so far.

@@ -108,7 +108,7 @@ pub enum ClientFailed {
     )]
     Panicked,
     /// The operation was executed, but the replicas have already discarded its result.
-    #[error("the operation was executed at {0}, but its result is no longer stored")]
+    #[error("the operation was executed in batch {0}, but its result is no longer stored")]
     ResultLost(Sequence),
     /// The operation was executed, but the group could no longer create a receipt.
     #[error("the operation was executed, but its receipt is no longer available")]

@@ -64,7 +64,7 @@ impl<S: Service + Clone> Cluster<S> {
     /// As [`Client::submit`](crate::Client::submit).
     ///
     /// # Panics
-    /// When f is 0, or exceeds that of the genesis by more than 1.
+    /// When the group has no [operator](Setup::with_operator), or f is 0 or exceeds that of the genesis by more than 1.
     pub fn order_size(&mut self, client: ClientId, f: u32) -> Result<Option<RequestId>, SubmitRefused> {
         assert!(3 * f < self.setup.places(), "there is room for f = {f}");
         let current = self.hosts[client.index()].client.configuration().clone();
