@@ -43,7 +43,7 @@ fn a_result_that_the_replicas_have_discarded_is_given_up() {
     let requests = cluster.submit_all(ClientId(0), &operations.collect::<Vec<_>>());
     cluster.settle();
     cluster.mend();
-    cluster.run_for(Duration::from_secs(200));
+    cluster.run_for(Duration::from_secs(20));
     let outcomes = cluster.take_outcomes();
     let lost = outcomes.iter().filter(|(_, outcome)| outcome.result().is_none());
     assert_eq!(lost.map(|(_, outcome)| outcome.request).collect::<Vec<_>>(), requests[..1]);

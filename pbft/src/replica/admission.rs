@@ -17,7 +17,7 @@ use crate::bandwidth::{Deliveries, Link, Offset, is_large, transit_time};
 use crate::crypto::{Digest, Principal};
 use crate::group::{ClientId, Configuration, Incarnation, Limits, Timestamp};
 use crate::message::wire::added::{self, Superseded};
-use crate::message::{Answer, Batch, Busy, LeafPath, Message, Reply, Request, Seal, Unverified};
+use crate::message::{Answer, Batch, Busy, Content, LeafPath, Message, Reply, Request, Seal, Unverified};
 use crate::service::Service;
 use crate::time::Instant;
 
@@ -417,13 +417,17 @@ impl Admission {
         lane.waiting_bytes = lane.waiting.iter().map(|one| one.request.batched_bytes()).sum();
     }
 
-    /// Keeps those answers to a repeated request that were not just sent again.
+    /// Keeps those answers to a repeated request that were not just sent again. A digest is always sent, because the client
+    /// concludes from several of them that a result is gone.
     fn drop_answers_in_transit(&mut self, now: Instant, request: &Request, answers: &mut Vec<Answer>) {
         let (incarnation, repeated) =
             (request.incarnation, &mut self.clients[request.client.index()].repeated);
         let floor = request.floor.max(Timestamp(request.first.0.saturating_sub(self.window)));
         repeated.acknowledge(now, |order| *order < (incarnation, floor));
-        answers.retain(|answer| repeated.begin(now, (incarnation, answer.timestamp), answer.weight()));
+        answers.retain(|answer| {
+            matches!(answer.content, Content::Digest(_))
+                || repeated.begin(now, (incarnation, answer.timestamp), answer.weight())
+        });
     }
 
     pub(super) fn keep_seal(&mut self, seal: &Seal, signed: bool) {
