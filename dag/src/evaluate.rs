@@ -197,7 +197,9 @@ impl Evaluation {
     ) -> Result<Self, RestoreError> {
         let parameters = bind(&plan, parameters).map_err(|_| RestoreError::OtherGraph)?;
         let run: Run<Value, NodeError> = Run::restore(Arc::clone(plan.graph()), costs, snapshot)?;
-        if plan.root_ref().node().is_some_and(|root| is_forgotten(&run, root)) {
+        // Only a failure cancels nodes. Without one, such an evaluation would never have an outcome.
+        let is_stuck = run.failures().is_empty() && run.progress().cancelled > 0;
+        if is_stuck || plan.root_ref().node().is_some_and(|root| is_forgotten(&run, root)) {
             return Err(RestoreError::Damaged { at: snapshot.len() });
         }
         let failures = run.failures().to_vec();

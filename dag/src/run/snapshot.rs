@@ -211,7 +211,7 @@ impl<V: Portable, E: Portable> Run<V, E> {
                     self.nodes[node.index()] = Slot::new(NodeState::Failed, 0);
                 }
                 (4, _) => {
-                    self.cancel_one(node, self.nodes[node.index()].state());
+                    self.cancel(node).map_err(|_| reader.damaged())?;
                 }
                 _ => {}
             }
