@@ -199,7 +199,7 @@ impl<'a> Table<'a> {
         if seconds > SECONDS_MAX {
             return Err(TraceError::Long { seconds });
         }
-        let mut bins: Vec<Option<f64>> = Vec::new();
+        let mut bins: Vec<Option<f64>> = Vec::with_capacity(usize::try_from(seconds / width).unwrap_or(0));
         for row in &self.rows {
             let since = row.time.abs_diff(first.time);
             if since % width != 0 {
