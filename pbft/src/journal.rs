@@ -76,7 +76,7 @@ pub struct Owner {
 /// Why a segment is invalid. The replica must not run with the rest of its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Damage {
-    /// The header is incomplete or has a wrong checksum.
+    /// The header is incomplete, or has a wrong checksum or an impossible position.
     #[error("journal header is damaged")]
     Header,
     /// The segment has an unknown format.
@@ -217,7 +217,10 @@ fn read_header(bytes: &Bytes, owner: &Owner) -> Result<JournalPosition, Damage> 
     if found != *owner {
         return Err(Damage::Owner { found: Box::new(found), expected: Box::new(*owner) });
     }
-    Ok(JournalPosition(read.get_u64_le()))
+    // Positions begin at 1, and counting on must not overflow.
+    Some(JournalPosition(read.get_u64_le()))
+        .filter(|first| (1..1 << 63).contains(&first.0))
+        .ok_or(Damage::Header)
 }
 
 /// A record with a valid checksum.

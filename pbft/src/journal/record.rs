@@ -13,6 +13,7 @@ use crate::{
             fields::{Encoded, Field, Reader, Sink},
         },
     },
+    service::State,
 };
 
 /// The position of a record in the journal. The first record has position 1; 0 means "before all records".
@@ -176,7 +177,10 @@ impl Encoded for Record {
                 Self::SnapshotBegin { sequence, successions }
             }
             7 => {
-                let (pages,) = Encoded::read(content)?;
+                let (pages,): (Vec<Page>,) = Encoded::read(content)?;
+                if !pages.iter().all(|page| State::fits(page.at.index, &page.bytes)) {
+                    return Err(Malformed::Missing { field: "room for a page" });
+                }
                 Self::SnapshotPages { pages }
             }
             8 => Self::SnapshotEnd(Encoded::read(content)?),

@@ -294,6 +294,9 @@ impl Certificate {
         let signed = |(signer, signature): &(ReplicaId, Signature)| {
             keys.is_signed(Principal::Replica(*signer), domain, &statement, signature)
         };
+        if self.sequence.0 >= 1 << 63 {
+            return false; // no group gets so far, and counting on from there could overflow
+        }
         ascending && self.votes.len() >= quorum_of(keys.replicas()) && self.votes.iter().all(signed)
     }
 }

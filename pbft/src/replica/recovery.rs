@@ -24,7 +24,7 @@ pub enum RecoveryFailed {
         /// The batch.
         sequence: Sequence,
     },
-    /// Two records have different batches for the same sequence number.
+    /// Two records have different batches for the same sequence number, or a change of members is not proven.
     #[error("journal record {position} contradicts an earlier one about batch {sequence}")]
     Contradiction {
         /// The record.
@@ -188,7 +188,9 @@ impl<S: Service> Replica<S> {
             .rposition(|(_, record)| matches!(record, Record::SnapshotBegin { .. }))
             .ok_or(damaged)?;
         if let Record::SnapshotBegin { successions, .. } = &records[begin].1 {
-            successions.iter().cloned().for_each(|succession| self.replay_succession(succession));
+            successions
+                .iter()
+                .try_for_each(|succession| self.replay_succession(records[begin].0, succession))?;
         }
         let left = stored.is_damaged.then(|| stored.spaces[Space::Service as usize].clone());
         let mut states = stored.spaces.map(State::from);
@@ -283,7 +285,7 @@ impl<S: Service> Replica<S> {
             }
             Record::Succession(succession) => {
                 self.replay_backlog(succession.start);
-                self.replay_succession(*succession);
+                self.replay_succession(position, &succession)?;
             }
             Record::Marks { bound, suspected } => self.replay_marks(&bound, &suspected),
             Record::SnapshotBegin { .. } | Record::SnapshotPages { .. } | Record::SnapshotEnd(_) => {}

@@ -36,7 +36,7 @@
 use std::collections::BTreeMap;
 
 use super::moments::NextConfiguration;
-use super::{Action, Ignored, Replica, Settings};
+use super::{Action, Ignored, JournalPosition, RecoveryFailed, Replica, Settings};
 use crate::crypto::{Keychain, Principal};
 use crate::group::{Configuration, ReplicaId, Sequence};
 use crate::journal::Record;
@@ -310,11 +310,18 @@ impl<S: Service> Replica<S> {
     }
 
     /// Replays a SUCCESSION.
-    pub(super) fn replay_succession(&mut self, succession: Succession) {
+    pub(super) fn replay_succession(
+        &mut self,
+        position: JournalPosition,
+        succession: &Succession,
+    ) -> Result<(), RecoveryFailed> {
         if succession.reconfigure.number == self.configuration.number + 1 {
-            let next = succession.reconfigure.apply(&self.configuration, succession.start);
-            self.adopt(&succession, &next);
+            let next = succession.verify_by(&self.configuration, &self.keychain);
+            let next =
+                next.map_err(|_| RecoveryFailed::Contradiction { position, sequence: succession.start })?;
+            self.adopt(succession, &next);
         }
+        Ok(())
     }
 }
 
