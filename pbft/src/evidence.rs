@@ -36,7 +36,7 @@ use crate::decision::{follows, is_well_formed};
 use crate::group::{Configuration, Group, GroupId, ReplicaId, Sequence, View, Voters};
 use crate::message::{
     Certificate, Message, NewView, Signatures, ViewChange, state_statement, wire,
-    wire::Malformed as MalformedMessage,
+    wire::{Malformed as MalformedMessage, fields::Encoded as _},
 };
 use crate::receipt::{InvalidReceipt, Receipt};
 
@@ -571,14 +571,14 @@ impl Lie {
             (5, [a, s, b, t]) => {
                 Self::ConflictingStates { sequence: Sequence(number), both: [state(a, s)?, state(b, t)?] }
             }
-            (6, [a, s, certificate]) if number == 0 => {
-                let Message::Stable(certificate) =
-                    wire::decode_body(Kind::Stable as u32, certificate.clone())?
-                else {
-                    return Err(InvalidProof::Malformed { field: "certificate" });
-                };
-                Self::WrongState { said: state(a, s)?, certificate }
-            }
+            (6, [a, s, bytes]) if number == 0 => match wire::decode_body(Kind::Stable as u32, bytes.clone())?
+            {
+                // Protobuf has many encodings of a certificate, but a proof has one.
+                Message::Stable(certificate) if certificate.encode() == bytes => {
+                    Self::WrongState { said: state(a, s)?, certificate }
+                }
+                _ => return Err(InvalidProof::Malformed { field: "certificate" }),
+            },
             (7, [a, b]) if number == 0 => {
                 Self::ConflictingReceipts(Box::new([Receipt::from_bytes(a)?, Receipt::from_bytes(b)?]))
             }
