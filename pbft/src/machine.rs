@@ -19,6 +19,28 @@
 //! the struct, and the group answers nothing meanwhile. So it refuses the same command of the same client for the next minute without running it.
 //! Report expected failures in your `Reply`, and check for them before you change anything.
 //!
+//! # Fuzzing
+//!
+//! [`fuzz()`] looks for commands that panic, that break an invariant, or whose two executions differ. Put your machine into a library
+//! crate, add the crate `arbitrary` with its feature `derive`, and derive `Debug` and `arbitrary::Arbitrary` for your `Command`. Run
+//! `cargo fuzz init`, add `quorate-pbft` with the feature `machine` to `fuzz/Cargo.toml`, and write this into
+//! `fuzz/fuzz_targets/fuzz_target_1.rs`:
+//!
+//! ```text
+//! #![no_main]
+//! use bank::Bank;
+//! use quorate_pbft::machine::{Commands, Machine, fuzz};
+//!
+//! libfuzzer_sys::fuzz_target!(|commands: Commands<Bank>| {
+//!     fuzz(commands, |bank: &Bank| {
+//!         assert!(bank.accounts.values().all(|balance| *balance >= 0));
+//!         bank.query("ada".into())
+//!     });
+//! });
+//! ```
+//!
+//! `cargo +nightly fuzz run fuzz_target_1` runs until it finds a failure, and prints the commands that lead to it.
+//!
 //! # Cost
 //!
 //! The struct stays in memory, and a command changes it in place. The replicated pages hold a snapshot of it and the commands
@@ -90,6 +112,7 @@
 //! that shows in neither, which would apply to past commands, too.
 
 mod codec;
+mod fuzz;
 mod pages;
 mod replicated;
 mod shape;
@@ -99,6 +122,7 @@ mod simulate;
 use serde::{Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
+pub use self::fuzz::{Commands, fuzz};
 #[cfg(feature = "node")]
 pub(crate) use self::replicated::RESULT_BYTES_MAX;
 pub use self::replicated::{Replicated, Upgrade};

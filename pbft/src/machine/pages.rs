@@ -9,6 +9,7 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
+use super::MachineError;
 use crate::{
     group::{ClientId, Sequence},
     service::{Context, PAGE_BYTES_MAX, State},
@@ -38,8 +39,11 @@ impl Region {
         self.first..self.first + length.div_ceil(self.page_bytes as u64)
     }
 
-    fn read(self, state: &State, length: u64) -> Vec<u8> {
-        self.pages(length).map(|page| state.page(page)).collect::<Vec<_>>().concat()
+    fn read(self, state: &State, length: u64) -> Result<Vec<u8>, MachineError> {
+        let pages = self.pages(length).map(|page| state.page(page)).take_while(|page| !page.is_empty());
+        Some(pages.collect::<Vec<_>>().concat())
+            .filter(|bytes| bytes.len() as u64 == length)
+            .ok_or_else(foreign)
     }
 
     fn append(self, state: &mut State, length: &mut u64, mut bytes: &[u8]) {
@@ -126,7 +130,7 @@ impl Head {
         self.advance(state, blake3::keyed_hash(&self.digest, &record));
     }
 
-    pub(super) fn snapshot(&self, state: &State) -> Vec<u8> {
+    pub(super) fn snapshot(&self, state: &State) -> Result<Vec<u8>, MachineError> {
         SNAPSHOT.read(state, self.snapshot_bytes)
     }
 
@@ -135,17 +139,27 @@ impl Head {
         &self,
         state: &State,
         version: u32,
-    ) -> impl Iterator<Item = (Context, Bytes, u64)> {
-        let mut rest = Bytes::from(COMMANDS.read(state, self.command_bytes));
-        std::iter::from_fn(move || {
-            let client = ClientId(rest.try_get_u32().ok()?);
-            let context =
-                Context { client, time: rest.get_u64(), sequence: Sequence(rest.get_u64()), version };
-            let reply = rest.get_u64();
-            let length = usize::try_from(rest.get_u64()).expect("it was in memory");
-            Some((context, rest.split_to(length), reply))
-        })
+    ) -> Result<impl Iterator<Item = Result<(Context, Bytes, u64), MachineError>>, MachineError> {
+        let mut rest = Bytes::from(COMMANDS.read(state, self.command_bytes)?);
+        Ok(std::iter::from_fn(move || {
+            (!rest.is_empty()).then(|| take_command(&mut rest, version).ok_or_else(foreign))
+        }))
     }
+}
+
+fn take_command(rest: &mut Bytes, version: u32) -> Option<(Context, Bytes, u64)> {
+    let client = ClientId(rest.try_get_u32().ok()?);
+    let [time, sequence, reply, length] = [(); 4].map(|()| rest.try_get_u64().ok());
+    let length = usize::try_from(length?).ok().filter(|length| *length <= rest.len())?;
+    Some((
+        Context { client, time: time?, sequence: Sequence(sequence?), version },
+        rest.split_to(length),
+        reply?,
+    ))
+}
+
+fn foreign() -> MachineError {
+    MachineError("the state is not that of a typed machine".into())
 }
 
 pub(super) fn short_digest(result: &[u8]) -> u64 {

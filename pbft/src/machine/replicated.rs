@@ -75,11 +75,12 @@ impl<F: Machine, M> Former<M> for (Replicated<F>, fn(F) -> M) {
 }
 
 fn rebuild<M: Machine>(head: &Head, state: &State) -> Result<M, MachineError> {
-    let mut machine = match &head.snapshot(state)[..] {
+    let mut machine = match &head.snapshot(state)?[..] {
         [] => M::default(),
         snapshot => decode(snapshot)?,
     };
-    for (context, command, reply) in head.commands(state, M::VERSION) {
+    for stored in head.commands(state, M::VERSION)? {
+        let (context, command, reply) = stored?;
         let command = decode(&command)?;
         if caught(|| pages::short_digest(&result_of::<M>(&machine.apply(&context, command)))) != Ok(reply) {
             return Err(MachineError(format!(
@@ -117,7 +118,7 @@ fn snapshot_of<M: Machine>(machine: &mut M) -> Vec<u8> {
     snapshot
 }
 
-fn result_of<M: Machine>(reply: &M::Reply) -> Bytes {
+pub(super) fn result_of<M: Machine>(reply: &M::Reply) -> Bytes {
     let result = sound(encode(&[REPLY], reply));
     assert!(
         result.len() <= RESULT_BYTES_MAX,
