@@ -170,6 +170,10 @@ pub mod machine;
 pub mod node;
 
 #[cfg(feature = "sim")]
+#[doc(hidden)]
+pub mod fuzz;
+
+#[cfg(feature = "sim")]
 #[deprecated(note = "it has no effect")]
 #[doc(hidden)]
 pub mod mutation;

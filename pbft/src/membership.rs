@@ -87,7 +87,7 @@ mod roster;
 pub use chain::Chain;
 pub use roster::Roster;
 
-const DOMAIN: Domain = Domain { kind: Kind::Reconfigure, view: 0 };
+pub(crate) const DOMAIN: Domain = Domain { kind: Kind::Reconfigure, view: 0 };
 
 impl Reconfigure {
     /// Signs an order for these replacements in `configuration`, which must be the current one.

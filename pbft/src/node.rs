@@ -79,6 +79,9 @@ mod error;
 mod file;
 mod folder;
 mod follower;
+#[cfg(feature = "sim")]
+#[doc(hidden)]
+pub mod fuzz;
 mod line;
 mod log;
 mod operator;

@@ -119,6 +119,8 @@ pub use health::{Readiness, Stall};
 pub use recovery::RecoveryFailed;
 pub use settings::Settings;
 pub use start::Start;
+#[cfg(feature = "sim")]
+pub(crate) use table::client_record;
 pub use task::{Finished, Task};
 
 use admission::Admission;

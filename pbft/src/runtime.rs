@@ -27,7 +27,7 @@ mod compat;
 mod connection;
 mod dial;
 mod disk;
-mod frame;
+pub(crate) mod frame;
 pub(crate) mod host;
 mod identities;
 mod link;

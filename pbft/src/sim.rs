@@ -47,6 +47,7 @@ mod network;
 mod node;
 mod processor;
 mod random;
+mod recording;
 pub mod run;
 pub mod schedule;
 pub mod script;

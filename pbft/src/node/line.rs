@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use bytes::{Buf as _, BytesMut};
+use bytes::BytesMut;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -73,13 +73,11 @@ impl Line {
         session.seal(&aside(question), &mut outgoing).map_err(io::Error::other)?; // rustls holds it back during the handshake
         loop {
             stream.write_all_buf(&mut outgoing).await?;
-            match (&plain[..]).try_get_u32_le() {
-                Ok(length) if length == 0 || u64::from(length) > 2 * configuration.message_bytes_max() => {
-                    return Err(io::ErrorKind::InvalidData.into());
-                }
-                Ok(length) if plain.len() - 4 >= length as usize => break,
-                _ => incoming.reserve(32 << 10),
+            if let Some(answer) = Answer::take(&mut plain, 2 * configuration.message_bytes_max())? {
+                self.connection = Some((stream, session));
+                return Ok(answer);
             }
+            incoming.reserve(32 << 10);
             if timeout(SILENCE_MAX, stream.read_buf(&mut incoming)).await?? == 0 {
                 return Err(io::Error::other("it has closed the connection"));
             }
@@ -88,9 +86,5 @@ impl Line {
                 opened => opened.map_err(io::Error::other)?,
             }
         }
-        plain.advance(aside(&[]).len());
-        let answer = Answer::from_bytes(plain.freeze()).ok_or(io::ErrorKind::InvalidData)?;
-        self.connection = Some((stream, session));
-        Ok(answer)
     }
 }

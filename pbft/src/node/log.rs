@@ -391,7 +391,7 @@ impl Log {
     }
 
     /// The entries from a position to the end of their segment. A damaged segment becomes a hole.
-    fn read(&self, position: u64, Cursor(seen): Cursor) -> io::Result<(Found, Cursor)> {
+    pub(super) fn read(&self, position: u64, Cursor(seen): Cursor) -> io::Result<(Found, Cursor)> {
         let index = locked(&self.index);
         let Some(segment) = index.holding(position) else {
             let end = index.next_held(position).unwrap_or(index.end);

@@ -5,7 +5,9 @@
 //! answer    kind u8 · nothing, a u64 or bytes
 //! ```
 
-use bytes::{Buf as _, Bytes};
+use std::io;
+
+use bytes::{Buf as _, Bytes, BytesMut};
 
 use crate::group::{ClientId, Incarnation, Sequence};
 
@@ -90,7 +92,19 @@ impl Answer {
         }
     }
 
-    pub(super) fn from_bytes(mut bytes: Bytes) -> Option<Self> {
+    /// Takes the answer in the first frame of a connection, if that is complete.
+    pub(super) fn take(read: &mut BytesMut, limit: u64) -> io::Result<Option<Self>> {
+        match (&read[..]).try_get_u32_le() {
+            Ok(length) if length == 0 || u64::from(length) > limit => Err(io::ErrorKind::InvalidData.into()),
+            Ok(length) if read.len() - 4 >= length as usize => {
+                let body = read.split_to(4 + length as usize).split_off(5).freeze();
+                Self::from_bytes(body).map(Some).ok_or(io::ErrorKind::InvalidData.into())
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn from_bytes(mut bytes: Bytes) -> Option<Self> {
         Some(match bytes.try_get_u8().ok()? {
             0 => Self::Succession(bytes),
             1 => Self::Forbidden,

@@ -343,3 +343,14 @@ impl Table {
         ]
     }
 }
+
+/// Reads the record of a client. The result encodes it again.
+#[cfg(feature = "sim")]
+pub(crate) fn client_record(bytes: &[u8], limits: &Limits) -> Option<impl Fn() -> Vec<u8> + use<>> {
+    let record = Record::decode(bytes, limits)?;
+    Some(move || {
+        let mut out = Vec::new();
+        record.encode(&mut out);
+        out
+    })
+}

@@ -60,7 +60,7 @@ pub(super) const SUCCESSION_BYTES_MAX: usize = 2 * REPLICAS_MAX as usize * (SIGN
 
 /// One frame.
 #[derive(Debug)]
-pub(super) enum Frame {
+pub(crate) enum Frame {
     Hello(Hello),
     Join(Join),
     /// A higher incarnation has this client's session.
@@ -75,7 +75,7 @@ pub(super) enum Frame {
 
 /// The greeting: the sender's group, versions and keys.
 #[derive(Debug)]
-pub(super) struct Hello {
+pub(crate) struct Hello {
     pub(super) group: GroupId,
     /// The newest version that the sender supports.
     newest: u8,
@@ -109,7 +109,7 @@ pub(super) struct Challenge {
 
 /// A principal of the dialer.
 #[derive(Debug)]
-pub(super) struct Join {
+pub(crate) struct Join {
     /// `None` from replicas and earlier builds.
     pub(super) incarnation: Option<Incarnation>,
     pub(super) new_key: NewKey,
@@ -118,7 +118,7 @@ pub(super) struct Join {
 
 /// Why a connection was closed. It is counted by kind, and does not concern the state machine.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(super) enum Refusal {
+pub(crate) enum Refusal {
     #[error("frame has {length} bytes, more than the limit of {limit}")]
     Oversized { length: usize, limit: usize },
     #[error("frame is malformed: {0}")]
@@ -139,7 +139,7 @@ pub(super) enum Refusal {
 
 impl Refusal {
     /// The name for counting.
-    pub(super) fn kind(&self) -> &'static str {
+    pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Oversized { .. } => "oversized",
             Self::Malformed(_) => "malformed",
@@ -165,7 +165,7 @@ const TAKEN: u8 = 6;
 const ASIDE: u8 = 7;
 
 /// Takes the next whole frame from the received bytes; `None` if it is incomplete.
-pub(super) fn take(read: &mut BytesMut, limit: usize) -> Result<Option<Frame>, Refusal> {
+pub(crate) fn take(read: &mut BytesMut, limit: usize) -> Result<Option<Frame>, Refusal> {
     let Some(header) = read.first_chunk::<4>() else { return Ok(None) };
     // This saturates only on 16-bit targets, and the limit is lower anyway.
     let length = usize::try_from(u32::from_le_bytes(*header)).unwrap_or(usize::MAX);
