@@ -1,6 +1,7 @@
 //! What proxies say about the way that a request has taken. A client can say the same, so none of it replaces a token.
 
 use axum::http::{HeaderMap, Version, header, request::Parts};
+use percent_encoding::percent_decode_str;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The connection on which a request came: from the client, or from a proxy.
@@ -17,10 +18,12 @@ impl Peer {
     }
 }
 
-/// The elements of a header that is a list.
+/// The elements of a header that is a list. One that is not ASCII is empty, and hides none that a proxy has appended.
 pub(crate) fn listed<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).map(str::trim)
+    let values = headers.get_all(name).into_iter();
+    let elements = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    elements
+        .map(|element| str::from_utf8(element).ok().filter(|text| text.is_ascii()).unwrap_or_default().trim())
 }
 
 /// What shows that a proxy has passed a request on, if anything does.
@@ -38,8 +41,11 @@ pub(crate) fn sign(head: &Parts) -> Option<&str> {
 pub(crate) fn prefix(headers: &HeaderMap) -> String {
     // Two slashes, or a backslash, would begin another host's address.
     let parts = listed(headers, "x-forwarded-prefix").map(|part| part.trim_matches(['/', '\\']));
+    // A program sees it decoded.
+    let is_path = |decoded: &str| !decoded.starts_with(['/', '\\']) && !decoded.contains(['?', '#']);
     parts
-        .filter(|part| !part.is_empty() && !part.contains([' ', '\t', '?', '#']))
+        .filter(|part| !part.is_empty() && !part.contains([' ', '\t']))
+        .filter(|part| is_path(&percent_decode_str(part).decode_utf8_lossy()))
         .flat_map(|part| ["/", part])
         .collect()
 }
