@@ -1,3 +1,3 @@
-#![cfg_attr(fuzzing, no_main)]
+#![no_main]
 
-quorate_fuzz::target!(cgi_response);
+quorate_fuzz_targets::target!(cgi_response);

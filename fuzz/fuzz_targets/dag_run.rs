@@ -1,3 +1,3 @@
-#![cfg_attr(fuzzing, no_main)]
+#![no_main]
 
-quorate_fuzz::target!(dag_run);
+quorate_fuzz_targets::target!(dag_run);

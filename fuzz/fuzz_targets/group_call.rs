@@ -1,3 +1,3 @@
-#![cfg_attr(fuzzing, no_main)]
+#![no_main]
 
-quorate_fuzz::target!(group_call);
+quorate_fuzz_targets::target!(group_call);

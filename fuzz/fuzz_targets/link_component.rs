@@ -1,3 +1,3 @@
-#![cfg_attr(fuzzing, no_main)]
+#![no_main]
 
-quorate_fuzz::target!(link_component);
+quorate_fuzz_targets::target!(link_component);

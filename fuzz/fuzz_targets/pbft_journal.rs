@@ -1,3 +1,3 @@
-#![cfg_attr(fuzzing, no_main)]
+#![no_main]
 
-quorate_fuzz::target!(pbft_journal);
+quorate_fuzz_targets::target!(pbft_journal, fields);

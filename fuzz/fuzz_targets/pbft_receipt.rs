@@ -1,3 +1,3 @@
-#![cfg_attr(fuzzing, no_main)]
+#![no_main]
 
-quorate_fuzz::target!(pbft_receipt, CONFIGURATION);
+quorate_fuzz_targets::target!(pbft_receipt);

@@ -1,3 +1,3 @@
-#![cfg_attr(fuzzing, no_main)]
+#![no_main]
 
-quorate_fuzz::target!(state_formats);
+quorate_fuzz_targets::target!(state_formats);

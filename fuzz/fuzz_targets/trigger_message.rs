@@ -1,3 +1,3 @@
-#![cfg_attr(fuzzing, no_main)]
+#![no_main]
 
-quorate_fuzz::target!(trigger_message);
+quorate_fuzz_targets::target!(trigger_message);

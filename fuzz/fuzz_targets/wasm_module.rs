@@ -1,3 +1,3 @@
-#![cfg_attr(fuzzing, no_main)]
+#![no_main]
 
-quorate_fuzz::target!(wasm_module);
+quorate_fuzz_targets::target!(wasm_module);

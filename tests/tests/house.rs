@@ -211,8 +211,14 @@ fn every_file_of_tests_is_a_module_of_their_program() {
 fn every_crate_takes_the_lints_of_the_workspace() {
     // The first two need unsafe code: a harness macro, and calls of the platform. People copy the examples, and the last three
     // are outside the workspace.
-    const OTHERS: [&str; 6] =
-        ["fuzz/", "function/", "examples/", "benches/restate/", "benches/functions/", "tests/parts/web/"];
+    const OTHERS: [&str; 6] = [
+        "fuzz/Cargo.toml",
+        "function/",
+        "examples/",
+        "benches/restate/",
+        "benches/functions/",
+        "tests/parts/web/",
+    ];
     let is_ours =
         |path: &str| path.ends_with("/Cargo.toml") && !OTHERS.iter().any(|folder| path.starts_with(folder));
     let crates = files().into_iter().filter(|(path, _)| is_ours(path));

@@ -40,6 +40,8 @@ mod waiters;
 
 pub use access::AccessError;
 pub use gateway::Injector;
+#[doc(hidden)]
+pub use routes::programs::fuzz;
 pub use routes::{OPENAPI, programs::program_variables};
 
 use access::Access;

@@ -89,7 +89,7 @@ pub(super) fn check(access: &Access, origins: &[String], head: &Parts) -> Result
 }
 
 /// Whether a `Host` always means this machine, so that no page can point it elsewhere.
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     let Ok(authority) = host.parse::<Authority>() else { return false };
     let name = authority.host().trim_end_matches('.').to_ascii_lowercase();
     let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();

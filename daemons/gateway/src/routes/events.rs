@@ -144,7 +144,7 @@ fn topics_in<'a>(listed: impl Iterator<Item = &'a str>) -> Result<Vec<String>, S
 }
 
 /// The cursor with which a client has come.
-fn cursor_of(head: &Parts) -> Result<Option<Place>, Problem> {
+pub(super) fn cursor_of(head: &Parts) -> Result<Option<Place>, Problem> {
     let heard =
         head.headers.get("last-event-id").map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
     let asked = parameters(head).filter(|(name, _)| *name == "after").map(|(_, value)| value);

@@ -8,6 +8,7 @@
 
 mod address;
 mod answer;
+pub mod fuzz;
 mod variables;
 
 pub(crate) use address::Address;

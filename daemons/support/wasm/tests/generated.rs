@@ -1,6 +1,6 @@
 //! Modules that `wasm-smith` generates from seeds. `SEEDS` sets how many.
 
-#[path = "../../../../fuzz/src/wasm_engines.rs"]
+#[path = "../../../../fuzz/checks/src/wasm_engines.rs"]
 #[expect(unreachable_pub, dead_code, reason = "the fuzz target has the same code")]
 mod engines;
 

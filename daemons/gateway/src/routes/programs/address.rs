@@ -60,7 +60,7 @@ impl Address {
 }
 
 /// The first label of a host that a program can have, and whether it stands before `localhost`.
-fn label<'a>(config: &GatewayConfig, host: &'a str) -> Option<(&'a str, bool)> {
+pub(super) fn label<'a>(config: &GatewayConfig, host: &'a str) -> Option<(&'a str, bool)> {
     let (label, domain) = split_port(host).0.trim_end_matches('.').split_once('.')?;
     let is_local = domain.eq_ignore_ascii_case("localhost");
     let is_one = is_local || config.domain.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(domain));
