@@ -13,7 +13,6 @@ use crate::{
             fields::{Encoded, Field, Reader, Sink},
         },
     },
-    service::State,
 };
 
 /// The position of a record in the journal. The first record has position 1; 0 means "before all records".
@@ -177,10 +176,7 @@ impl Encoded for Record {
                 Self::SnapshotBegin { sequence, successions }
             }
             7 => {
-                let (pages,): (Vec<Page>,) = Encoded::read(content)?;
-                if !pages.iter().all(|page| State::fits(page.at.index, &page.bytes)) {
-                    return Err(Malformed::Missing { field: "room for a page" });
-                }
+                let (pages,) = Encoded::read(content)?;
                 Self::SnapshotPages { pages }
             }
             8 => Self::SnapshotEnd(Encoded::read(content)?),

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "`state.seen` has a HashSet")]
+    #[should_panic(expected = "`state` has a HashSet")]
     fn a_hashed_collection_is_named() {
         fuzz(vec![(0, 0, 200)], |_: &Sum<HashSet<u8>>| {});
     }

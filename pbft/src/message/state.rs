@@ -10,7 +10,7 @@ use super::wire::{
 };
 use crate::crypto::{Digest, Domain, Keychain, Kind, Scope, Signature};
 use crate::group::{REPLICAS_MAX, ReplicaId, Sequence, Voters};
-use crate::service::{Branch, FAN_OUT};
+use crate::service::{Branch, FAN_OUT, State};
 
 /// The digest of the sender's state after a batch, signed, and the signed root of the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,6 +152,15 @@ pub struct Page {
     pub at: PageCursor,
     /// The page's content.
     pub bytes: Bytes,
+}
+
+impl Page {
+    /// Writes it into the state of its space, unless no state has room for it. The caller checks the digest of the whole.
+    pub(crate) fn write_into(&self, spaces: &mut [State; 2]) {
+        if State::fits(self.at.index, &self.bytes) {
+            spaces[self.at.space as usize].write(self.at.index, &self.bytes);
+        }
+    }
 }
 
 impl Encoded for Page {

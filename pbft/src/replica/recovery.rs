@@ -197,7 +197,7 @@ impl<S: Service> Replica<S> {
         for (index, (_, record)) in records.iter_mut().enumerate() {
             let Record::SnapshotPages { pages } = record else { continue };
             for page in std::mem::take(pages).into_iter().filter(|_| (begin..end).contains(&index)) {
-                states[page.at.space as usize].write(page.at.index, &page.bytes);
+                page.write_into(&mut states);
             }
         }
         let [protocol, service] = states;

@@ -159,8 +159,7 @@ impl Remains {
             self.records.iter().rev().skip_while(|record| !matches!(record, Record::SnapshotEnd(_)));
         for record in backwards.take_while(|record| !matches!(record, Record::SnapshotBegin { .. })) {
             let Record::SnapshotPages { pages } = record else { continue };
-            let valid = pages.iter().filter(|page| State::fits(page.at.index, &page.bytes));
-            valid.for_each(|page| states[page.at.space as usize].write(page.at.index, &page.bytes));
+            pages.iter().for_each(|page| page.write_into(&mut states));
         }
         states
     }

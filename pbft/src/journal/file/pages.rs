@@ -77,9 +77,7 @@ impl Journal {
             let (_, segment) = read_segment(path, &self.owner, *path == self.current.path)?;
             for (position, record) in (segment.first.0..).zip(segment.records) {
                 if let (true, Record::SnapshotPages { pages }) = (positions.contains(&position), record) {
-                    pages
-                        .iter()
-                        .for_each(|page| states[page.at.space as usize].write(page.at.index, &page.bytes));
+                    pages.iter().for_each(|page| page.write_into(&mut states));
                 }
             }
         }

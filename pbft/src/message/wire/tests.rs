@@ -56,7 +56,7 @@ fn any_batch() -> impl Strategy<Value = Batch> {
 }
 
 fn cursor() -> impl Strategy<Value = PageCursor> {
-    (any::<bool>(), 0..crate::State::PAGES_MAX).prop_map(|(service, index)| PageCursor {
+    (any::<bool>(), any::<u64>()).prop_map(|(service, index)| PageCursor {
         space: if service { Space::Service } else { Space::Protocol },
         index,
     })
