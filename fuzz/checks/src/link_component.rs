@@ -21,5 +21,6 @@ pub fn check(bytes: &[u8]) {
 
 #[test]
 fn the_corpus_has_a_component_that_links() {
-    link(include_bytes!("../corpus/link_component/shared-library"), &GLUE, None).expect("it fits the glue");
+    link(include_bytes!("../../corpus/link_component/shared-library"), &GLUE, None)
+        .expect("it fits the glue");
 }
