@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_pbft::crypto::{Digest, PublicKey, Signature};
+use quorate_pbft::crypto::{Digest, Principal, PublicKey, Signature};
 use quorate_pbft::membership::{
     Chain, InvalidSuccession, Reconfigure, ReconfigureRefused, Roster, Succession,
 };
@@ -294,4 +294,35 @@ fn a_chain_can_begin_later() {
     assert_eq!((later.since(0), later.since(3)), (None, None));
     let last = whole.since(2).expect("it has that one");
     assert_eq!(Chain::from_bytes(&last.to_bytes()), Ok(last));
+}
+
+/// The group changes its size after the client has begun to ask for results that the client table has discarded.
+#[test]
+fn displaced_results_arrive_after_a_change_of_size() {
+    let mut setup = Setup::new(1, 2);
+    setup.with_operator();
+    let mut cluster = Cluster::new(setup, Ledger);
+    step(&mut cluster, 2);
+    let (other, reader) = (ClientId(1), Principal::Client(ClientId(1)));
+    cluster.submit(other, operation(0), Options::default()).expect("there is room");
+    cluster.run_for(3 * SECOND);
+    cluster.take_outcomes();
+
+    (0..4).for_each(|id| cluster.cut(replica(id), reader));
+    let operations = [1, 2, 3, 4].map(|name| (Ledger::sized(name, 0, 3 << 19, false), Options::default()));
+    cluster.submit_all(other, &operations);
+    cluster.settle();
+    cluster.mend();
+    cluster.run_for(7 * SECOND); // the largest result may be in transit for 8 seconds
+    (0..7).for_each(|id| cluster.cut(reader, replica(id)));
+    cluster.run_for(5 * SECOND);
+    let early = cluster.take_outcomes().len();
+    assert!(early < 4, "no result was displaced");
+
+    step(&mut cluster, 2);
+    cluster.mend();
+    cluster.run_for(20 * SECOND);
+    assert_eq!(cluster.client(other).configuration().f, 2);
+    let results = cluster.take_outcomes().into_iter().filter(|(_, outcome)| outcome.result().is_some());
+    assert_eq!(early + results.count(), 4);
 }

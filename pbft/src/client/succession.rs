@@ -123,7 +123,10 @@ impl Client {
         let primary = self.primary();
         for (first, bundle) in &mut self.bundles {
             bundle.request.replier = self.repliers.choose(primary, *first, false, false);
-            bundle.bytes = wire::encode_request(&bundle.request);
+            bundle.bytes = match wire::added::overdue_in_request(&bundle.bytes) {
+                true => wire::added::encode_overdue(&bundle.request),
+                false => wire::encode_request(&bundle.request),
+            };
             (bundle.silent, bundle.busy) = (None, Voters::default());
         }
     }
