@@ -6,9 +6,9 @@ use bytes::Bytes;
 pub use crate::node::fuzz as node;
 use crate::{
     backup::Backup,
-    crypto::{Digest, Keychain, Principal, Scope},
+    crypto::{Digest, Scope},
     entry::Entry,
-    group::{Configuration, Limits, ReplicaId, Sequence},
+    group::{Configuration, Limits, Sequence},
     membership::{self, Chain, Reconfigure, Succession},
     message::{Certificate, Ending, state_digest, wire::added},
     replica::{
@@ -16,6 +16,7 @@ use crate::{
         salvage::{Remains, Salvage, salvage_by},
     },
     service::{self, Context, Service, State},
+    sim::keys,
     summary::Summary,
 };
 
@@ -99,12 +100,7 @@ pub fn salvage(
     journals: &[Remains],
     service: impl Service,
 ) -> Result<Salvage, RecoveryFailed> {
-    salvage_by(chain, journals, service, |configuration| {
-        let anybody = Principal::Replica(ReplicaId(0));
-        let mut keys = Keychain::fast(configuration.scope(), configuration.public_keys(), anybody);
-        keys.set_voters(configuration.n());
-        keys
-    })
+    salvage_by(chain, journals, service, |configuration| keys::silent(false, configuration))
 }
 
 /// The entry of an operation in the log.

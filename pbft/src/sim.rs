@@ -39,7 +39,7 @@ mod clock;
 mod corruption;
 mod disk;
 pub mod files;
-mod keys;
+pub(crate) mod keys;
 pub mod kv;
 mod ledger;
 mod membership;

@@ -18,18 +18,15 @@ pub fn check(bytes: &[u8]) {
     if let Err(error) = Value::parse(text, &LIMITS) {
         assert!(text.get(error.span()).is_some(), "{error}");
     }
-    let functions = Functions::built_in();
-    EXPRESSION.check(text.len(), || Expression::parse_with(text, &LIMITS, &functions).ok());
-    match Expression::parse_with(text, &LIMITS, &functions) {
-        Err(error) => {
-            assert!(text.get(error.span.clone()).is_some(), "{error}");
-            assert_eq!(error.render(text).lines().count(), 3);
-        }
-        Ok(expression) => {
-            assert_eq!(expression.text_len(), text.len());
-            assert!(expression.operators() <= LIMITS.nodes);
-            let plan = expression.plan();
-            assert!(plan.len() <= expression.operators());
-        }
+    let (functions, mut refusal) = (Functions::built_in(), None);
+    let parse = || Expression::parse_with(text, &LIMITS, &functions).map_err(|it| refusal = Some(it)).ok();
+    if let Some(expression) = EXPRESSION.check(text.len(), parse) {
+        assert_eq!(expression.text_len(), text.len());
+        assert!(expression.operators() <= LIMITS.nodes);
+        assert!(expression.plan().len() <= expression.operators());
+    }
+    if let Some(error) = refusal {
+        assert!(text.get(error.span.clone()).is_some(), "{error}");
+        assert_eq!(error.render(text).lines().count(), 3);
     }
 }

@@ -8,18 +8,21 @@ use std::fs;
 use bytes::Bytes;
 use quorate_pbft::{
     GroupId, JournalPosition, ReplicaId,
-    crypto::{Digest, DigestAlgorithm, Scope},
+    crypto::Digest,
     journal::{HEADER_BYTES, Journal, JournalSetup, Owner, encode_header, encode_record, recover},
 };
 
-use crate::harness::{
-    input::{length, parts, put_checksum},
-    memory::SEGMENT,
+use crate::{
+    harness::{
+        input::{length, parts, put_checksum},
+        memory::SEGMENT,
+    },
+    pbft_pages::{SCOPE, complete},
 };
 
 /// Whose journal it is.
 pub const OWNER: Owner =
-    Owner { group: GroupId([1; 16]), configuration: Digest([2; 32]), replica: ReplicaId(3) };
+    Owner { group: GroupId(SCOPE.group), configuration: Digest([2; 32]), replica: ReplicaId(3) };
 /// With these flags, the segment is also opened as a file, which is slow. Its tail may then be a file of pages.
 pub const IN_FILE: u8 = 0x54;
 
@@ -37,11 +40,10 @@ fn open_file(bytes: &[u8], records: Option<usize>) {
     fs::write(folder.path().join(format!("{:020}.journal", 1)), bytes).expect("there is room");
     if let Some(start) = memchr::memmem::find(bytes, b"QRTP") {
         let mut pages = bytes[start..].to_vec();
-        crate::pbft_pages::complete(&mut pages);
+        complete(&mut pages);
         fs::write(folder.path().join(format!("{:020}-{:020}.pages", 1, 0)), pages).expect("there is room");
     }
-    let scope = Scope { group: OWNER.group.0, configuration: 0, algorithm: DigestAlgorithm::Blake3 };
-    if let Ok(opened) = Journal::open_with_pages(&JournalSetup::new(folder.path()), OWNER, scope) {
+    if let Ok(opened) = Journal::open_with_pages(&JournalSetup::new(folder.path()), OWNER, SCOPE) {
         assert_eq!(Some(opened.records.len()), records);
     }
 }

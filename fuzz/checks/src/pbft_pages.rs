@@ -16,7 +16,8 @@ use crate::harness::{
     memory::PAGE_FILES,
 };
 
-const SCOPE: Scope = Scope { group: [1; 16], configuration: 0, algorithm: DigestAlgorithm::Blake3 };
+pub(crate) const SCOPE: Scope =
+    Scope { group: [1; 16], configuration: 0, algorithm: DigestAlgorithm::Blake3 };
 const HEADER_BYTES: usize = 9;
 const ENTRY_BYTES: usize = 41;
 

@@ -67,7 +67,7 @@ pub(super) fn hear(keychain: &mut Keychain, new_key: &NewKey) {
 }
 
 /// Creates keys for verifying signatures only.
-pub(super) fn silent(real: bool, configuration: &Configuration) -> Keychain {
+pub(crate) fn silent(real: bool, configuration: &Configuration) -> Keychain {
     let (scope, public, me) =
         (configuration.scope(), configuration.public_keys(), Principal::Replica(ReplicaId(0)));
     let mut keychain = if real {
