@@ -72,6 +72,7 @@ corpora! {
     dag_snapshot,
     group_call,
     group_files,
+    group_http,
     http_request,
     link_component,
     message_target,

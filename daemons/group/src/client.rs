@@ -10,7 +10,7 @@ mod votes;
 pub use history::Lookup;
 pub use pages::Entries;
 #[allow(unused_imports, reason = "only members use it, and quorate-group-client has none")]
-pub(crate) use pages::Wanted;
+pub(crate) use pages::{Wanted, log_before};
 
 use crate::{
     Call, Card, Directory, Error, GroupFile, Key, NotExecuted, Outcome, Receipt, Report, Request, Status,

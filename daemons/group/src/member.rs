@@ -7,6 +7,8 @@ mod archiving;
 mod duties;
 mod folder;
 mod front;
+#[doc(hidden)]
+pub mod fuzz;
 mod health;
 mod history;
 mod ids;

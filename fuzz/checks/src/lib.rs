@@ -32,6 +32,8 @@ pub mod group_call;
 #[cfg(feature = "daemons")]
 pub mod group_files;
 #[cfg(feature = "daemons")]
+pub mod group_http;
+#[cfg(feature = "daemons")]
 pub mod http_request;
 #[cfg(feature = "daemons")]
 pub mod link_component;
@@ -66,7 +68,7 @@ pub fn target(name: &str) -> Option<fn(&[u8])> {
         pbft_receipt pbft_recovery pbft_replica pbft_schedule scaler_recording scaler_state);
     #[cfg(feature = "daemons")]
     by_name!(name:
-        cgi_response group_call group_files http_request link_component message_target receipt_files
-        state_formats toleration trigger_message wasm_engines wasm_module);
+        cgi_response group_call group_files group_http http_request link_component message_target
+        receipt_files state_formats toleration trigger_message wasm_engines wasm_module);
     None
 }

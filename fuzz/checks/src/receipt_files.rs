@@ -9,8 +9,15 @@ use std::{
 use quorate_group::{Client, GroupFile, Receipt};
 use quorate_records::receipt::{ExpressionReceipt, ReplicaKeys};
 
+const FIRST_GROUP: &str = "daemons/group/tests/first";
+
 fn in_repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
+}
+
+/// A real group, whose private keys no target has.
+pub(crate) fn first_group() -> GroupFile {
+    GroupFile::read(&in_repository(FIRST_GROUP).join("counter.group")).expect("it is valid")
 }
 
 fn check_platform(input: &[u8]) {
@@ -34,8 +41,7 @@ fn check_platform(input: &[u8]) {
 fn check_group(path: &Path) {
     static SIGNED: OnceLock<(GroupFile, [Receipt; 2])> = OnceLock::new();
     let (group, receipts) = SIGNED.get_or_init(|| {
-        let folder = in_repository("daemons/group/tests/first");
-        let group = GroupFile::read(&folder.join("counter.group")).expect("it is valid");
+        let (folder, group) = (in_repository(FIRST_GROUP), first_group());
         let receipts = ["output.json", "refusal.json"]
             .map(|name| Receipt::read(&folder.join(name), &group).expect("it is valid"));
         (group, receipts)

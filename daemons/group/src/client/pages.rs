@@ -145,15 +145,16 @@ impl Client {
         let path = format!("{route}from={from}&before={}", head.length);
         let ask = Ask { ticket: Some(ticket), ..Ask::of(&member, &path, PAGE_BYTES + 2 * CALL_BYTES_MAX) };
         let page = self.connections.ask(ask).await?;
-        let step_back = |head, entry: &Bytes| {
-            Entry::head_of(entry).filter(|(_, own)| *own == head).map(|(before, _)| before)
-        };
-        let before = split(page.clone()).and_then(|entries| entries.iter().rev().try_fold(head, step_back));
-        // Tiny pages would be a way to be slow without ever being late.
-        let is_whole =
-            |before: &Head| before.length == from || (before.length > from && page.len() >= PAGE_BYTES);
-        let before =
-            before.filter(is_whole).ok_or_else(|| Miss::Failed("entries that are not the group's".into()))?;
-        Ok((page, before))
+        let before = log_before(&page, from, head);
+        Ok((page, before.ok_or_else(|| Miss::Failed("entries that are not the group's".into()))?))
     }
+}
+
+/// The log before a page, if that ends with `head`, and is full or begins at the index `from`.
+pub(crate) fn log_before(page: &Bytes, from: u64, head: Head) -> Option<Head> {
+    let step_back =
+        |head, entry: &Bytes| Entry::head_of(entry).filter(|(_, own)| *own == head).map(|(before, _)| before);
+    let before = split(page.clone())?.iter().rev().try_fold(head, step_back)?;
+    // Tiny pages would be a way to be slow without ever being late.
+    (before.length == from || (before.length > from && page.len() >= PAGE_BYTES)).then_some(before)
 }

@@ -35,17 +35,21 @@ pub(super) struct Reading {
     testimonies: Arc<Semaphore>,
 }
 
-fn parameter<T>(request: &Parts, name: &str, read: impl Fn(&str) -> Option<T>) -> Result<T, Problem> {
+pub(super) fn parameter<T>(
+    request: &Parts,
+    name: &str,
+    read: impl Fn(&str) -> Option<T>,
+) -> Result<T, Problem> {
     let mut pairs = request.uri.query().unwrap_or_default().split('&');
     let value = pairs.find_map(|pair| read(pair.strip_prefix(name)?.strip_prefix('=')?));
     value.ok_or_else(|| problem(StatusCode::BAD_REQUEST, format!("the query has no valid `{name}`")))
 }
 
-fn number(request: &Parts, name: &str) -> Result<u64, Problem> {
+pub(super) fn number(request: &Parts, name: &str) -> Result<u64, Problem> {
     parameter(request, name, |value| value.parse().ok())
 }
 
-fn range(request: &Parts) -> Result<(u64, u64), Problem> {
+pub(super) fn range(request: &Parts) -> Result<(u64, u64), Problem> {
     match (number(request, "from"), number(request, "before")) {
         (Ok(from), Ok(before)) if from < before => Ok((from, before)),
         _ => Err(problem(StatusCode::BAD_REQUEST, "expected ?from=INDEX&before=INDEX")),

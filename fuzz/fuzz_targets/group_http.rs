@@ -1,0 +1,3 @@
+#![no_main]
+
+quorate_fuzz_targets::target!(group_http);
