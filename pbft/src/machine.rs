@@ -21,7 +21,7 @@
 //!
 //! # Fuzzing
 //!
-//! [`fuzz()`] looks for commands that panic, that break an invariant, or whose two executions differ. Put your machine into a library
+//! [`fuzz()`] looks for commands that panic, that break an invariant, or whose two executions differ. Make your machine public in a library
 //! crate, add the crate `arbitrary` with its feature `derive`, and derive `Debug` and `arbitrary::Arbitrary` for your `Command`. Run
 //! `cargo fuzz init`, add `quorate-pbft` with the feature `machine` to `fuzz/Cargo.toml`, and write this into
 //! `fuzz/fuzz_targets/fuzz_target_1.rs`:
@@ -39,7 +39,8 @@
 //! });
 //! ```
 //!
-//! `cargo +nightly fuzz run fuzz_target_1` runs until it finds a failure, and prints the commands that lead to it.
+//! `cargo +nightly fuzz run fuzz_target_1` runs until it finds a failure, and prints the commands that lead to it. Each
+//! stands after a number that chooses its client, and the milliseconds since the command before.
 //!
 //! # Cost
 //!
