@@ -46,6 +46,8 @@ pub fn check(input: &[u8]) {
     if input.starts_with(b"Q") {
         read(input);
     } else if let Some(backup) = signed(input) {
-        assert_eq!(read(&backup.to_bytes()), input[0] & 0b111 == 0b111 && backup.version().is_some());
+        // No certificate counts for the upper half of the sequence numbers.
+        let is_possible = backup.version().is_some() && backup.sequence().0 < 1 << 63;
+        assert_eq!(read(&backup.to_bytes()), input[0] & 0b111 == 0b111 && is_possible);
     }
 }
