@@ -1,11 +1,10 @@
 //! The private parsers of what clients and members send to each other, for the repository's fuzz target. Nothing here is stable.
 
-use super::reading::{number, parameter, range};
+use super::reading::{index, range, sought};
 use crate::{
     Card, Head,
     client::log_before,
     testimony::{Finding, Mark, Question},
-    text::digest,
 };
 use bytes::Bytes;
 use hyper::http::request::Parts;
@@ -14,9 +13,8 @@ use quorate_formats::encoding::Encoded;
 /// The questions in a request's query, as a member signs them.
 #[must_use]
 pub fn questions(request: &Parts) -> [Option<String>; 2] {
-    let call = parameter(request, "id", digest).ok().zip(number(request, "before").ok());
-    let outcome = call.map(|(id, before)| Question::Outcome { id, before });
-    [number(request, "index").ok().map(Question::Entry), outcome].map(|question| question.map(Question::path))
+    let outcome = sought(request).map(|(id, before)| Question::Outcome { id, before });
+    [index(request).map(Question::Entry), outcome].map(|question| question.ok().map(Question::path))
 }
 
 /// The entries that a request asks for.

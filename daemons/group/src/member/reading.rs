@@ -35,18 +35,24 @@ pub(super) struct Reading {
     testimonies: Arc<Semaphore>,
 }
 
-pub(super) fn parameter<T>(
-    request: &Parts,
-    name: &str,
-    read: impl Fn(&str) -> Option<T>,
-) -> Result<T, Problem> {
+fn parameter<T>(request: &Parts, name: &str, read: impl Fn(&str) -> Option<T>) -> Result<T, Problem> {
     let mut pairs = request.uri.query().unwrap_or_default().split('&');
     let value = pairs.find_map(|pair| read(pair.strip_prefix(name)?.strip_prefix('=')?));
     value.ok_or_else(|| problem(StatusCode::BAD_REQUEST, format!("the query has no valid `{name}`")))
 }
 
-pub(super) fn number(request: &Parts, name: &str) -> Result<u64, Problem> {
+fn number(request: &Parts, name: &str) -> Result<u64, Problem> {
     parameter(request, name, |value| value.parse().ok())
+}
+
+/// The index of the entry that a request asks about.
+pub(super) fn index(request: &Parts) -> Result<u64, Problem> {
+    number(request, "index")
+}
+
+/// The id of the call that a request asks about, and the index before which it is sought.
+pub(super) fn sought(request: &Parts) -> Result<([u8; 32], u64), Problem> {
+    Ok((parameter(request, "id", digest)?, number(request, "before")?))
 }
 
 pub(super) fn range(request: &Parts) -> Result<(u64, u64), Problem> {
@@ -134,7 +140,7 @@ impl Reading {
 
     /// The mark of an entry, for anybody.
     pub(super) async fn entry(&self, request: &Parts, payer: (&Rate, IpAddr)) -> Result<Reply, Problem> {
-        let index = number(request, "index")?;
+        let index = index(request)?;
         let archive = self.archive(index, index.saturating_add(1)).await?;
         let read = move || {
             let entry = archive.entry(index)?;
@@ -150,7 +156,7 @@ impl Reading {
         request: &Parts,
         (rate, stranger): (&Rate, IpAddr),
     ) -> Result<Reply, Problem> {
-        let (id, before) = (parameter(request, "id", digest)?, number(request, "before")?);
+        let (id, before) = sought(request)?;
         let (archive, bearer) = (self.archive(u64::MAX, before).await?, self.bearer(request));
         rate.charge(stranger, before.saturating_sub(archive.first.length) / IDS_PER_BLOCK);
         let read = move || {
