@@ -13,6 +13,7 @@
 //! * *when answers are late*: send the identical bundle with new MACs to all replicas; wait twice as long,
 //!   with jitter. The first time-out follows from how long the group needs (`latency`). A large request is not
 //!   late while it may still be in transit (`bandwidth`).
+//! * *when later results fill the client table while one is missing*: hold back new operations, and ask for that one (`overdue`).
 //! * *when a read gets no matching answers*: submit it as an ordered operation, unless it is merely slow (`reads`).
 //! * *upon an answer after the outcome*: report its sender if it contradicts the outcome (`decided`).
 //! * *upon BUSY*: from the primary or from f+1 replicas (fewer could all be faulty), wait longer than for an
@@ -21,8 +22,8 @@
 //!   incarnation. Requests in this client's name had MACs that only some replicas could check, which blocked
 //!   a view.
 //! * *upon f+1 replicas that say that another process has taken over the key*: report that (`superseded`).
-//! * *when the group follows an order to replace members*: ask repeatedly until the new configuration is in
-//!   force.
+//! * *when the group follows an order to replace members, or refuses it because another one is pending*: ask repeatedly until
+//!   the new configuration is in force.
 //! * *upon proof that members were replaced*: switch to the new members, discard the former answers, and send
 //!   all unfinished operations again.
 //!
@@ -43,7 +44,7 @@ use crate::crypto::{Domain, Keychain, Kind, Principal, Signature};
 use crate::group::{
     ClientId, Configuration, Group, Incarnation, ReplicaId, Sequence, Timestamp, View, Voters,
 };
-use crate::membership::{Reconfigure, Succession};
+use crate::membership::Succession;
 use crate::message::{
     Answer, Content, Ending, Message, Proof, Reply, Request, Unverified, operation_digest, outcome_digest,
     wire,
@@ -54,6 +55,7 @@ use crate::time::Instant;
 mod abandon;
 mod decided;
 mod latency;
+mod overdue;
 mod reads;
 mod repliers;
 mod retries;
@@ -206,6 +208,8 @@ pub struct Client {
     download: (Timestamp, Instant),
     /// The last operation whose large result has arrived, and when.
     downloaded: (Timestamp, Instant),
+    /// When the last result arrived that was overdue. Others may be in transit behind it.
+    rescued: Instant,
 
     /// The times at which to look at reads again.
     reads_due: BTreeSet<(Instant, Timestamp)>,
@@ -278,7 +282,7 @@ struct Bundle {
     due: Instant,
 }
 
-/// When 2f+1 replicas have answered this many further attempts without it, a missing result or receipt counts as lost.
+/// When 2f+1 replicas have answered this many further attempts without it, a missing result or receipt can count as lost.
 const ATTEMPTS_FOR_EXTRAS: u32 = 5;
 
 impl Client {
@@ -324,6 +328,7 @@ impl Client {
             uploads: Link::default(),
             download: Default::default(),
             downloaded: Default::default(),
+            rescued: Instant::default(),
             actions: VecDeque::new(),
             now: Instant::default(),
             ignored: 0,
@@ -486,16 +491,20 @@ impl Client {
     /// an outcome needs several of them.
     #[must_use]
     pub fn has_actions(&self) -> bool {
-        !(self.actions.is_empty() && self.unsent.is_empty())
+        !self.actions.is_empty() || self.may_send()
     }
 
     /// The next action, if there is one.
     pub fn poll_action(&mut self, now: Instant) -> Option<ClientAction> {
         self.now = now;
-        if self.actions.is_empty() {
+        if self.actions.is_empty() && self.may_send() {
             self.send_unsent();
         }
         self.actions.pop_front()
+    }
+
+    fn may_send(&self) -> bool {
+        !self.unsent.is_empty() && !self.is_holding_back()
     }
 
     fn operation(&self, timestamp: Timestamp) -> Option<&Operation> {
@@ -700,13 +709,13 @@ impl Client {
         }
         let content = match &entry.result {
             Some(result) => Content::Full(result.clone()),
-            None if operation.tally.is_lost(entry, self.group.quorum()) => Content::Digest(verdict.digest),
+            None if self.is_lost(operation, entry) => Content::Digest(verdict.digest),
             None => return,
         };
         let (disagreed, is_overdue) = (operation.tally.disagreed(&verdict), operation.tally.is_overdue());
         let remark = tally::remark(&operation.remarks, agreed, self.group.weak_quorum());
-        let (request, wants_receipt, is_order) =
-            (operation.id, operation.options.receipt, operation.reconfigure);
+        let (request, wants_receipt, is_order, is_read) =
+            (operation.id, operation.options.receipt, operation.reconfigure, operation.reading);
         let ordered = bundle.map(|bundle| self.now.since(bundle.sent));
         let read = operation.read.as_ref().and_then(|read| read.round_trip(self.now));
         let receipt = wants_receipt.then(|| self.receipt(timestamp, &verdict)).flatten().map(Box::new);
@@ -716,15 +725,22 @@ impl Client {
         let Verdict { sequence, ending, .. } = verdict;
         if is_order
             && let Content::Full(result) = &content
-            && Reconfigure::outcome(result).is_ok_and(|boundary| boundary > self.configuration.start)
+            && self.announces_succession(sequence, result)
         {
             self.seeking = Some((self.now + self.settings.retry_after, self.settings.retry_after));
         }
         self.keep(timestamp, request, verdict, remark);
         ordered.into_iter().for_each(|took| self.ordered_latency.note(took, self.settings.retry_after / 2));
         read.into_iter().for_each(|took| self.read_latency.note(took, took));
-        if matches!(&content, Content::Full(result) if is_large(result.len())) && !is_overdue {
-            self.downloaded = (timestamp, self.now);
+        if let Content::Full(result) = &content {
+            if is_overdue {
+                self.rescued = self.now;
+            } else if is_large(result.len()) {
+                self.downloaded = (timestamp, self.now);
+            }
+            if !is_read {
+                self.window.note_result(self.now, timestamp, result.len());
+            }
         }
         self.repliers.heard(agreed);
         self.close(timestamp);

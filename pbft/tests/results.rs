@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_pbft::{
     ClientId, Options, ReplicaId,
-    message::Message,
+    message::{Content, Message},
     sim::{Cluster, Ledger, Setup},
 };
 
@@ -60,9 +60,84 @@ fn results_beyond_the_client_table_arrive_while_a_replica_is_down() {
             [1, 2, 3, 4].map(|name| (Ledger::sized(name, 0, 3 << 19, false), Options::default()));
         cluster.submit_all(ClientId(0), &operations);
         cluster.run_for(Duration::from_secs(9)); // the largest result may be in transit for 8 seconds
-        let results = cluster.take_outcomes().into_iter().filter(|(_, outcome)| outcome.result().is_some());
-        assert_eq!(results.count(), 4, "without replica {down}");
+        assert_eq!(results(&mut cluster), 4, "without replica {down}");
     }
+}
+
+/// Submits an operation whose result has so many MiB.
+fn submit(cluster: &mut Cluster<Ledger>, name: u64, mib: u32) {
+    let operation = Ledger::sized(name, 0, mib << 20, false);
+    cluster.submit(ClientId(0), operation, Options::default()).expect("there is room");
+}
+
+fn results(cluster: &mut Cluster<Ledger>) -> usize {
+    cluster.take_outcomes().iter().filter(|(_, outcome)| outcome.result().is_some()).count()
+}
+
+/// The calls in flight never return more than the client table holds, but together they return more than replicas keep.
+#[test]
+fn a_steady_client_gets_a_result_that_was_lost_on_its_way() {
+    for is_mended in [true, false] {
+        let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
+        cluster.cut(replica(1), CLIENT);
+        submit(&mut cluster, 0, 1);
+        cluster.settle();
+        assert_eq!(cluster.client(ClientId(0)).in_flight(), 1, "another replica has sent the result");
+        if is_mended {
+            cluster.mend();
+        }
+        let began = cluster.now();
+        for name in 1..40 {
+            submit(&mut cluster, name, 1);
+            while cluster.client(ClientId(0)).in_flight() == 4 {
+                cluster.step();
+            }
+        }
+        assert!(cluster.now() < began + Duration::from_secs(2), "it has stalled until {:?}", cluster.now());
+        cluster.run_for(Duration::from_secs(1));
+        assert_eq!(results(&mut cluster), 40);
+    }
+}
+
+#[test]
+fn a_result_that_is_overtaken_on_a_slow_link_is_not_asked_for() {
+    let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
+    (0..4).for_each(|id| cluster.set_rate(replica(id), CLIENT, 1_250_000));
+    cluster.slow(replica(1), CLIENT, Duration::from_secs(3));
+    cluster.take_sent();
+    (1..=3).for_each(|name| submit(&mut cluster, name, 4));
+    cluster.run_for(Duration::from_secs(10));
+    assert_eq!(results(&mut cluster), 3);
+    let answers = cluster.take_sent().into_iter().flat_map(|sent| match sent.message {
+        Message::Reply(reply) => reply.answers,
+        _ => Vec::new(),
+    });
+    assert_eq!(answers.filter(|it| it.timestamp.0 == 1 && matches!(it.content, Content::Full(_))).count(), 1);
+}
+
+/// The others have restarted from a copy of the state, so they answer at once, and with digests.
+#[test]
+fn one_slow_replica_that_has_the_results_is_enough() {
+    let mut setup = Setup::new(1, 2);
+    (setup.configuration.limits.checkpoint_period, setup.configuration.limits.window) = (8, 16);
+    setup.settings.snapshot_bytes_min = 1;
+    let mut cluster = Cluster::new(setup, Ledger);
+    (0..4).for_each(|id| cluster.cut(replica(id), CLIENT));
+    (1..=4).for_each(|name| submit(&mut cluster, name, 4));
+    for name in 0..10 {
+        cluster.submit(ClientId(1), operation(name), Options::default()).expect("there is room");
+        cluster.settle();
+    }
+    for id in (1..4).map(ReplicaId) {
+        cluster.crash(id);
+        cluster.restart(id);
+        cluster.settle();
+    }
+    cluster.take_outcomes();
+    cluster.set_rate(replica(0), CLIENT, 1_250_000);
+    cluster.mend();
+    cluster.run_for(Duration::from_secs(20));
+    assert_eq!((results(&mut cluster), cluster.violation()), (4, None));
 }
 
 /// The client may need its answer later, and replicas keep no remarks.

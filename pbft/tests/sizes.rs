@@ -313,6 +313,7 @@ fn displaced_results_arrive_after_a_change_of_size() {
     cluster.submit_all(other, &operations);
     cluster.settle();
     cluster.mend();
+    cluster.cut(replica(2), reader); // it was to send the results
     cluster.run_for(7 * SECOND); // the largest result may be in transit for 8 seconds
     (0..7).for_each(|id| cluster.cut(reader, replica(id)));
     cluster.run_for(5 * SECOND);
@@ -325,4 +326,23 @@ fn displaced_results_arrive_after_a_change_of_size() {
     assert_eq!(cluster.client(other).configuration().f, 2);
     let results = cluster.take_outcomes().into_iter().filter(|(_, outcome)| outcome.result().is_some());
     assert_eq!(early + results.count(), 4);
+}
+
+/// An operator starts the same command again after Ctrl-C.
+#[test]
+fn a_client_that_repeats_a_pending_order_learns_of_its_effect() {
+    let mut setup = Setup::new(1, 2);
+    setup.with_operator();
+    let (mut cluster, again) = (Cluster::new(setup, Ledger), ClientId(1));
+    for client in [ME, again] {
+        cluster.order_size(client, 2).expect("there is room").expect("the size differs");
+    }
+    cluster.run_for(5 * SECOND);
+    let (_, outcome) =
+        cluster.take_outcomes().into_iter().find(|(to, _)| *to == again).expect("it is answered");
+    assert_eq!(
+        Reconfigure::outcome(outcome.result().expect("it is short")),
+        Err(ReconfigureRefused::Pending)
+    );
+    assert_eq!(cluster.client(again).configuration().number, 1);
 }

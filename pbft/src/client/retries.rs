@@ -6,7 +6,7 @@ use super::{Bundle, Client};
 use crate::bandwidth::is_large;
 use crate::group::{ReplicaId, Timestamp, Voters};
 use crate::message::Busy;
-use crate::message::wire::added::{self, READING_PERIOD};
+use crate::message::wire::added::READING_PERIOD;
 use crate::time::Instant;
 
 /// For how long the replicas count as executing a request after they have said so.
@@ -39,27 +39,6 @@ impl Client {
         }
         if self.bundles.contains_key(&first) {
             self.transmit(first, true);
-        }
-    }
-
-    /// Asks for a result that the client table may have discarded, once it can no longer be in transit. Asking sooner would make
-    /// all replicas repeat all large results on a slow link.
-    fn insist_if_overdue(&mut self, first: Timestamp, timestamp: Timestamp) {
-        let Some(tally) = self.operation(timestamp).map(|operation| &operation.tally) else { return };
-        let Some(entry) = tally.winner(self.group.quorum()).filter(|entry| entry.result.is_none()) else {
-            return;
-        };
-        let (announced, attempts) = tally.awaited(entry);
-        let until = self.downloads_until(timestamp, announced);
-        if self.now < until {
-            return self
-                .set_due(first, self.bundles.get(&first).map_or(until, |bundle| bundle.due.min(until)));
-        }
-        self.operation_mut(timestamp).expect("it was found above").tally.insist(attempts);
-        if let Some(bundle) =
-            self.bundles.get_mut(&first).filter(|bundle| !added::overdue_in_request(&bundle.bytes))
-        {
-            (bundle.bytes, bundle.signature) = (added::encode_overdue(&bundle.request), None);
         }
     }
 
@@ -97,7 +76,7 @@ impl Client {
         self.set_due(first, due);
     }
 
-    fn set_due(&mut self, first: Timestamp, due: Instant) {
+    pub(super) fn set_due(&mut self, first: Timestamp, due: Instant) {
         let Some(bundle) = self.bundles.get_mut(&first) else { return };
         self.due.remove(&(bundle.due, first));
         bundle.due = due;

@@ -2,8 +2,8 @@
 
 use super::{Client, ClientAction, Options, Repliers, RequestId, SubmitRefused};
 use crate::crypto::Principal;
-use crate::group::{Configuration, Group, View, Voters};
-use crate::membership::{Reconfigure, Succession};
+use crate::group::{Configuration, Group, Sequence, View, Voters};
+use crate::membership::{Reconfigure, ReconfigureRefused, Succession};
 use crate::message::{Configured, Message, Proof, Unverified, wire};
 use crate::time::Instant;
 
@@ -18,6 +18,15 @@ impl Client {
         order: &Reconfigure,
     ) -> Result<RequestId, SubmitRefused> {
         self.take(now, order.to_bytes(), Options::default(), true)
+    }
+
+    /// Whether the result of an order in this batch says that the client's configuration will end.
+    pub(super) fn announces_succession(&self, sequence: Sequence, result: &[u8]) -> bool {
+        match Reconfigure::outcome(result) {
+            Ok(boundary) => boundary > self.configuration.start,
+            Err(ReconfigureRefused::Pending) => sequence > self.configuration.start,
+            Err(_) => false,
+        }
     }
 
     /// The latest configuration that this client knows.

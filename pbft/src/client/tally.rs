@@ -29,8 +29,8 @@ pub(super) struct Tally {
     entries: Vec<Entry>,
     /// When a quorum of an earlier configuration first announced the result, and how often the client has asked for it since.
     awaited: Option<(Instant, u32)>,
-    /// After how many of these attempts it has told the replicas that the result is overdue.
-    insisted: Option<u32>,
+    /// When it first told the replicas that the result is overdue, and after how many of these attempts.
+    insisted: Option<(Instant, u32)>,
 }
 
 #[derive(Debug)]
@@ -120,18 +120,23 @@ impl Tally {
     }
 
     /// The client tells the replicas that the result is overdue. Only later answers show that they lack it.
-    pub(super) fn insist(&mut self, attempts: u32) {
+    pub(super) fn insist(&mut self, now: Instant, attempts: u32) {
         if self.insisted.is_none() {
-            self.insisted = Some(attempts);
+            self.insisted = Some((now, attempts));
             self.entries.iter_mut().for_each(|entry| entry.repeaters = Voters::default());
         }
     }
 
     /// Whether a quorum has answered even that without the result.
-    pub(super) fn is_lost(&self, winner: &Entry, quorum: u32) -> bool {
+    pub(super) fn is_refused(&self, winner: &Entry, quorum: u32) -> bool {
         let (_, attempts) = self.awaited(winner);
-        attempts >= ATTEMPTS_FOR_EXTRAS
-            && self.insisted.is_some_and(|before| attempts > before || winner.repeaters.count() >= quorum)
+        self.insisted.is_some_and(|(_, before)| attempts > before || winner.repeaters.count() >= quorum)
+    }
+
+    /// When the client told them, if they have also answered enough attempts without the result.
+    pub(super) fn refused_since(&self, winner: &Entry, quorum: u32) -> Option<Instant> {
+        let (since, _) = self.insisted?;
+        (self.awaited(winner).1 >= ATTEMPTS_FOR_EXTRAS && self.is_refused(winner, quorum)).then_some(since)
     }
 
     pub(super) fn is_overdue(&self) -> bool {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Client, Operation, RequestId};
 use crate::group::Timestamp;
+use crate::time::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Window {
@@ -19,6 +20,9 @@ pub(super) struct Window {
     /// The reads that have to be ordered as soon as there is room.
     waiting: BTreeSet<Timestamp>,
     len: usize,
+    /// The size and the arrival of each result that is ahead of an unanswered ordered operation, and the sum of the sizes.
+    ahead: BTreeMap<Timestamp, (usize, Instant)>,
+    bytes_ahead: usize,
 }
 
 impl Window {
@@ -79,7 +83,29 @@ impl Window {
         while self.ordered.pop_front_if(|first| first.is_none()).is_some() {
             self.first = self.first.plus(1);
         }
+        while let Some(result) = self.ahead.first_entry().filter(|result| *result.key() < self.first) {
+            self.bytes_ahead -= result.remove().0;
+        }
         Some(operation)
+    }
+
+    /// Notes the result of an ordered operation that is about to be removed.
+    pub(super) fn note_result(&mut self, now: Instant, timestamp: Timestamp, bytes: usize) {
+        if timestamp > self.floor() {
+            self.ahead.insert(timestamp, (bytes, now));
+            self.bytes_ahead += bytes;
+        }
+    }
+
+    /// The size of the results that have arrived, and that the floor does not confirm.
+    pub(super) fn bytes_ahead(&self) -> usize {
+        self.bytes_ahead
+    }
+
+    /// The size of those after a timestamp, and when the last of them arrived.
+    pub(super) fn results_after(&self, timestamp: Timestamp) -> (usize, Instant) {
+        let later = self.ahead.range(timestamp..).map(|(_, result)| *result);
+        later.fold(Default::default(), |(sum, last), (bytes, at)| (sum + bytes, last.max(at)))
     }
 
     /// The operations with their timestamps: the ordered ones, and then the reads.

@@ -1,0 +1,69 @@
+//! Results that are missing although their operations were executed.
+//!
+//! Replicas can't tell which results above the floor have arrived, so they keep the newest, and the missing one is the first to go.
+//! Once later results fill the client table, the client therefore sends no new operations, and asks for the one that they
+//! have displaced (`replica/displaced`).
+
+use super::{Client, Operation, tally::Entry};
+use crate::group::Timestamp;
+use crate::message::wire::added;
+use crate::time::Instant;
+
+impl Client {
+    /// When the last of the later results arrived, if they fill the client table.
+    fn overtaken_at(&self, timestamp: Timestamp) -> Option<Instant> {
+        let (bytes, last) = self.window.results_after(timestamp);
+        (bytes >= self.configuration.limits.reply_bytes_max as usize).then_some(last)
+    }
+
+    /// Whether new operations wait, because their results could push out one that the replicas have not been asked for yet.
+    pub(super) fn is_holding_back(&self) -> bool {
+        let is_missing = |(_, Operation { tally, reading, .. }): &(_, &Operation)| {
+            let entry = tally.winner(self.group.weak_quorum()).filter(|entry| entry.result.is_none());
+            !reading && entry.is_some_and(|entry| !tally.is_refused(entry, self.group.quorum()))
+        };
+        self.window.bytes_ahead() >= self.configuration.limits.reply_bytes_max as usize
+            && self
+                .window
+                .iter()
+                .find(is_missing)
+                .is_some_and(|(first, _)| self.overtaken_at(first).is_some())
+    }
+
+    /// Asks for a result that the client table may have discarded, once it can no longer be in transit. Asking sooner would make
+    /// all replicas repeat all large results on a slow link.
+    pub(super) fn insist_if_overdue(&mut self, first: Timestamp, timestamp: Timestamp) {
+        let (Some(operation), Some(bundle)) = (self.operation(timestamp), self.bundles.get(&first)) else {
+            return;
+        };
+        let Some(entry) = operation.tally.winner(self.group.quorum()).filter(|entry| entry.result.is_none())
+        else {
+            return;
+        };
+        let (announced, attempts) = operation.tally.awaited(entry);
+        let mut until = self.downloads_until(timestamp, announced);
+        if let Some(last) = self.overtaken_at(timestamp) {
+            // The link has carried as much as the largest result in that time.
+            until = until.min(last.max(self.downloaded.1) + last.since(bundle.sent));
+        }
+        // The digest of the replica that was to send the result would have arrived behind it.
+        let has_replier_answered =
+            entry.voters.iter().any(|voter| bundle.request.wants_full(&self.group, voter));
+        let now = self.now;
+        if now < until && !has_replier_answered {
+            return self.set_due(first, bundle.due.min(until));
+        }
+        self.operation_mut(timestamp).expect("it was found above").tally.insist(now, attempts);
+        if let Some(bundle) =
+            self.bundles.get_mut(&first).filter(|bundle| !added::overdue_in_request(&bundle.bytes))
+        {
+            (bundle.bytes, bundle.signature) = (added::encode_overdue(&bundle.request), None);
+        }
+    }
+
+    /// Whether a result is gone. A single replica may still have it, whose answer takes longer than the digests of the others.
+    pub(super) fn is_lost(&self, operation: &Operation, winner: &Entry) -> bool {
+        let asked = operation.tally.refused_since(winner, self.group.quorum());
+        asked.is_some_and(|asked| self.now >= asked.max(self.rescued) + self.result_time())
+    }
+}
