@@ -8,6 +8,7 @@ mod inquiries;
 mod meter;
 mod replay;
 mod rewound;
+mod skew;
 mod status;
 mod wall;
 
@@ -343,6 +344,7 @@ pub(super) struct Inner<S> {
     restrained: u64,
     /// The number of frames and messages that only later versions know.
     pub(super) unknown: u64,
+    skew: skew::Skew,
     evidence: Arc<[Evidence]>,
     #[cfg(feature = "sim")]
     twist: Option<Twist>,
@@ -437,6 +439,7 @@ impl<S: Service> Shared<S> {
             dropped: 0,
             restrained: 0,
             unknown: 0,
+            skew: skew::Skew::default(),
             evidence: Arc::default(),
             #[cfg(feature = "sim")]
             twist: setup.twist,

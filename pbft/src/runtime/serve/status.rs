@@ -85,8 +85,6 @@ pub struct ReplicaDetails {
 
 /// The least change of a clock's offset that is shown. Messages may take as long.
 const OFFSET_CHANGE_MS: u64 = 100;
-/// A clock that is wrong by more is reported in the log.
-const OFFSET_MAX_MS: u64 = 1000;
 
 impl<S: Service> Inner<S> {
     /// Notes whether a replica has another genesis.
@@ -106,19 +104,18 @@ impl<S: Service> Inner<S> {
         });
     }
 
-    fn show_clocks(&self, now: crate::Instant) {
+    fn show_clocks(&mut self, now: crate::Instant) {
         let offsets: BTreeMap<_, _> = self.replica.clock_offsets_ms(now).collect();
+        let replica = self.replica.id();
+        if let Some(ahead_ms) = offsets.get(&replica).filter(|offset| self.skew.note(now, **offset)) {
+            tracing::warn!(%replica, ahead_ms, "the clock of this machine differs from the group's");
+        }
         self.details.send_if_modified(|ReplicaDetails { clock_offsets_ms: shown, .. }| {
             let is_shown = |(id, offset): (&ReplicaId, &i64)| {
                 shown.get(id).is_some_and(|shown| shown.abs_diff(*offset) < OFFSET_CHANGE_MS)
             };
             let is_news = shown.len() != offsets.len() || !offsets.iter().all(is_shown);
             if is_news {
-                let replica = self.replica.id();
-                let own = offsets.get(&replica).filter(|offset| offset.unsigned_abs() > OFFSET_MAX_MS);
-                if let Some(ahead_ms) = own {
-                    tracing::warn!(%replica, ahead_ms, "the clock of this machine differs from the group's");
-                }
                 *shown = offsets;
             }
             is_news
