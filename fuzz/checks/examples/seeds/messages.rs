@@ -59,7 +59,7 @@ fn lie(message: &Unverified<Message>) -> Vec<u8> {
     )
 }
 
-/// For each kind of message that arrives after the beginning, an input in which its sender is the liar.
+/// For each kind of message that arrives after the beginning, an input in which its sender is the liar. Others play all of them.
 fn playbacks(target: &str, number: u8, story: &Story, me: Principal, beginning: usize) {
     let mut kinds = BTreeSet::new();
     for (played, (_, message)) in (0..=u8::MAX).zip(&story.received_by(me)[beginning..]) {
@@ -75,6 +75,9 @@ fn playbacks(target: &str, number: u8, story: &Story, me: Principal, beginning: 
         &format!("{number}-whole"),
         [[number, 2], [PLAY, u8::MAX], [RESTART, 0], [WAIT, 30]].map(Vec::from),
     );
+    for liar in 0..4 {
+        write(target, &format!("{number}-distorted-{liar}"), [vec![number, liar], vec![PLAY, u8::MAX, 0]]);
+    }
 }
 
 fn new_key(sender: Principal, epoch: u64) -> Bytes {

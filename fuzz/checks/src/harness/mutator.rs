@@ -71,6 +71,14 @@ fn change(mut fields: Fields, random: &mut Rng, plainly: fn(&mut Vec<u8>)) -> Ve
     encode(&fields)
 }
 
+/// Changes one field of a message without a fuzzer's help.
+pub(crate) fn distort(message: &[u8], random: &mut Rng) -> Option<Vec<u8>> {
+    let ways: [fn(&mut Vec<u8>); 3] =
+        [|bytes| bytes.reverse(), |bytes| _ = bytes.pop(), |bytes| bytes.push(1)];
+    let plainly = random.choice(ways)?;
+    Some(change(decode(message)?, random, plainly))
+}
+
 /// Changes an input. `plainly` is the fuzzer's own way of changing bytes.
 pub fn mutate(input: &[u8], seed: u32, plainly: fn(&mut Vec<u8>)) -> Vec<u8> {
     let random = &mut Rng::with_seed(seed.into());

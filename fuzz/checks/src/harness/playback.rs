@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use fastrand::Rng;
 use quorate_pbft::{
     Configuration, Instant, Voters,
     crypto::{Domain, Kind, Principal},
@@ -12,10 +13,12 @@ use quorate_pbft::{
 use super::{
     forger::{FAULTY_CLIENT, Forger},
     keys,
+    mutator::distort,
     story::Story,
 };
 
-/// Delivers so many of the story's messages.
+/// Delivers so many of the story's messages. With a body as the seed, the liars send distorted copies before their own ones. So one
+/// input tries many lies, each at the moment when its message is expected.
 pub const PLAY: u8 = 0;
 /// Goes back or forth in the story by so many messages.
 pub const SEEK: u8 = 1;
@@ -35,6 +38,7 @@ pub const UNPROVEN: u8 = 1 << 7;
 /// These keep each input short.
 const STEPS_MAX: usize = 32;
 const PLAYED_MAX: usize = 200;
+const DISTORTIONS: usize = 4;
 
 /// The receiver.
 pub(crate) trait Listener {
@@ -65,11 +69,13 @@ impl<L: Listener> Playback<L> {
         self.listener.wait(self.now);
     }
 
+    fn upcoming(&self) -> Option<(Instant, &'static Unverified<Message>)> {
+        self.messages.get(self.next).copied().filter(|_| self.played < PLAYED_MAX)
+    }
+
     /// Delivers the next message; returns whether there was one.
     pub(crate) fn play(&mut self) -> bool {
-        let Some(&(at, message)) = self.messages.get(self.next).filter(|_| self.played < PLAYED_MAX) else {
-            return false;
-        };
+        let Some((at, message)) = self.upcoming() else { return false };
         (self.next, self.played) = (self.next + 1, self.played + 1);
         self.wait(at);
         self.listener.hear(message.clone());
@@ -80,17 +86,37 @@ impl<L: Listener> Playback<L> {
         for step in steps.take(STEPS_MAX) {
             let &[head, argument, ref body @ ..] = step else { continue };
             match head % 8 {
-                PLAY => _ = (0..argument).all(|_| self.play()),
+                PLAY if body.is_empty() => _ = (0..argument).all(|_| self.play()),
+                PLAY => {
+                    let random = &mut Rng::with_seed(crc32fast::hash(body).into());
+                    _ = (0..argument).all(|_| {
+                        self.distort_next(liars, random);
+                        self.play()
+                    });
+                }
                 SEEK => self.next = self.next.saturating_add_signed(argument.cast_signed().into()),
                 WAIT => self.wait(self.now + Duration::from_millis(10) * argument.into()),
                 RESTART => self.listener.restart(),
-                _ => {
-                    // It arrives just before the next message, and so at the time at which the story has one.
-                    self.wait(self.messages.get(self.next).map_or(self.now, |(at, _)| *at));
-                    self.lie(liars, head, argument, body).into_iter().for_each(|lie| self.listener.hear(lie));
-                }
+                _ => self.tell(liars, head, argument, body),
             }
         }
+    }
+
+    fn distort_next(&mut self, liars: Voters, random: &mut Rng) {
+        let Some((_, message)) = self.upcoming() else { return };
+        let mut heads = (LIE..).step_by(8).zip(liars.iter());
+        let Some((head, _)) = heads.find(|(_, liar)| message.sender == Principal::Replica(*liar)) else {
+            return;
+        };
+        for body in (0..DISTORTIONS).filter_map(|_| distort(&message.bytes, random)) {
+            self.tell(liars, head, message.body.kind() as u8, &body);
+        }
+    }
+
+    fn tell(&mut self, liars: Voters, head: u8, kind: u8, body: &[u8]) {
+        // It arrives just before the next message, and so at the time at which the story has one.
+        self.wait(self.messages.get(self.next).map_or(self.now, |(at, _)| *at));
+        self.lie(liars, head, kind, body).into_iter().for_each(|lie| self.listener.hear(lie));
     }
 
     fn lie(&self, liars: Voters, head: u8, kind: u8, body: &[u8]) -> Option<Unverified<Message>> {
