@@ -43,7 +43,7 @@ pub struct Limits {
     /// The most bytes in one operation. Default: 256 KiB. Orders of the operator may be longer.
     pub operation_bytes_max: u32,
     /// The most bytes of one result, and of all cached results of a client; the oldest are discarded first. Each replica
-    /// still has the last 32 MiB of those of all clients, until it restarts or fetches a state. Default: 4 MiB.
+    /// still has the last 32 MiB of those that clients have not confirmed, until it restarts or fetches a state. Default: 4 MiB.
     pub reply_bytes_max: u32,
     /// The most operations that a client can have in flight. An ordered one also has to wait while this many were
     /// submitted since its oldest unanswered ordered one. Default: 1024.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_pbft::{
-    ClientId, Options, ReplicaId,
+    ClientId, Incarnation, Options, ReplicaId,
     message::{Content, Message},
     sim::{Cluster, Ledger, Setup},
 };
@@ -97,6 +97,36 @@ fn a_steady_client_gets_a_result_that_was_lost_on_its_way() {
         cluster.run_for(Duration::from_secs(1));
         assert_eq!(results(&mut cluster), 40);
     }
+}
+
+#[test]
+fn a_busy_client_does_not_push_out_the_result_of_another() {
+    let mut cluster = Cluster::new(Setup::new(1, 2), Ledger);
+    (0..4).for_each(|id| cluster.cut(replica(id), CLIENT));
+    (0..2).for_each(|name| submit(&mut cluster, name, 3));
+    for round in 0..5 {
+        let operations =
+            [0, 1, 2].map(|name| (Ledger::sized(3 * round + name, 0, 3 << 20, false), Options::default()));
+        cluster.submit_all(ClientId(1), &operations);
+        cluster.settle();
+        assert_eq!(results(&mut cluster), 3);
+    }
+    cluster.mend();
+    cluster.run_for(Duration::from_secs(10));
+    assert_eq!(results(&mut cluster), 2);
+}
+
+#[test]
+fn a_restarted_client_gets_no_result_of_its_former_incarnation() {
+    let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
+    (0..2).for_each(|name| submit(&mut cluster, name, 3));
+    cluster.settle();
+    assert_eq!(results(&mut cluster), 2);
+    cluster.restart_client(ClientId(0), Incarnation(2));
+    submit(&mut cluster, 2, 1);
+    cluster.settle();
+    let [(_, outcome)] = &cluster.take_outcomes()[..] else { panic!("the operation has one outcome") };
+    assert_eq!((outcome.result().map(|result| result.len()), outcome.disagreed.count()), (Some(1 << 20), 0));
 }
 
 #[test]

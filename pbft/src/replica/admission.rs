@@ -536,7 +536,7 @@ impl<S: Service> Replica<S> {
             answers.clear();
         }
         if !answers.is_empty() && added::overdue_in_request(&request.bytes) {
-            answers.iter_mut().for_each(|answer| self.execution.table().complete(answer));
+            answers.iter_mut().for_each(|answer| self.execution.table().complete(client, answer));
         }
         let seals = if receipt { self.admission.seals(client, incarnation, &answers) } else { Vec::new() };
         self.admission.drop_answers_in_transit(self.now, &request.body, &mut answers);

@@ -104,7 +104,7 @@ impl NewlyExecuted {
     pub(super) fn answer(&self, table: &Table, full: bool) -> Option<Answer> {
         let mut answer = table.answer(self.client, self.timestamp, full)?;
         if full {
-            table.complete(&mut answer);
+            table.complete(self.client, &mut answer);
         }
         Some(answer)
     }

@@ -89,6 +89,7 @@ impl Table {
         for client in replaced {
             let record = &mut self.records[client.index()];
             *record = Record { pages: record.pages, dirty: record.dirty, ..Record::new() };
+            self.displaced.forget(*client, None);
             self.touch(*client);
         }
     }
@@ -145,10 +146,8 @@ impl Table {
     }
 
     /// Adds the result to an answer, if it is among those that were discarded last.
-    pub(super) fn complete(&self, answer: &mut Answer) {
-        if let Content::Digest(digest) = &answer.content
-            && let Some(result) = self.displaced.get(digest)
-        {
+    pub(super) fn complete(&self, client: ClientId, answer: &mut Answer) {
+        if let Some(result) = self.displaced.get((client, answer.timestamp)) {
             answer.content = Content::Full(result.clone());
         }
     }
@@ -169,9 +168,11 @@ impl Table {
                 dirty: record.dirty,
                 ..Record::default()
             };
+            self.displaced.forget(client, None);
         } else if floor <= record.floor {
             return;
         }
+        self.displaced.forget(client, Some(floor));
         while record.floor < floor {
             let Some(answer) = record.answers.pop_front() else {
                 record.floor = floor;
@@ -198,11 +199,10 @@ impl Table {
         assert!(before.is_none(), "an operation is executed once");
         while record.result_bytes > self.limits.reply_bytes_max as usize {
             let oldest = usize::try_from(record.kept_from.0 - record.floor.0).expect("inside the window");
-            if let Some(Executed { digest, result, .. }) = &mut record.answers[oldest]
-                && let Some(result) = result.take()
+            if let Some(result) = record.answers[oldest].as_mut().and_then(|executed| executed.result.take())
             {
                 record.result_bytes -= result.len();
-                self.displaced.keep(*digest, result);
+                self.displaced.keep((client, record.kept_from), result);
             }
             record.kept_from = record.kept_from.plus(1);
         }
