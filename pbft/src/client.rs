@@ -13,7 +13,8 @@
 //! * *when answers are late*: send the identical bundle with new MACs to all replicas; wait twice as long,
 //!   with jitter. The first time-out follows from how long the group needs (`latency`). A large request is not
 //!   late while it may still be in transit (`bandwidth`).
-//! * *when later results fill the client table while one is missing*: hold back new operations, and ask for that one (`overdue`).
+//! * *when later results fill the client table while one is missing*: hold back new ordered operations (`window`), and ask for
+//!   that one (`overdue`).
 //! * *when a read gets no matching answers*: submit it as an ordered operation, unless it is merely slow (`reads`).
 //! * *upon an answer after the outcome*: report its sender if it contradicts the outcome (`decided`).
 //! * *upon BUSY*: from the primary or from f+1 replicas (fewer could all be faulty), wait longer than for an
@@ -491,20 +492,16 @@ impl Client {
     /// an outcome needs several of them.
     #[must_use]
     pub fn has_actions(&self) -> bool {
-        !self.actions.is_empty() || self.may_send()
+        !self.actions.is_empty() || self.next_unsent().is_some()
     }
 
     /// The next action, if there is one.
     pub fn poll_action(&mut self, now: Instant) -> Option<ClientAction> {
         self.now = now;
-        if self.actions.is_empty() && self.may_send() {
+        if self.actions.is_empty() {
             self.send_unsent();
         }
         self.actions.pop_front()
-    }
-
-    fn may_send(&self) -> bool {
-        !self.unsent.is_empty() && !self.is_holding_back()
     }
 
     fn operation(&self, timestamp: Timestamp) -> Option<&Operation> {
@@ -520,14 +517,16 @@ impl Client {
         let limits = self.configuration.limits.clone();
         let most = self.settings.bundle_operations_max.min(limits.batch_operations_max) as usize;
         let inline = self.settings.inline_bytes_max;
-        while let Some(first) = self.unsent.pop_front() {
+        while let Some(place) = self.next_unsent()
+            && let Some(first) = self.unsent.remove(place)
+        {
             let operation = self.operation_mut(first).expect("an unsent operation has no answer");
             let (options, reading, alone) = (operation.options, operation.reading, operation.reconfigure);
             let mut bytes = operation.bytes.len();
             let is_large = bytes > inline;
             operation.bundle = Some(first).filter(|_| !reading);
             let mut operations = vec![operation.bytes.clone()];
-            while let Some(next) = self.unsent.front().copied() {
+            while let Some(next) = self.unsent.get(place).copied() {
                 let follows = next == first.plus(operations.len() as u64) && operations.len() < most;
                 let operation = self.operation_mut(next).expect("an unsent operation has no answer");
                 let alike = operation.options == options
@@ -540,7 +539,7 @@ impl Client {
                 }
                 operation.bundle = Some(first).filter(|_| !reading);
                 operations.push(operation.bytes.clone());
-                self.unsent.pop_front();
+                self.unsent.remove(place);
             }
             self.send_bundle(first, operations);
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_pbft::{
     ClientId, Incarnation, Options, ReplicaId,
+    crypto::Principal,
     message::{Content, Message},
     sim::{Cluster, Ledger, Setup},
 };
@@ -99,21 +100,43 @@ fn a_steady_client_gets_a_result_that_was_lost_on_its_way() {
     }
 }
 
+/// The first request of the busy client is lost, so that it can't confirm its next results.
 #[test]
 fn a_busy_client_does_not_push_out_the_result_of_another() {
-    let mut cluster = Cluster::new(Setup::new(1, 2), Ledger);
+    let (mut cluster, busy) = (Cluster::new(Setup::new(1, 2), Ledger), ClientId(1));
+    (0..4).for_each(|id| cluster.cut(Principal::Client(busy), replica(id)));
+    cluster.submit(busy, operation(99), Options::default()).expect("there is room");
+    cluster.settle();
+    cluster.mend();
     (0..4).for_each(|id| cluster.cut(replica(id), CLIENT));
     (0..2).for_each(|name| submit(&mut cluster, name, 3));
     for round in 0..5 {
         let operations =
             [0, 1, 2].map(|name| (Ledger::sized(3 * round + name, 0, 3 << 20, false), Options::default()));
-        cluster.submit_all(ClientId(1), &operations);
-        cluster.settle();
-        assert_eq!(results(&mut cluster), 3);
+        cluster.submit_all(busy, &operations);
+        while cluster.client(busy).in_flight() > 1 {
+            cluster.step();
+        }
     }
     cluster.mend();
     cluster.run_for(Duration::from_secs(10));
-    assert_eq!(results(&mut cluster), 2);
+    assert_eq!(results(&mut cluster), 1 + 15 + 2);
+}
+
+#[test]
+fn a_read_passes_an_operation_that_is_held_back() {
+    let mut cluster = Cluster::new(Setup::new(1, 1), Ledger);
+    cluster.run_for(Duration::from_secs(1));
+    cluster.cut(replica(1), CLIENT);
+    (0..2).for_each(|name| submit(&mut cluster, name, 4));
+    cluster.settle();
+    cluster.mend();
+    assert_eq!(results(&mut cluster), 1);
+    submit(&mut cluster, 2, 0);
+    let options = Options { read_only: true, receipt: false };
+    let read = cluster.submit(ClientId(0), Ledger::sized(3, 0, 0, true), options).expect("there is room");
+    cluster.settle();
+    assert_eq!(Vec::from_iter(cluster.take_outcomes().iter().map(|(_, outcome)| outcome.request)), [read]);
 }
 
 #[test]

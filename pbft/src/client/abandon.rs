@@ -5,7 +5,8 @@ use crate::time::Instant;
 
 impl Client {
     /// The oldest ordered operation without an outcome, or else the oldest read. When the window is full, it has
-    /// to finish or be [abandoned](Self::abandon) before the client accepts another one.
+    /// to finish or be [abandoned](Self::abandon) before the client accepts another one. When later results exceed
+    /// `reply_bytes_max`, the client accepts ordered operations, but sends them only after that.
     #[must_use]
     pub fn oldest(&self) -> Option<RequestId> {
         self.window.iter().next().map(|(_, operation)| operation.id)

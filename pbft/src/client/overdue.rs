@@ -1,8 +1,6 @@
 //! Results that are missing although their operations were executed.
 //!
-//! Replicas can't tell which results above the floor have arrived, so they keep the newest, and the missing one is the first to go.
-//! Once later results fill the client table, the client therefore sends no new operations, and asks for the one that they
-//! have displaced (`replica/displaced`).
+//! The client asks for one that the replicas have displaced (`replica/displaced`), and gives it up if none of them has it.
 
 use super::{Client, Operation, tally::Entry};
 use crate::group::Timestamp;
@@ -14,20 +12,6 @@ impl Client {
     fn overtaken_at(&self, timestamp: Timestamp) -> Option<Instant> {
         let (bytes, last) = self.window.results_after(timestamp);
         (bytes >= self.configuration.limits.reply_bytes_max as usize).then_some(last)
-    }
-
-    /// Whether new operations wait, because their results could push out one that the replicas have not been asked for yet.
-    pub(super) fn is_holding_back(&self) -> bool {
-        let is_missing = |(_, Operation { tally, reading, .. }): &(_, &Operation)| {
-            let entry = tally.winner(self.group.weak_quorum()).filter(|entry| entry.result.is_none());
-            !reading && entry.is_some_and(|entry| !tally.is_refused(entry, self.group.quorum()))
-        };
-        self.window.bytes_ahead() >= self.configuration.limits.reply_bytes_max as usize
-            && self
-                .window
-                .iter()
-                .find(is_missing)
-                .is_some_and(|(first, _)| self.overtaken_at(first).is_some())
     }
 
     /// Asks for a result that the client table may have discarded, once it can no longer be in transit. Asking sooner would make

@@ -127,16 +127,11 @@ impl Tally {
         }
     }
 
-    /// Whether a quorum has answered even that without the result.
-    pub(super) fn is_refused(&self, winner: &Entry, quorum: u32) -> bool {
-        let (_, attempts) = self.awaited(winner);
-        self.insisted.is_some_and(|(_, before)| attempts > before || winner.repeaters.count() >= quorum)
-    }
-
-    /// When the client told them, if they have also answered enough attempts without the result.
+    /// When it told them, if a quorum has answered even that without the result.
     pub(super) fn refused_since(&self, winner: &Entry, quorum: u32) -> Option<Instant> {
-        let (since, _) = self.insisted?;
-        (self.awaited(winner).1 >= ATTEMPTS_FOR_EXTRAS && self.is_refused(winner, quorum)).then_some(since)
+        let ((since, before), (_, attempts)) = (self.insisted?, self.awaited(winner));
+        let has_answered = attempts > before || winner.repeaters.count() >= quorum;
+        (attempts >= ATTEMPTS_FOR_EXTRAS && has_answered).then_some(since)
     }
 
     pub(super) fn is_overdue(&self) -> bool {

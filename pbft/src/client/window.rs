@@ -2,6 +2,9 @@
 //!
 //! Replicas remember `client_window` timestamps of a client, from its lowest unanswered ordered operation on. They
 //! remember nothing of reads, so a read neither has to be in that window nor holds it back.
+//!
+//! They also keep the results from that operation on, because they can't tell which have arrived, and discard the oldest when memory
+//! is short. So while the results that have arrived fill the client table, new ordered operations are not sent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -97,12 +100,7 @@ impl Window {
         }
     }
 
-    /// The size of the results that have arrived, and that the floor does not confirm.
-    pub(super) fn bytes_ahead(&self) -> usize {
-        self.bytes_ahead
-    }
-
-    /// The size of those after a timestamp, and when the last of them arrived.
+    /// The size of the results after an unanswered operation, and when the last of them arrived.
     pub(super) fn results_after(&self, timestamp: Timestamp) -> (usize, Instant) {
         let later = self.ahead.range(timestamp..).map(|(_, result)| *result);
         later.fold(Default::default(), |(sum, last), (bytes, at)| (sum + bytes, last.max(at)))
@@ -132,10 +130,20 @@ impl Client {
         self.order_waiting_reads();
     }
 
-    /// Whether a read has to be ordered, and waits for the [oldest](Self::oldest) operation.
+    fn is_holding_back(&self) -> bool {
+        self.window.bytes_ahead >= self.configuration.limits.reply_bytes_max as usize
+    }
+
+    /// The place in `unsent` of the first operation that may be sent.
+    pub(super) fn next_unsent(&self) -> Option<usize> {
+        let is_read = |timestamp| self.window.reads.contains_key(timestamp);
+        self.unsent.iter().position(|timestamp| !self.is_holding_back() || is_read(timestamp))
+    }
+
+    /// Whether an operation waits for the [oldest](Self::oldest) one: a read that has to be ordered, or one that is held back.
     #[cfg(feature = "runtime")]
     pub(crate) fn is_blocked(&self) -> bool {
-        !self.window.waiting.is_empty()
+        !self.window.waiting.is_empty() || self.is_holding_back() && !self.unsent.is_empty()
     }
 
     pub(super) fn order_waiting_reads(&mut self) {
