@@ -182,7 +182,8 @@ fn notice(program: &str, mistakes: &[&Mistake]) -> Result<Vec<String>> {
     let next = || runs.lock().expect("nobody panics").pop();
     let work = || -> Result<()> {
         while let Some((mistake, test, says)) = next() {
-            failures.lock().expect("nobody panics").extend(run(program, mistake, test, says)?);
+            let failure = run(program, mistake, test, says)?;
+            failures.lock().expect("nobody panics").extend(failure);
         }
         Ok(())
     };
