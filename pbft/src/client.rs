@@ -754,17 +754,6 @@ impl Client {
         }));
     }
 
-    /// Until when a result may be in transit whose digests arrived at this time. It may be behind those of earlier operations.
-    fn downloads_until(&self, timestamp: Timestamp, announced: Instant) -> Instant {
-        let (last, at) = self.downloaded;
-        (if last < timestamp { announced.max(at) } else { announced }) + self.result_time()
-    }
-
-    /// The transit time of the largest result.
-    fn result_time(&self) -> Duration {
-        transit_time(self.configuration.limits.reply_bytes_max as usize)
-    }
-
     /// Removes a finished operation and advances the floor.
     fn close(&mut self, timestamp: Timestamp) {
         let Some(operation) = self.window.remove(timestamp) else { return };

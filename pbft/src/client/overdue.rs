@@ -1,13 +1,28 @@
 //! Results that are missing although their operations were executed.
 //!
-//! The client asks for one that the replicas have displaced (`replica/displaced`), and gives it up if none of them has it.
+//! The client waits while one may be in transit. Then it asks for it among those that the replicas have displaced
+//! (`replica/displaced`), and gives it up if none of them has it.
+
+use std::time::Duration;
 
 use super::{Client, Operation, tally::Entry};
+use crate::bandwidth::transit_time;
 use crate::group::Timestamp;
 use crate::message::wire::added;
 use crate::time::Instant;
 
 impl Client {
+    /// Until when a result may be in transit whose digests arrived at this time. It may be behind those of earlier operations.
+    pub(super) fn downloads_until(&self, timestamp: Timestamp, announced: Instant) -> Instant {
+        let (last, at) = self.downloaded;
+        (if last < timestamp { announced.max(at) } else { announced }) + self.result_time()
+    }
+
+    /// The transit time of the largest result.
+    pub(super) fn result_time(&self) -> Duration {
+        transit_time(self.configuration.limits.reply_bytes_max as usize)
+    }
+
     /// When the last of the later results arrived, if they fill the client table.
     fn overtaken_at(&self, timestamp: Timestamp) -> Option<Instant> {
         let (bytes, last) = self.window.results_after(timestamp);
