@@ -20,6 +20,13 @@ done
 /// A pod that does not end when its input ends.
 const STUBBORN: &str = "#!/bin/sh\ntrap '' TERM INT HUP\necho '\"ready\"'\nwhile :; do sleep 1; done\n";
 
+/// A worker that has to be killed, and a replica that leaves a file if it ends after that worker.
+const WITNESS: &str = r#"#!/bin/sh
+if [ "$1" = worker ]; then echo $$ >"$0.worker"; echo '"ready"'; exec tail -f /dev/null; fi
+cat
+[ -d "/proc/$(cat "$0.worker")" ] || : >"$0.outlived"
+"#;
+
 struct Fixture {
     processes: PodProcesses,
     _folder: tempfile::TempDir,
@@ -113,6 +120,17 @@ async fn a_pod_that_ignores_the_end_of_its_input_is_killed() {
     assert!(matches!(next(&mut processes).await, PodEvent::Message { message: FromPod::Ready, .. }));
     tokio::time::timeout(Duration::from_secs(20), processes.end_all()).await.expect("it ends");
     assert!(!alive(pid));
+}
+
+#[tokio::test]
+async fn workers_end_before_their_replicas() {
+    let Fixture { mut processes, _folder: folder } = processes(WITNESS);
+    processes.carry_out(start("add-0-worker", 1));
+    assert!(matches!(next(&mut processes).await, PodEvent::Message { message: FromPod::Ready, .. }));
+    let (pod, spec) = ("add-0-replica-0".into(), "/dev/null".into());
+    processes.carry_out(PodCommand::Start { daemon: PodDaemon::Replica, pod, incarnation: 1, spec });
+    tokio::time::timeout(Duration::from_secs(20), processes.end_all()).await.expect("it ends");
+    assert!(folder.path().join("pod.outlived").exists());
 }
 
 #[tokio::test]

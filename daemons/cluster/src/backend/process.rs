@@ -279,6 +279,7 @@ pub struct PodProcesses {
 }
 
 struct Pod {
+    daemon: PodDaemon,
     running: RunningPod,
     /// Lines for its standard input. Closing the channel makes the pod end.
     lines: Option<mpsc::Sender<String>>,
@@ -320,15 +321,16 @@ impl PodProcesses {
             PodCommand::Start { daemon, pod, incarnation, spec } => {
                 let start = Start { daemon, pod, incarnation, spec };
                 if let Some(before) = self.pods.get_mut(&start.pod) {
-                    let pod = start.pod.clone();
                     before.successor = Some(start);
-                    self.stop(&pod, Stop::Now);
+                    before.stop(Stop::Now);
                     return Vec::new();
                 }
                 vec![PodReport::Event(self.start(start))]
             }
             PodCommand::Stop { pod, how } => {
-                self.stop(&pod, how);
+                if let Some(pod) = self.pods.get_mut(&pod) {
+                    pod.stop(how);
+                }
                 Vec::new()
             }
             PodCommand::Tell { pod, message } => {
@@ -386,15 +388,15 @@ impl PodProcesses {
 
     /// Ends all pods and waits for them. After the time limit, they are killed.
     pub async fn end_all(&mut self) {
-        let names: Vec<_> = self.pods.keys().cloned().collect();
-        for name in &names {
-            self.stop(name, Stop::Gently);
-        }
         for pod in self.pods.values_mut() {
             pod.successor = None;
         }
-        while !self.pods.is_empty() {
-            self.next_event().await;
+        // A worker that outlived its replicas would warn that it has lost them.
+        for daemon in [PodDaemon::Worker, PodDaemon::Replica] {
+            self.pods.values_mut().filter(|pod| pod.daemon == daemon).for_each(|pod| pod.stop(Stop::Gently));
+            while self.pods.values().any(|pod| pod.daemon == daemon) {
+                self.next_event().await;
+            }
         }
     }
 
@@ -417,15 +419,19 @@ impl PodProcesses {
         tokio::spawn(write_lines(stdin, to_write));
         tokio::spawn(wait(child, killed, pod.clone(), incarnation, self.event_sender.clone()));
         let running = RunningPod { pod: pod.clone(), incarnation, pid, messages: Vec::new() };
-        self.pods.insert(pod.clone(), Pod { running, lines: Some(lines), kill: Some(kill), successor: None });
+        self.pods.insert(
+            pod.clone(),
+            Pod { daemon, running, lines: Some(lines), kill: Some(kill), successor: None },
+        );
         PodEvent::Started { pod, incarnation, pid }
     }
+}
 
-    /// Starts to end a pod. [`PodEvent::Ended`] follows.
-    fn stop(&mut self, pod: &str, how: Stop) {
-        let Some(pod) = self.pods.get_mut(pod) else { return };
-        pod.lines = None;
-        if let Some(kill) = pod.kill.take() {
+impl Pod {
+    /// Starts to end it. [`PodEvent::Ended`] follows.
+    fn stop(&mut self, how: Stop) {
+        self.lines = None;
+        if let Some(kill) = self.kill.take() {
             match how {
                 Stop::Now => {
                     // The child's task may already have noticed its end.
