@@ -86,11 +86,12 @@ impl<L: Listener> Playback<L> {
         for step in steps.take(STEPS_MAX) {
             let &[head, argument, ref body @ ..] = step else { continue };
             match head % 8 {
-                PLAY if body.is_empty() => _ = (0..argument).all(|_| self.play()),
                 PLAY => {
                     let random = &mut Rng::with_seed(crc32fast::hash(body).into());
                     _ = (0..argument).all(|_| {
-                        self.distort_next(liars, random);
+                        if !body.is_empty() {
+                            self.distort_next(liars, random);
+                        }
                         self.play()
                     });
                 }
