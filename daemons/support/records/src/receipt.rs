@@ -20,12 +20,10 @@ pub use error::ReceiptError;
 
 use crate::deployed::{self, external};
 use bytes::Bytes;
-use quorate_dag::{
-    Expression, Functions, Limits, NodeId, Operand, Parameters, Plan, Value, ValueError, normal_name,
-};
+use quorate_dag::{Expression, Functions, Limits, NodeId, Operand, Plan, Value, normal_name};
 use quorate_formats::{
     function::{
-        Answer, Call, Function, Operation, is_of_state,
+        Answer, Call, DIGITS_MAX, Function, LIMITS_MAX, Operation, is_of_state,
         state::{CALLER_BYTES_MAX, CallId, StateCall, StateOperation},
         version_in,
     },
@@ -329,10 +327,13 @@ impl ExpressionReceipt {
     /// Why the receipt is invalid.
     pub fn verify(&self, keys: Option<&ReplicaKeys>) -> Result<VerifiedReceipt, ReceiptError> {
         self.check_versions()?;
+        if self.digits_max > DIGITS_MAX {
+            return Err(ReceiptError::Digits(self.digits_max));
+        }
         let limits = limits(self.digits_max);
         let parsed = Expression::parse_with(&self.expression, &limits, &self.callable()?)?;
         let plan = parsed.plan();
-        let parameters = self.parameters(&plan, &limits)?;
+        self.check_parameters(&plan)?;
         let sets = self.chains(keys)?;
         let (planned, found) = (plan.len(), self.operations.len());
         if if self.refused { !(1..=planned).contains(&found) } else { found != planned } {
@@ -352,9 +353,11 @@ impl ExpressionReceipt {
                 .map(NodeId::new)
                 .ok_or(ReceiptError::Field("node"))?;
             values.resize(index, None);
-            let operands =
-                plan.arguments(node).into_iter().map(|operand| value(operand, &parameters, &values));
-            let operands: Vec<Value> = operands.collect::<Option<_>>().ok_or(ReceiptError::Field("node"))?;
+            let operands = plan
+                .arguments(node)
+                .into_iter()
+                .map(|operand| self.operand(operand, &values)?.ok_or(ReceiptError::Field("node")));
+            let operands: Vec<Value> = operands.collect::<Result<_, _>>()?;
             signed.check(&plan, node, operands.iter().map(ToString::to_string).collect())?;
             let is_refused = self.refused && place + 1 == found;
             let result = if is_refused { None } else { Some(signed.value(index, &limits)?) };
@@ -369,7 +372,7 @@ impl ExpressionReceipt {
             signatures.push(signature);
         }
 
-        let expected = match (value(plan.root(), &parameters, &values), self.digits) {
+        let expected = match (self.operand(plan.root(), &values)?, self.digits) {
             (None, None) => String::new(),
             (None, Some(_)) => return Err(ReceiptError::Field("digits")),
             (_, Some(digits)) if digits > self.digits_max => String::new(),
@@ -386,8 +389,8 @@ impl ExpressionReceipt {
             expression: self.expression.clone(),
             parameters: plan
                 .parameters()
-                .filter_map(|name| Some((name.to_owned(), parameters.value(name)?.to_string())))
-                .collect(),
+                .map(|name| self.parameter(name).map(|value| (name.to_owned(), value.to_string())))
+                .collect::<Result<_, _>>()?,
             result: expected,
             refusal: refusal.map(|last| format!("{}: {}", last.function, last.result)),
             caller: self.caller.clone(),
@@ -513,18 +516,30 @@ impl ExpressionReceipt {
         Ok(())
     }
 
-    /// The values of the expression's names. There must be no others.
-    fn parameters(&self, plan: &Plan, limits: &Limits) -> Result<Parameters, ReceiptError> {
+    /// Checks that it has a parameter for each of the expression's names, and no others.
+    fn check_parameters(&self, plan: &Plan) -> Result<(), ReceiptError> {
         let used: BTreeSet<_> = plan.parameters().collect();
         let given: BTreeSet<_> = self.parameters.keys().map(String::as_str).collect();
         if let Some(name) = used.symmetric_difference(&given).next() {
             return Err(ReceiptError::Parameter((*name).to_owned()));
         }
-        let read = |(name, text): (&String, &String)| {
-            let wrong = |_: ValueError| ReceiptError::Parameter(name.clone());
-            Ok((name.clone(), Value::read(text, limits).map_err(wrong)?))
-        };
-        self.parameters.iter().map(read).collect()
+        Ok(())
+    }
+
+    /// A few bytes can stand for a million digits, so a parameter is read only after the operations before its use are proven.
+    fn parameter(&self, name: &str) -> Result<Value, ReceiptError> {
+        let value =
+            self.parameters.get(name).and_then(|text| Value::read(text, &limits(self.digits_max)).ok());
+        value.ok_or_else(|| ReceiptError::Parameter(name.to_owned()))
+    }
+
+    /// The value of an operand; `None` if it is the result of a node that has none in `values`.
+    fn operand(&self, operand: Operand<'_>, values: &[Option<Value>]) -> Result<Option<Value>, ReceiptError> {
+        Ok(match operand {
+            Operand::Value(value) => Some(value.clone()),
+            Operand::Parameter(name) => Some(self.parameter(name)?),
+            Operand::Node(node) => values.get(node.index()).cloned().flatten(),
+        })
     }
 
     /// The chains of members of the sets that executed operations. There must be no others.
@@ -634,19 +649,10 @@ fn signers<'a>(chain: &'a Chain, receipt: &Receipt) -> &'a Configuration {
     chain.get(receipt.configuration).unwrap_or_else(|| chain.latest())
 }
 
-/// An operand's value, unless the receipt lacks its operation. Operands precede the nodes that use them.
-fn value(operand: Operand<'_>, parameters: &Parameters, values: &[Option<Value>]) -> Option<Value> {
-    match operand {
-        Operand::Value(value) => Some(value.clone()),
-        Operand::Parameter(name) => parameters.value(name).cloned(),
-        Operand::Node(node) => values.get(node.index())?.clone(),
-    }
-}
-
-/// The limits of the computation. Only the number of digits matters, because the text was already accepted.
+/// The limits of the computation. Only the number of digits affects a result, so a receipt names no other.
 fn limits(digits_max: u32) -> Limits {
     let digits = usize::try_from(digits_max).unwrap_or(usize::MAX);
-    Limits { bytes: usize::MAX, nodes: usize::MAX, nesting: usize::MAX, digits }
+    Limits { digits, ..LIMITS_MAX }
 }
 
 /// Decodes lower-case hexadecimal. Upper case is rejected, so that the encoding is unique.

@@ -1,6 +1,7 @@
 //! Why a receipt is invalid.
 
 use quorate_dag::ExpressionError;
+use quorate_formats::function::DIGITS_MAX;
 use quorate_pbft::{membership::InvalidSuccession, receipt::InvalidReceipt};
 
 /// Why a receipt is invalid.
@@ -19,6 +20,9 @@ pub enum ReceiptError {
         /// The version that this program supports.
         expected: u32,
     },
+    /// Its values may have more digits than on any platform.
+    #[error("`digits_max` is {0}, but no platform allows more than {DIGITS_MAX}")]
+    Digits(u32),
     /// The expression is invalid.
     #[error("the expression is invalid: {}", .0.kind)]
     Expression(#[from] ExpressionError),

@@ -1,7 +1,7 @@
 //! Receipts with signatures of real keys, and changes to every part of them.
 
 use super::*;
-use quorate_dag::{Costs, Evaluation, Expression, Function};
+use quorate_dag::{Costs, Evaluation, Expression, Function, Parameters};
 use quorate_pbft::{
     crypto::{Domain, Kind},
     group::{ClientId, Incarnation, Sequence, Timestamp},
@@ -172,6 +172,24 @@ fn the_signed_operations_of_another_expression_are_refused() {
     // The signed operations of the other expression with this expression's text.
     let forged = ExpressionReceipt { operations: product.operations, sets: product.sets, ..sum };
     assert!(matches!(forged.verify(None), Err(ReceiptError::Operation { field: "function", .. })));
+}
+
+#[test]
+fn a_receipt_has_the_limits_of_a_platform() {
+    let with = |digits_max| ExpressionReceipt { digits_max, ..receipt("1", &[], None) };
+    assert!(with(1_000_000).verify(None).is_ok());
+    assert!(matches!(with(1_000_001).verify(None), Err(ReceiptError::Digits(1_000_001))));
+    let long = ExpressionReceipt { expression: format!("1{}", " ".repeat(64 << 20)), ..with(1) };
+    assert!(matches!(long.verify(None), Err(ReceiptError::Expression(_))));
+}
+
+#[test]
+fn a_forged_operation_is_refused_before_later_parameters_are_read() {
+    let mut forged = receipt("(1+2)*a", &[("a", "2")], None);
+    forged.parameters.insert("a".into(), "no number".into());
+    assert!(matches!(forged.verify(None), Err(ReceiptError::Parameter(_))));
+    forged.operations[0].left = "5".into();
+    assert!(matches!(forged.verify(None), Err(ReceiptError::Operation { .. })));
 }
 
 #[test]
