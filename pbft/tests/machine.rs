@@ -110,6 +110,7 @@ fn what_cannot_be_decoded_changes_nothing() {
         (b"\0\xa0", "missing field `number`"),
         (b"\0\xa2\x66number\x01\x62if\x01", "unknown field `if`"),
         (b"\0\xa1\x66number\x01\x01", "not one value"),
+        (b"\0\xa1\x66number\x99\xff\xff", "not one value"),
         (&deep, "nested"),
     ] {
         let refused = list.execute(operation);

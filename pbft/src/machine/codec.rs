@@ -2,7 +2,7 @@
 
 use std::any::type_name;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{DeserializeOwned, Error as _},
@@ -18,6 +18,12 @@ pub(super) const REPLY: u8 = 0;
 const UNDECODABLE: u8 = 1;
 const PANICKED: u8 = 2;
 
+// The major types of CBOR that have a length.
+const BYTES: u8 = 2;
+const TEXT: u8 = 3;
+const ARRAY: u8 = 4;
+const MAP: u8 = 5;
+
 /// The deepest nesting of a request, so that no client can overflow the stack.
 const REQUEST_DEPTH_MAX: usize = 64;
 /// The most characters of the reason for a refusal.
@@ -30,13 +36,37 @@ pub(super) fn encode<T: Serialize>(prefix: &[u8], value: &T) -> Result<Vec<u8>, 
     Ok(bytes)
 }
 
+/// The number of items that all arrays and maps announce (RFC 8949, section 3); `None` if a head or a string is cut off.
+fn announced_items(mut bytes: &[u8]) -> Option<usize> {
+    let mut items = 0_usize;
+    while let Ok(head) = bytes.try_get_u8() {
+        let argument = match head % 32 {
+            short @ 0..24 => short.into(),
+            width @ 24..28 => bytes.try_get_uint(1 << (width - 24)).ok()?,
+            _ => 0,
+        };
+        let length = usize::try_from(argument).ok();
+        match head / 32 {
+            BYTES | TEXT => bytes = bytes.get(length?..)?,
+            ARRAY | MAP => items = items.checked_add(length?)?,
+            _ => {}
+        }
+    }
+    Some(items)
+}
+
 fn decode_within<T: DeserializeOwned>(mut bytes: &[u8], depth_max: usize) -> Result<T, String> {
     use ciborium::de::Error;
+    let malformed = || Err("it is not one value in CBOR".into());
+    // Serde reserves memory for the announced items before it reads one, up to a megabyte at each level of nesting.
+    if announced_items(bytes).is_none_or(|items| items > bytes.len()) {
+        return malformed();
+    }
     match ciborium::de::from_reader_with_recursion_limit(&mut bytes, depth_max) {
         Ok(value) if bytes.is_empty() => Ok(value),
         Err(Error::Semantic(_, reason)) => Err(reason),
         Err(Error::RecursionLimitExceeded) => Err(format!("it is nested more than {depth_max} times")),
-        _ => Err("it is not one value in CBOR".into()),
+        _ => malformed(),
     }
 }
 
@@ -126,5 +156,30 @@ impl Entry {
             decode_request(command).map_err(unknown)?,
             decode(reply).map_err(|error| unknown(error.0))?,
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ciborium::Value;
+
+    use super::*;
+
+    #[test]
+    fn only_arrays_and_maps_announce_items() {
+        // As a head, this byte would announce a long array.
+        let lure = u64::from_be_bytes([0x9b; 8]);
+        for length in [0, 23, 24, 256, 65_536] {
+            let value = Value::Array(vec![
+                Value::Bytes(vec![0x9b; length]),
+                Value::Text("\u{9b}".repeat(length)),
+                Value::Map(vec![(lure.into(), Value::Float(f64::from_bits(lure)))]),
+                Value::Tag(lure, Value::Array(vec![Value::Null; length]).into()),
+            ]);
+            let bytes = encode(&[], &value).expect("it is data");
+            assert_eq!(announced_items(&bytes), Some(5 + length));
+            assert_eq!(decode(&bytes), Ok(value));
+        }
+        assert_eq!(decode(b"\x9f\x7f\x61a\x61b\xff\xff"), Ok(vec!["ab".to_owned()]), "indefinite lengths");
     }
 }
