@@ -31,7 +31,10 @@ fn dag() {
     evaluation.lost(first).expect("it was started");
     let mut large = evaluation.clone();
     large
-        .complete(first, format!("1{}/3", "0".repeat(2000)).parse().expect("it is a number"))
+        .complete(
+            first,
+            format!("{}/1{}", "7".repeat(1000), "0".repeat(999)).parse().expect("it is a number"),
+        )
         .expect("it was started");
     write("dag_snapshot", "dense", [large.snapshot()]);
     for step in 0.. {

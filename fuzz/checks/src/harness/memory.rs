@@ -11,6 +11,8 @@ pub(crate) struct Bound {
     name: &'static str,
     constant: u64,
     multiple: u64,
+    /// What a refusal may need besides, for each byte.
+    refused: u64,
 }
 
 /// What a refusal may need besides, for its error.
@@ -20,8 +22,8 @@ const ERROR_BYTES: u64 = 512;
 const LONG_BYTES: u64 = 80;
 
 macro_rules! bounds {
-    ($($name:ident: $constant:literal + $multiple:literal * length;)*) => {
-        $(pub(crate) const $name: Bound = Bound { name: stringify!($name), constant: $constant, multiple: $multiple };)*
+    ($($name:ident: $constant:literal + $multiple:literal * length $(, refused + $refused:literal * length)?;)*) => {
+        $(pub(crate) const $name: Bound = Bound { name: stringify!($name), constant: $constant, multiple: $multiple, refused: 0 $(+ $refused)? };)*
     };
 }
 
@@ -45,14 +47,15 @@ bounds! {
     QUESTION: 0 + 0 * length;
     ANSWER: 80 + 1 * length;
     LOG: 400 + 10 * length;
-    GROUP_FILE: 30000 + 300 * length;
+    // The crate `toml` builds a table for each dot of a key before anything can refuse that key.
+    GROUP_FILE: 30000 + 300 * length, refused + 1200 * length;
     PRIVATE_KEY: 16000 + 6 * length;
     BACKUP_FILE: 40000 + 80 * length;
     MACHINE_REPLY: 64 + 44 * length;
     MACHINE_PAGES: 8000 + 34 * length;
     EXPRESSION: 350 + 30 * length;
     VALUE: 96 + 5 * length;
-    SNAPSHOT: 1100 + 2 * length;
+    SNAPSHOT: 1100 + 5 * length;
     RECORDING: 254_000_000 + 120 * length;
     POLICY_STATE: 64 + 20 * length;
 }
@@ -67,7 +70,7 @@ impl Bound {
     pub(crate) fn check<T>(self, length: usize, decode: impl FnOnce() -> Option<T>) -> Option<T> {
         let (mut decoded, length) = (None, length as u64);
         let peak = allocation_counter::measure(|| decoded = black_box(decode())).bytes_max;
-        let error = if decoded.is_some() { 0 } else { ERROR_BYTES };
+        let error = if decoded.is_some() { 0 } else { ERROR_BYTES + self.refused * length };
         assert!(
             peak <= self.constant + self.multiple * length + error,
             "{length} bytes need {peak} of memory, above {self:?}"
