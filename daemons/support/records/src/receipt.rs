@@ -375,7 +375,7 @@ impl ExpressionReceipt {
         let expected = match (self.operand(plan.root(), &values)?, self.digits) {
             (None, None) => String::new(),
             (None, Some(_)) => return Err(ReceiptError::Field("digits")),
-            (_, Some(digits)) if digits > self.digits_max => String::new(),
+            (_, Some(digits)) if digits > self.digits_max => return Err(ReceiptError::Field("digits")),
             (Some(root), Some(digits)) => root.to_decimal(usize::try_from(digits).unwrap_or(usize::MAX)),
             (Some(root), None) => root.to_string(),
         };

@@ -27,7 +27,7 @@ pub enum ReceiptError {
     #[error("the expression is invalid: {}", .0.kind)]
     Expression(#[from] ExpressionError),
     /// A parameter is not a number or is not used, or a name of the expression has no value.
-    #[error("parameter `{0}` is not a number, or the expression does not use it")]
+    #[error("parameter `{0}` is not a number within `digits_max`, or the expression does not use it")]
     Parameter(String),
     /// The number of operations differs from that of the expression.
     #[error("the expression has {planned} operations, but the receipt has {found}")]
@@ -41,7 +41,7 @@ pub enum ReceiptError {
     #[error("the description of function `{0}` is invalid, or the expression does not call it")]
     Function(String),
     /// An operation differs from the plan.
-    #[error("operation {node}: {field} is `{found}`, expected `{expected}`")]
+    #[error("operation {node}: {field} is `{found:.1000}`, expected `{expected:.1000}`")]
     Operation {
         /// The operation's number.
         node: usize,
@@ -102,7 +102,7 @@ pub enum ReceiptError {
     #[error("`{0}` does not fit the operations")]
     Field(&'static str),
     /// The result differs from that of the last operation.
-    #[error("the result is `{found}`, but the operations yield `{expected}`")]
+    #[error("the result is `{found:.1000}`, but the operations yield `{expected:.1000}`")]
     Result {
         /// The result in the receipt.
         found: String,

@@ -184,6 +184,12 @@ fn a_receipt_has_the_limits_of_a_platform() {
 }
 
 #[test]
+fn too_many_digits_do_not_prove_an_empty_result() {
+    let forged = ExpressionReceipt { digits: Some(DIGITS_MAX + 1), result: String::new(), ..example() };
+    assert!(matches!(forged.verify(Some(&keys())), Err(ReceiptError::Field("digits"))));
+}
+
+#[test]
 fn a_forged_operation_is_refused_before_later_parameters_are_read() {
     let mut forged = receipt("(1+2)*a", &[("a", "2")], None);
     forged.parameters.insert("a".into(), "no number".into());
