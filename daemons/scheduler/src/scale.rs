@@ -35,7 +35,7 @@ pub(super) async fn run(
             match tokio::time::timeout(CALL, ask(&engine, &network, &mut functions, &events)).await {
                 Ok(Ok(())) => break,
                 Ok(Err(error)) => tracing::debug!(%error, "can't ask the cluster service for workers yet"),
-                Err(_) => tracing::warn!("the cluster service did not answer within {CALL:?}"),
+                Err(_) => tracing::debug!("the cluster service did not answer within {CALL:?}"),
             }
             tokio::time::sleep(PAUSE).await;
         }
