@@ -19,6 +19,8 @@
 //! the struct, and the group answers nothing meanwhile. So it refuses the same command of the same client for the next minute without running it.
 //! Report expected failures in your `Reply`, and check for them before you change anything.
 //!
+//! A request can be nested 64 times. Behind `#[serde(flatten)]`, `untagged` or `tag`, serde can't decode `()` and integers of 128 bits.
+//!
 //! # Fuzzing
 //!
 //! [`fuzz()`] looks for commands that panic, that break an invariant, or whose two executions differ. Make your machine public in a library
@@ -113,6 +115,7 @@
 //! that shows in neither, which would apply to past commands, too.
 
 mod codec;
+mod exact;
 mod fuzz;
 mod pages;
 mod replicated;

@@ -103,7 +103,7 @@ fn a_panic_changes_nothing_and_its_retries_cost_no_rebuilding() {
 #[test]
 fn what_cannot_be_decoded_changes_nothing() {
     let mut list = Alone::new();
-    let deep = [&b"\0\xa1\x61x"[..], &[0x81; 100_000]].concat();
+    let deep = [&b"\0\xa1\x61x"[..], &[0x81; 100_000], &[0]].concat();
     for (operation, reason) in [
         (&b""[..], "neither"),
         (b"\0", "not one value"),
