@@ -19,7 +19,8 @@
 //! the struct, and the group answers nothing meanwhile. So it refuses the same command of the same client for the next minute without running it.
 //! Report expected failures in your `Reply`, and check for them before you change anything.
 //!
-//! A request can be nested 64 times. Behind `#[serde(flatten)]`, `untagged` or `tag`, serde can't decode `()` and integers of 128 bits.
+//! A request can be nested 64 times. Behind `#[serde(flatten)]`, `untagged` or `tag`, serde can't decode `()` and integers of 128 bits,
+//! and the key of a flattened map has at most 4,096 bytes.
 //!
 //! # Fuzzing
 //!
@@ -99,8 +100,8 @@
 //! Restart one replica after the other with this build. They run the former code until 2f + 1 of them, including the primary,
 //! have the new one, and then all switch at the next command. Before that, a new command is [`Refused::Undecodable`], and you can go
 //! back to the former build. Commands and replies carry the names of their variants and fields, so clients of both versions work as long as
-//! those stay. Give a new field of a command `#[serde(default)]`. The former version refuses that field, but behind `tag` or `untagged` only
-//! if it has `#[serde(deny_unknown_fields)]`. [The rules of upgrades](crate::service#rolling-upgrades) say when you
+//! those stay. Give a new field of a command `#[serde(default)]`. The former version refuses that field, but a type with `flatten`, `tag` or
+//! `untagged` only if it has `#[serde(deny_unknown_fields)]`. [The rules of upgrades](crate::service#rolling-upgrades) say when you
 //! can delete the former code.
 //!
 //! A replica of `node` tries the conversion on its state when it starts. If it panics, the replica logs an error, shows `failing_version`
