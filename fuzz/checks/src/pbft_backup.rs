@@ -4,12 +4,13 @@
 //! state that the harness signs: a byte with the signers, the first of the protocol's pages, and a part for each page of the service.
 
 use bytes::Bytes;
+use fastrand::Rng;
 use quorate_pbft::{
     Backup, ReplicaId, State, crypto::Signature, fuzz, membership::Chain, message::Certificate,
     service::PAGE_BYTES_MAX,
 };
 
-use crate::harness::{forger::Forger, input::parts, keys::genesis, memory::BACKUP};
+use crate::harness::{forger::Forger, input::parts, keys::genesis, memory::BACKUP, mutator::near};
 
 /// The backup of the state in an input.
 pub fn signed(input: &[u8]) -> Option<Backup> {
@@ -41,6 +42,16 @@ fn read(bytes: &[u8]) -> bool {
     true
 }
 
+/// A page whose index and length may be beyond their limits. No state has such a page, and among a backup's signatures a fuzzer
+/// hardly ever finds these numbers.
+fn unsigned_page(input: &[u8]) -> Vec<u8> {
+    let random = &mut Rng::with_seed(crc32fast::hash(input).into());
+    let [index, length] = [State::PAGES_MAX, PAGE_BYTES_MAX as u64].map(|limit| near(limit, random));
+    let length = u32::try_from(length).unwrap_or(1);
+    let page = vec![1; (length as usize).min(2 * PAGE_BYTES_MAX)];
+    [&index.to_be_bytes()[..], &length.to_be_bytes(), &page].concat()
+}
+
 /// Checks one input.
 pub fn check(input: &[u8]) {
     if input.starts_with(b"Q") {
@@ -48,6 +59,8 @@ pub fn check(input: &[u8]) {
     } else if let Some(backup) = signed(input) {
         // No certificate counts for the upper half of the sequence numbers.
         let is_possible = backup.version().is_some() && backup.sequence().0 < 1 << 63;
-        assert_eq!(read(&backup.to_bytes()), input[0] & 0b111 == 0b111 && is_possible);
+        let bytes = backup.to_bytes();
+        assert_eq!(read(&bytes), input[0] & 0b111 == 0b111 && is_possible);
+        assert!(!read(&[&bytes[..], &unsigned_page(input)].concat()), "a page was added");
     }
 }

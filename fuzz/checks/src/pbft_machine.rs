@@ -83,20 +83,30 @@ pub fn execute(input: &[u8]) -> State {
     state
 }
 
+/// Loads a head, a snapshot and two pages of commands: as they are, and with their true lengths in the head.
+fn load(input: &[u8]) {
+    const SNAPSHOT: u64 = 2;
+    const COMMANDS: u64 = 1 << 19;
+    let mut state = State::default();
+    let pages = [0, SNAPSHOT, COMMANDS, COMMANDS + 1].into_iter().zip(parts(input));
+    pages.filter(|(_, page)| page.len() <= PAGE_BYTES_MAX).for_each(|(index, page)| state.write(index, page));
+    MACHINE_PAGES.check(input.len(), || Replicated::<Lists>::load(&state).ok());
+
+    let length = |index| state.page(index).len() as u64;
+    let lengths = [length(SNAPSHOT), length(COMMANDS) + length(COMMANDS + 1)].map(u64::to_be_bytes);
+    // They follow a digest and the number of changes.
+    state.write(0, &[&[1; 40], lengths.as_flattened()].concat());
+    MACHINE_PAGES.check(input.len(), || Replicated::<Lists>::load(&state).ok());
+}
+
 /// Checks one input.
 pub fn check(input: &[u8]) {
     let Some((kind, bytes)) = input.split_first() else { return };
     match kind % 4 {
         0 => _ = execute(bytes),
         1 => _ = MACHINE_REPLY.check(bytes.len(), || Replicated::<Lists>::reply(bytes, &[]).ok()),
-        2 => {
-            let mut state = State::default();
-            let pages = [0, 2, 1 << 19, (1 << 19) + 1].into_iter().zip(parts(bytes));
-            pages
-                .filter(|(_, page)| page.len() <= PAGE_BYTES_MAX)
-                .for_each(|(index, page)| state.write(index, page));
-            MACHINE_PAGES.check(bytes.len(), || Replicated::<Lists>::load(&state).ok());
-        }
+        // A fuzzer seldom cuts off exactly one byte.
+        2 => [bytes, &bytes[..bytes.len().saturating_sub(1)]].into_iter().for_each(load),
         _ => {
             let mut commands =
                 Commands::<Lists>::arbitrary_take_rest(Unstructured::new(bytes)).unwrap_or_default();

@@ -47,7 +47,7 @@ fn encode(fields: &Fields) -> Vec<u8> {
 }
 
 /// A number next to the former one, to zero or to a power of two.
-fn near(former: u64, random: &mut Rng) -> u64 {
+pub(crate) fn near(former: u64, random: &mut Rng) -> u64 {
     let base = [former, 0, 1 << 32, 1 << random.u32(..64)][random.usize(..4)];
     base.wrapping_add_signed(random.i64(-2..=3))
 }
