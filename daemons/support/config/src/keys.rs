@@ -11,7 +11,7 @@ use quorate_engines::{
     queue::external,
     registry::{self, Part, TextRule},
 };
-use quorate_formats::function::{ALL_FUNCTIONS, DIGITS_MAX, LIMITS_MAX, is_free_name};
+use quorate_formats::function::{ALL_FUNCTIONS, LIMITS_MAX, PLATFORM_DIGITS_MAX, is_free_name};
 use quorate_formats::toleration::{Toleration, is_key};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -60,7 +60,7 @@ keys! {
         "limits.expression_bytes" => Size(limits.expression_bytes, 1..=LIMITS_MAX.bytes), "size of an expression in bytes";
         "limits.nodes" => Size(limits.nodes, 1..=LIMITS_MAX.nodes), "operators in one expression";
         "limits.nesting" => Size(limits.nesting, 1..=LIMITS_MAX.nesting), "nested parentheses";
-        "limits.digits" => Count(limits.digits, 1..=DIGITS_MAX), "digits in any value";
+        "limits.digits" => Count(limits.digits, 1..=PLATFORM_DIGITS_MAX), "digits in any value";
         "limits.accepted" => Size(limits.accepted, 1..=10_000_000), "concurrent requests (accepted and not finished); further ones get status 503. Each function and each caller has a [fair-share quota](http.md#concurrency-quotas-and-rate-limits)";
         "limits.requests_per_second" => Count(limits.requests_per_second, 1..=1_000_000), "rate limit of each token, and of each anonymous IP address at each public program; further requests get status 429";
         "limits.database_bytes" => Size(limits.database_bytes, MIB..=usize::MAX >> 1), "size of the data in the embedded database in bytes; the gateway [rejects requests](data.md#when-the-database-is-full) as it fills up";

@@ -49,9 +49,9 @@ const HEADER: usize = 1 + 1 + 4 + 4;
 
 /// The highest limits that a platform can have for expressions. Receipts are verified within them, so they must not fall.
 pub const LIMITS_MAX: Limits =
-    Limits { bytes: 64 << 20, nodes: 10_000_000, nesting: 10_000_000, digits: DIGITS_MAX as usize };
+    Limits { bytes: 64 << 20, nodes: 10_000_000, nesting: 10_000_000, digits: PLATFORM_DIGITS_MAX as usize };
 /// The digits of [`LIMITS_MAX`], as operations encode them.
-pub const DIGITS_MAX: u32 = 1_000_000;
+pub const PLATFORM_DIGITS_MAX: u32 = 1_000_000;
 
 /// An operation of a built-in function on encoded values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use quorate_dag::{Expression, Functions, Limits, NodeId, Operand, Plan, Value, normal_name};
 use quorate_formats::{
     function::{
-        Answer, Call, DIGITS_MAX, Function, LIMITS_MAX, Operation, is_of_state,
+        Answer, Call, Function, LIMITS_MAX, Operation, PLATFORM_DIGITS_MAX, is_of_state,
         state::{CALLER_BYTES_MAX, CallId, StateCall, StateOperation},
         version_in,
     },
@@ -327,7 +327,7 @@ impl ExpressionReceipt {
     /// Why the receipt is invalid.
     pub fn verify(&self, keys: Option<&ReplicaKeys>) -> Result<VerifiedReceipt, ReceiptError> {
         self.check_versions()?;
-        if self.digits_max > DIGITS_MAX {
+        if self.digits_max > PLATFORM_DIGITS_MAX {
             return Err(ReceiptError::Digits(self.digits_max));
         }
         let limits = limits(self.digits_max);

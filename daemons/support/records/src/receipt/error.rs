@@ -1,7 +1,7 @@
 //! Why a receipt is invalid.
 
 use quorate_dag::ExpressionError;
-use quorate_formats::function::DIGITS_MAX;
+use quorate_formats::function::PLATFORM_DIGITS_MAX;
 use quorate_pbft::{membership::InvalidSuccession, receipt::InvalidReceipt};
 
 /// Why a receipt is invalid.
@@ -21,7 +21,7 @@ pub enum ReceiptError {
         expected: u32,
     },
     /// Its values may have more digits than on any platform.
-    #[error("`digits_max` is {0}, but no platform allows more than {DIGITS_MAX}")]
+    #[error("`digits_max` is {0}, but no platform allows more than {PLATFORM_DIGITS_MAX}")]
     Digits(u32),
     /// The expression is invalid.
     #[error("the expression is invalid: {}", .0.kind)]
