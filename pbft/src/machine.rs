@@ -26,8 +26,8 @@
 //!
 //! [`fuzz()`] looks for commands that panic, that break an invariant, or whose two executions differ. Make your machine public in a library
 //! crate, add the crate `arbitrary` with its feature `derive`, and derive `Debug` and `arbitrary::Arbitrary` for your `Command`. Run
-//! `cargo fuzz init`, add `quorate-pbft` with the feature `machine` to `fuzz/Cargo.toml`, and write this into
-//! `fuzz/fuzz_targets/fuzz_target_1.rs`:
+//! `cargo fuzz init`, add `quorate-pbft` with the feature `machine` to `fuzz/Cargo.toml` (it needs no default feature), and write
+//! this into `fuzz/fuzz_targets/fuzz_target_1.rs`:
 //!
 //! ```text
 //! #![no_main]
@@ -43,7 +43,11 @@
 //! ```
 //!
 //! `cargo +nightly fuzz run fuzz_target_1` runs until it finds a failure, and prints the commands that lead to it. Each
-//! stands after a number that chooses its client, and the milliseconds since the command before.
+//! stands after a number that chooses its client, and the milliseconds since the command before. The list may go on after
+//! the command that fails; `cargo +nightly fuzz tmin fuzz_target_1 FILE` shortens the saved input.
+//!
+//! Two executions of a nondeterministic machine can be equal by chance. To check a fix, repeat the input with
+//! `cargo +nightly fuzz run fuzz_target_1 FILE -- -runs=1000`.
 //!
 //! # Cost
 //!

@@ -30,7 +30,7 @@ pub fn fuzz<M: Machine, T: PartialEq>(commands: Commands<M>, mut check: impl FnM
     let (mut machine, mut copy) = (M::default(), M::default());
     let mut context =
         Context { client: ClientId(0), time: BEGIN_NS, sequence: Sequence(0), version: M::VERSION };
-    for (number, (client, pause_ms, command)) in commands.into_iter().enumerate() {
+    for (number, (client, pause_ms, command)) in (1..).zip(commands) {
         let command = sound(encode(&[], &command));
         let Ok(accepted) = decode_request(&command) else {
             sound(decode::<M::Command>(&command));
@@ -119,13 +119,13 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "the reply to command 1 differs")]
+    #[should_panic(expected = "the reply to command 2 differs")]
     fn a_reply_must_not_depend_on_a_skipped_field() {
         fuzz(vec![(0, 0, 0); 2], |_: &Sum| {});
     }
 
     #[test]
-    #[should_panic(expected = "the check after command 0 differs")]
+    #[should_panic(expected = "the check after command 1 differs")]
     fn a_query_must_not_depend_on_a_skipped_field() {
         fuzz(vec![(0, 0, 1)], |machine: &Sum| machine.query(()));
     }
