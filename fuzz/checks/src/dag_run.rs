@@ -1,5 +1,7 @@
 //! An expression has the same result as on a simple stack machine, even if the order of its operations is
 //! arbitrary, and answers are lost, repeated and transferred to another process.
+//!
+//! Up to the first byte 0xff, the input is a program of the stack machine. Each later byte is a choice for the plan or the order.
 
 use std::sync::Arc;
 

@@ -1,5 +1,7 @@
 //! Every input is read as a signed call or refused. A call that is accepted means the same to any reader of JSON, and no other
 //! text is the same call.
+//!
+//! The input is read as it is. The harness also signs its first line as the header of a call, with the rest as the payload.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use bytes::Bytes;

@@ -1,4 +1,6 @@
 //! The target of a message: no text leads to another receiver than the one that is checked, or into a second line of a request.
+//!
+//! The first line of the input is the target. The others are the names and values of options, in turns.
 
 use quorate_formats::target::Target;
 

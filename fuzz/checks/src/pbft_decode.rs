@@ -1,6 +1,6 @@
 //! Every input is decoded or refused, and a decoded message can be encoded and decoded again.
 //!
-//! The first byte chooses the decoder.
+//! The first byte chooses the decoder; 0 is that of messages, and [`check`] lists the others.
 
 use bytes::Bytes;
 use quorate_pbft::{

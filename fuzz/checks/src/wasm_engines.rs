@@ -1,4 +1,6 @@
 //! A generated module has the same outcome with and without the code that counts, and in the interpreter and as machine code.
+//!
+//! The input has the choices from which `wasm-smith` generates the module.
 
 use arbitrary::Unstructured;
 use quorate_wasm::{Call, CallError, CallLimits, Input, Module, ModuleError, Rule, Signature, Trap};
