@@ -42,9 +42,9 @@
 //! });
 //! ```
 //!
-//! `cargo +nightly fuzz run fuzz_target_1` runs until it finds a failure, and prints the commands that lead to it. Each
-//! stands after a number that chooses its client, and the milliseconds since the command before. The list may go on after
-//! the command that fails; `cargo +nightly fuzz tmin fuzz_target_1 FILE` shortens the saved input.
+//! `cargo +nightly fuzz run fuzz_target_1` runs until it finds a failure. It saves the input as a `FILE` in `fuzz/artifacts/`, and
+//! prints its commands, each as `(number that chooses the client, milliseconds since the command before, command)`. The list may go on
+//! after the command that fails; `cargo +nightly fuzz tmin fuzz_target_1 FILE` shortens it.
 //!
 //! Two executions of a nondeterministic machine can be equal by chance. To check a fix, repeat the input with
 //! `cargo +nightly fuzz run fuzz_target_1 FILE -- -runs=1000`.
