@@ -53,6 +53,12 @@ fn dag() {
     write("dag_parse", "calls", [r#"max(1, abs(-2), min(a, "x\n")) + "y""#.into()]);
     write("dag_parse", "short", ["-a".into()]);
     write("dag_parse", "dense", [format!("{}1", ".5+".repeat(129)).into()]);
+    let letters = ('a'..='z').chain('A'..='Z').chain('α'..='ν');
+    write(
+        "dag_parse",
+        "many-names",
+        [letters.flat_map(|name| [name, '^']).chain(['1']).collect::<String>().into()],
+    );
 }
 
 fn scaler() {

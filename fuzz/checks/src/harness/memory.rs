@@ -53,7 +53,7 @@ bounds! {
     BACKUP_FILE: 40000 + 80 * length;
     MACHINE_REPLY: 64 + 44 * length;
     MACHINE_PAGES: 8000 + 34 * length;
-    EXPRESSION: 350 + 30 * length;
+    EXPRESSION: 350 + 120 * length;
     VALUE: 96 + 5 * length;
     SNAPSHOT: 1100 + 5 * length;
     RECORDING: 254_000_000 + 120 * length;
