@@ -3,8 +3,10 @@
 //! It keeps nothing that matters. The outbox is in the sender's replicas, and its worker decides when to try again.
 
 mod addresses;
+mod dialer;
 mod web;
 
+use dialer::Dialer;
 use quorate_config::Config;
 use quorate_engines::{
     Engine,
@@ -24,10 +26,14 @@ use quorate_transport::{
 };
 use std::{
     collections::HashMap,
+    error::Error,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout_at},
+};
 use web::Web;
 
 /// How long an attempt may take.
@@ -36,6 +42,24 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const WAKING: Duration = Duration::from_secs(3);
 /// The most receivers of each kind that are remembered.
 const KNOWN_MAX: usize = 1024;
+
+/// Why an attempt has no response.
+#[derive(Debug, PartialEq, Eq)]
+struct NoResponse {
+    why: String,
+    /// Whether nothing has left.
+    is_certain: bool,
+}
+
+impl NoResponse {
+    fn unsent(why: impl Into<String>) -> Self {
+        Self { why: why.into(), is_certain: true }
+    }
+
+    const fn in_doubt(why: String) -> Self {
+        Self { why, is_certain: false }
+    }
+}
 
 pub(super) struct Courier {
     config: Arc<Config>,
@@ -70,7 +94,8 @@ impl Courier {
             "Attempts at an HTTP request, a message for SQS or a batch for a function, by kind and by their response"
         );
         let (functions, sets, queues) = Default::default();
-        let (states, web) = (States::new(network), Web::new(config.outbound.clone()));
+        let states = States::new(network);
+        let web = Web::new(Dialer::new(config.outbound.clone(), dialer::resolve));
         Self { config, engine, states, wake, web, functions, sets, queues }
     }
 
@@ -81,19 +106,10 @@ impl Courier {
             Ok(Target::Queue(_)) => "sqs",
             _ => "function",
         };
-        let attempt = async {
-            let target = target?;
-            if !matches!(target, Target::Function { .. }) {
-                self.config.outbound.check(&target.receiver())?;
-            }
-            match target {
-                Target::Function { name, .. } => self.deliver(&name, errand).await,
-                Target::Web { origin, path } => self.web.request(&origin, &path, errand).await,
-                Target::Queue(name) => self.enqueue(&name, &errand).await,
-            }
+        let result = match target {
+            Ok(target) => self.attempt(target, errand).await,
+            Err(why) => Err(NoResponse::unsent(why)),
         };
-        let result = timeout(PATIENCE, attempt).await;
-        let result = result.unwrap_or_else(|_| Err(format!("there was no response within {PATIENCE:?}")));
         let response = match &result {
             Ok(ErrandResult { status: 0, .. }) => "ok".to_owned(),
             Ok(ErrandResult { status, .. }) => format!("{}xx", status / 100),
@@ -101,32 +117,58 @@ impl Courier {
         };
         metrics::counter!("quorate_outbox_attempts_total", "kind" => kind, "response" => response)
             .increment(1);
-        ErrandResult {
-            tag,
-            ..result.unwrap_or_else(|problem| ErrandResult { problem, ..ErrandResult::default() })
+        match result {
+            Ok(result) => ErrandResult { tag, ..result },
+            Err(NoResponse { why, is_certain }) => {
+                ErrandResult { tag, problem: why, is_certain, ..ErrandResult::default() }
+            }
         }
     }
 
-    async fn deliver(&self, name: &str, errand: Errand) -> Result<ErrandResult, String> {
+    async fn attempt(&self, target: Target, errand: Errand) -> Result<ErrandResult, NoResponse> {
+        if !matches!(target, Target::Function { .. }) {
+            self.config.outbound.check(&target.receiver()).map_err(NoResponse::unsent)?;
+        }
+        let deadline = Instant::now() + PATIENCE;
+        let result = match target {
+            Target::Web { origin, path } => return self.web.request(&origin, &path, errand, deadline).await,
+            Target::Function { name, .. } => timeout_at(deadline, self.deliver(&name, errand)).await,
+            Target::Queue(name) => timeout_at(deadline, self.enqueue(&name, &errand)).await,
+        };
+        result.unwrap_or_else(|_| {
+            Err(NoResponse::in_doubt(format!("there was no response within {PATIENCE:?}")))
+        })
+    }
+
+    async fn deliver(&self, name: &str, errand: Errand) -> Result<ErrandResult, NoResponse> {
         // Only a response puts it back, so the set is also forgotten if this attempt runs out of time.
         let mut known = locked(&self.sets).remove(name);
+        let mut is_certain = true;
         loop {
             let is_fresh = known.is_none();
             let set = match known.take() {
                 Some(set) => set,
-                None => Arc::new(self.awake(name).await?),
+                None => Arc::new(self.awake(name).await.map_err(|why| NoResponse { why, is_certain })?),
             };
             let posted =
                 async { self.states.worker_of(&set)?.post(StateOrder { bytes: errand.body.clone() }).await };
-            match posted.await {
+            let status = match posted.await {
                 Ok(reply) => {
                     locked(&self.sets).insert(name.to_owned(), set);
-                    return Ok(ErrandResult { body: reply.into_inner().bytes, ..ErrandResult::default() });
+                    return Ok(ErrandResult {
+                        body: reply.into_inner().bytes,
+                        is_certain,
+                        ..ErrandResult::default()
+                    });
                 }
-                Err(status) if is_fresh => {
-                    return Err(format!("`{name}` does not respond: {}", status.message()));
-                }
-                Err(_) => {}
+                Err(status) => status,
+            };
+            is_certain &= has_never_connected(&status);
+            if is_fresh {
+                return Err(NoResponse {
+                    why: format!("`{name}` does not respond: {}", status.message()),
+                    is_certain,
+                });
             }
         }
     }
@@ -155,13 +197,13 @@ impl Courier {
         Err(format!("the worker set of `{name}` is not ready"))
     }
 
-    async fn enqueue(&self, name: &str, errand: &Errand) -> Result<ErrandResult, String> {
+    async fn enqueue(&self, name: &str, errand: &Errand) -> Result<ErrandResult, NoResponse> {
         let known = locked(&self.queues).get(name).cloned();
         let queue = match known {
             Some(queue) => queue,
             None => {
                 let opened = open_external_queue(&self.config.engines.settings, name).await;
-                let queue = Arc::from(opened.map_err(|error| error.to_string())?);
+                let queue = Arc::from(opened.map_err(|error| NoResponse::unsent(error.to_string()))?);
                 locked(&self.queues).entry(name.to_owned()).or_insert(queue).clone()
             }
         };
@@ -170,6 +212,13 @@ impl Courier {
         let (body, unique) = (&String::from_utf8_lossy(&errand.body), &errand.id);
         let group = if errand.group.is_empty() { "default" } else { &errand.group };
         let id = queue.send(NewMessage { body, attributes: &attributes, group, unique }).await;
-        Ok(ErrandResult { body: id.map_err(|error| error.to_string())?.into(), ..ErrandResult::default() })
+        let id = id.map_err(|error| NoResponse::in_doubt(error.to_string()))?;
+        Ok(ErrandResult { body: id.into(), ..ErrandResult::default() })
     }
+}
+
+/// Whether a call has failed before anything could be sent.
+fn has_never_connected(status: &tonic::Status) -> bool {
+    let mut causes = std::iter::successors(status.source(), |cause| (*cause).source());
+    causes.any(|cause| cause.is::<tonic::ConnectError>())
 }

@@ -82,6 +82,7 @@ keys! {
         "outbound.allow" => List(outbound.allow, outbound::RECEIVERS), "origins and queues to which functions may [send](messages.md#allow-a-receiver); `https://*` and `http://*` allow all origins with that scheme";
         "outbound.private_ranges" => List(outbound.private_ranges, outbound::RANGES), "loopback and private addresses to which the names of those origins may resolve";
         "outbound.ca" => File(outbound.ca), "PEM file with the CAs of those origins; by default those of the operating system";
+        "outbound.proxy" => Optional(outbound.proxy, outbound::PROXY), "URL of an [HTTP proxy](messages.md#use-a-proxy) for the origins with public addresses";
         "engines.queues" => Engine(engines.queues, Part::Queues), "engine for queues";
         "engines.records" => Engine(engines.records, Part::Records), "engine for requests and results";
         "engines.store" => Engine(engines.store, Part::Store), "engine for metadata and leader election";

@@ -19,6 +19,11 @@ pub(super) const RANGES: TextRule = TextRule {
     takes: |entry| range(entry).is_some(),
 };
 
+pub(super) const PROXY: TextRule = TextRule {
+    expected: "a URL without a user, a password and a path, such as \"http://proxy.internal:3128\", or empty",
+    takes: |url| url.is_empty() || url.starts_with("http://") && Target::listed(url).is_ok(),
+};
+
 /// The section `[outbound]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -29,6 +34,9 @@ pub struct Outbound {
     pub private_ranges: Vec<String>,
     /// The CAs of such origins; `None`: those of the operating system.
     pub ca: Option<PathBuf>,
+    /// The HTTP proxy for origins with public addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
 }
 
 fn range(text: &str) -> Option<IpNet> {

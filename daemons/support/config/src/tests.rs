@@ -68,6 +68,7 @@ fn every_key_can_be_set_in_the_file() {
         allow = ["https://api.example.com"]
         private_ranges = ["10.0.0.0/8"]
         ca = "partners.pem"
+        proxy = "http://proxy.internal:3128"
         [gateway]
         access = "tokens"
         tokens = "/tokens"

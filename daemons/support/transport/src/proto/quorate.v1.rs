@@ -129,6 +129,12 @@ pub struct ErrandResult {
     /// The beginning of its body, a function's encoded reply, or the id that a queue has given the message.
     #[prost(bytes = "bytes", tag = "5")]
     pub body: ::prost::bytes::Bytes,
+    /// Whether it is certain that the errand has reached nobody but the sender of the response, if there is one.
+    #[prost(bool, tag = "6")]
+    pub is_certain: bool,
+    /// Whether the body of an HTTP response may lack its end.
+    #[prost(bool, tag = "7")]
+    pub is_cut: bool,
 }
 /// What a function with state has written to its log when an alarm, a message or a reply called it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
