@@ -7,6 +7,8 @@ use tokio::{
     time::timeout,
 };
 
+const BOOKMARK: &str = "event: quorate cursor";
+
 /// A stream of events. It speaks HTTP/1.0, which has no chunks.
 #[derive(Debug)]
 pub struct Follower {
@@ -37,11 +39,13 @@ impl Follower {
             "{}",
             follower.head
         );
-        follower.block().await;
+        if !path.contains("after=") && !headers.to_ascii_lowercase().contains("last-event-id") {
+            assert!(follower.block().await.starts_with(BOOKMARK), "a client without a cursor gets one");
+        }
         follower
     }
 
-    /// The lines up to an empty one, without the id.
+    /// The lines up to an empty one, without the id, comments and the time for retries.
     async fn block(&mut self) -> String {
         let mut lines = Vec::new();
         loop {
@@ -49,6 +53,7 @@ impl Follower {
             match line.expect("the stream goes on") {
                 line if line.is_empty() => return lines.join(", "),
                 line if line.starts_with("id: ") => self.cursor = line["id: ".len()..].into(),
+                line if line.starts_with(':') || line.starts_with("retry: ") => {}
                 line => lines.push(line),
             }
         }
@@ -61,7 +66,7 @@ impl Follower {
     pub async fn next(&mut self) -> String {
         let event = async {
             loop {
-                if let Some(event) = Some(self.block().await).filter(|block| !block.is_empty()) {
+                if let Some(event) = Some(self.block().await).filter(|block| !block.starts_with(BOOKMARK)) {
                     return event;
                 }
             }

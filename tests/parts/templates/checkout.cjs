@@ -145,7 +145,7 @@ async function eventsUntil(on, cursor, isLast) {
     rest = parts.pop() ?? "";
     for (const part of parts) {
       const { id, event: topic, data } = Object.fromEntries(part.split("\n").map((line) => line.split(/: (.*)/)));
-      if (topic === undefined) continue;
+      if (topic === undefined || topic === "quorate cursor") continue;
       assert.notEqual(topic, "reset");
       events.push({ id, topic, data });
       if (isLast({ id, topic, data })) return events;

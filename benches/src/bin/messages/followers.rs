@@ -165,6 +165,7 @@ async fn connect(platform: &Platform) -> BufReader<TcpStream> {
 /// Checks that the events come once each and in their order. Returns when each has arrived.
 async fn follow(mut stream: BufReader<TcpStream>) -> Vec<Instant> {
     let (mut arrivals, mut size, mut unread) = (Vec::new(), String::new(), Vec::new());
+    let mut has_cursor = false;
     loop {
         // A chunk is a line with its hexadecimal length, its bytes, and the end of a line.
         size.clear();
@@ -177,7 +178,9 @@ async fn follow(mut stream: BufReader<TcpStream>) -> Vec<Instant> {
 
         let complete = unread.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         let lines = str::from_utf8(&unread[..complete]).expect("events are UTF-8").lines();
-        for data in lines.filter_map(|line| line.strip_prefix("data: ")) {
+        // The stream begins with a cursor, which has a dash.
+        let is_first_cursor = |data: &&str| data.contains('-') && !std::mem::replace(&mut has_cursor, true);
+        for data in lines.filter_map(|line| line.strip_prefix("data: ")).skip_while(is_first_cursor) {
             if data == END {
                 return arrivals;
             }

@@ -41,11 +41,13 @@ const STALL: Duration = Duration::from_secs(30);
 const PART_BYTES: usize = 32 << 10;
 /// Makes browsers reconnect after a second.
 const RETRY: &str = "retry: 1000\n";
+/// The name of the event that has only a cursor. No topic has a space.
+const BOOKMARK: &str = "quorate cursor";
 
 /// Streams a function's events as server-sent events.
 ///
 /// The name of each event is its topic, and its id is a cursor. An event named `reset` says that the cursor is too old, or from
-/// before a restore. A stream ends after five minutes, and the client continues with its last cursor.
+/// before a restore, and one named `quorate cursor` only renews the cursor. A stream ends after five minutes, and the client continues with its last cursor.
 #[utoipa::path(
     get, path = "/v1/functions/{function}/events", security(("token" = ["deploy"]), ("token" = ["read"])), tag = "functions",
     params(
@@ -190,7 +192,7 @@ async fn stream_of(
                     .with(format!("the replicas of `{name}` have not sent their events")));
             }
         };
-    let follower = Follower { topics, cursor: after.unwrap_or(end), checks };
+    let follower = Follower { topics, cursor: after.unwrap_or(end), told: after, checks };
     let (connection, mut leaving, (to, mut parts)) =
         (head.extensions.get::<Requests>().cloned(), gateway.shutdown.clone(), mpsc::channel(1));
     tokio::spawn(async move {
@@ -209,6 +211,8 @@ struct Follower {
     topics: Vec<String>,
     /// The last event that it has got, or that had another topic.
     cursor: Place,
+    /// The last cursor that the client has.
+    told: Option<Place>,
     /// [`Log::checks`] when it came.
     checks: u64,
 }
@@ -238,9 +242,14 @@ impl Follower {
         }
     }
 
-    /// An id without an event. It keeps the cursor of a client fresh while only other topics have events.
-    fn bookmark(&self) -> String {
-        format!("id: {}\n\n", cursor(self.cursor))
+    /// Gives the client its cursor if it lacks that, and is otherwise a comment.
+    ///
+    /// The npm package `eventsource` 4 ignores an id without data. `httpx-sse` takes any empty line after an id for an event.
+    fn bookmark(&mut self) -> String {
+        if self.told.replace(self.cursor) == Some(self.cursor) {
+            return ":\n".into();
+        }
+        format!("id: {0}\nevent: {BOOKMARK}\ndata: {0}\n\n", cursor(self.cursor))
     }
 
     fn next_part(&mut self, log: &Log) -> Vec<u8> {
@@ -250,6 +259,7 @@ impl Follower {
         }
         if !(log.start..=log.end()).contains(&self.cursor) {
             self.cursor = log.end();
+            self.told = Some(self.cursor);
             return format!("id: {0}\nevent: reset\ndata: {0}\n\n", cursor(self.cursor)).into_bytes();
         }
         let (mut part, passed) = (Vec::new(), usize::try_from(self.cursor.number - log.start.number));
@@ -257,10 +267,11 @@ impl Follower {
             if part.len() >= PART_BYTES {
                 break;
             }
+            self.cursor.number += 1;
             if self.topics.is_empty() || self.topics.contains(topic) {
                 part.extend_from_slice(event);
+                self.told = Some(self.cursor);
             }
-            self.cursor.number += 1;
         }
         part
     }
@@ -294,7 +305,7 @@ mod tests {
     }
 
     fn follower(epoch: u64, number: u64, log: &Log) -> Follower {
-        Follower { topics: Vec::new(), cursor: Place { epoch, number }, checks: log.checks }
+        Follower { topics: Vec::new(), cursor: Place { epoch, number }, told: None, checks: log.checks }
     }
 
     #[test]
@@ -323,6 +334,24 @@ mod tests {
         assert_eq!([data(&mut early, &log), data(&mut foreign, &log)], ["", ""]);
         fill(&mut log, 7, 0, 4);
         assert_eq!([data(&mut early, &log), data(&mut foreign, &log)], ["4", "reset 7-4"]);
+    }
+
+    #[test]
+    fn a_cursor_comes_as_an_event_with_data_whenever_the_client_lacks_it() {
+        let mut log = Log::default();
+        fill(&mut log, 7, 0, 0);
+        let mut odd = Follower { topics: vec!["odd".into()], ..follower(7, 0, &log) };
+        assert_eq!(
+            [odd.bookmark(), odd.bookmark()],
+            ["id: 7-0\nevent: quorate cursor\ndata: 7-0\n\n", ":\n"]
+        );
+        fill(&mut log, 7, 0, 1);
+        assert_eq!([data(&mut odd, &log), odd.bookmark()], ["1", ":\n"]);
+        fill(&mut log, 7, 0, 2);
+        assert_eq!(
+            [data(&mut odd, &log), odd.bookmark()],
+            ["", "id: 7-2\nevent: quorate cursor\ndata: 7-2\n\n"]
+        );
     }
 
     #[test]
