@@ -68,6 +68,19 @@ pub struct Client {
     retry_after: Option<Duration>,
     /// The request that the last response has named in its `Location`.
     located: Option<Uuid>,
+    /// The `Idempotency-Key` of the next submission or call, if its user has chosen one.
+    key: Option<String>,
+    unsettled: Option<Unsettled>,
+}
+
+/// A submission or a call that the platform may have accepted, and whose end the client has not heard of.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unsettled {
+    /// Its `Idempotency-Key`. The same request with this key gets the outcome, and is executed at most once.
+    pub key: String,
+    /// Its id, if the platform has said that it has accepted it.
+    pub id: Option<Uuid>,
 }
 
 impl Client {
@@ -106,6 +119,8 @@ impl Client {
             connection: None,
             retry_after: None,
             located: None,
+            key: None,
+            unsettled: None,
         })
     }
 
@@ -136,6 +151,17 @@ impl Client {
     pub fn with_token(mut self, token: Option<&str>) -> Self {
         self.credentials = token.map(|token| Zeroizing::new(format!("Bearer {token}")));
         self
+    }
+
+    /// Sets the `Idempotency-Key` of the next submission or call. By default, each gets a new one.
+    pub fn set_key(&mut self, key: Option<String>) {
+        self.key = key;
+    }
+
+    /// The last submission or call, if its outcome is unknown after an error or after its future was dropped.
+    #[must_use]
+    pub const fn unsettled(&self) -> Option<&Unsettled> {
+        self.unsettled.as_ref()
     }
 
     /// The gateway's URL.
@@ -330,13 +356,15 @@ impl Client {
         patience: Duration,
     ) -> Result<Answer, ClientError> {
         let started = Instant::now();
-        let key = ("idempotency-key", Uuid::now_v7().to_string());
+        let key = ("idempotency-key", self.key.take().unwrap_or_else(|| Uuid::now_v7().to_string()));
+        self.unsettled = None;
         let mut id: Option<Uuid> = None;
         let mut away_since: Option<Instant> = None;
         loop {
             let left = patience.saturating_sub(started.elapsed());
             let wait = left.min(WAIT);
             let options = format!("?wait={}&timeline={timeline}", wait.as_secs_f64());
+            let was_unsettled = self.unsettled.replace(Unsettled { key: key.1.clone(), id }).is_some();
             let answered = match id {
                 None => {
                     let path = function.map_or_else(|| format!("/v1/expressions{options}"), str::to_owned);
@@ -355,9 +383,17 @@ impl Client {
                 }
                 _ => self.understand(status, &body),
             });
+            let is_settled = match &answer {
+                Ok(answer) => answer.status != Status::Accepted,
+                Err(error) => error.is_outcome() || error.is_refusal() && !was_unsettled,
+            };
+            if is_settled {
+                self.unsettled = None;
+            }
             match answer {
                 Ok(Answer { status: Status::Accepted, id: accepted, unknown, .. }) => {
                     id = Some(accepted);
+                    self.unsettled = Some(Unsettled { key: key.1.clone(), id });
                     if started.elapsed() >= patience {
                         if unknown.is_some() {
                             return Err(ClientError::Unknown { id: accepted });

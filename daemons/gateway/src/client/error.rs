@@ -2,7 +2,7 @@
 
 use crate::api::Problem;
 use hyper::StatusCode;
-use quorate_request::Consequence;
+use quorate_request::{Consequence, ProblemKind};
 use quorate_transport::tls::TlsError;
 use rustls::CertificateError as Certificate;
 use std::{error::Error, io};
@@ -100,6 +100,23 @@ impl ClientError {
             Self::Problem(problem) => Consequence::of(&problem.kind, problem.status) == Consequence::Passing,
             Self::Proxy { status, .. } => matches!(status.as_u16(), 502..=504),
             _ => false,
+        }
+    }
+
+    /// Whether it says how a request has ended that the platform had accepted.
+    pub(super) fn is_outcome(&self) -> bool {
+        matches!(self, Self::Problem(problem) if problem.id.is_some()) && !self.is_passing()
+    }
+
+    /// Whether it is certain that the platform has not accepted this attempt. That says nothing about earlier ones.
+    pub(super) fn is_refusal(&self) -> bool {
+        match self {
+            Self::Broken { .. } | Self::TimedOut { .. } | Self::Unknown { .. } => false,
+            Self::Proxy { status, .. } => !status.is_server_error(),
+            // The store may have failed after it has written the request.
+            Self::Problem(problem) if problem.kind == ProblemKind::Unavailable => false,
+            Self::Problem(problem) => problem.status < 500 || problem.status == 503,
+            _ => true,
         }
     }
 

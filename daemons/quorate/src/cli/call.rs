@@ -3,7 +3,7 @@
 use super::{
     eval::with_receipt,
     failure::Failure,
-    input::{piped_input, time},
+    input::{idempotency_key, piped_input, time},
     options::{GlobalOptions, PlatformOptions},
     output::{check_writable, print_bytes, print_json},
     platform::{Platform, progress},
@@ -11,6 +11,7 @@ use super::{
 use clap::Args;
 use quorate_formats::{function::is_free_name, hex};
 use quorate_gateway::api::{FunctionLimits, Parameter, Submission};
+use quorate_process::shutdown::asked_to_end;
 use quorate_records::deployed::module_of;
 use quorate_request::ProblemKind;
 use std::{path::PathBuf, time::Duration};
@@ -23,7 +24,8 @@ Examples:
   quorate call thumbnail < photo.jpg > small.jpg
   quorate call shop.open bob --receipt r.json && quorate verify r.json
 
-The command repeats its request if a connection breaks, and the function still runs only once.";
+The command repeats its request if a connection breaks, and the function still runs only once.
+If it ends without the outcome, it exits with code 4 and prints a key with which to repeat it.";
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
@@ -36,6 +38,9 @@ pub(crate) struct Call {
     /// Writes a receipt of the replicas' signatures, for `quorate verify`.
     #[arg(long, value_name = "FILE")]
     receipt: Option<PathBuf>,
+    /// Executes the request at most once, however often the command is run with this key.
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
+    idempotency_key: Option<String>,
     /// Gives up after this time, such as 250ms, 10s or 5m.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
     timeout: Duration,
@@ -54,17 +59,27 @@ impl Call {
                 .function
                 .chars()
                 .all(|letter| letter.is_alphanumeric() || matches!(letter, '_' | '.') || !letter.is_ascii());
-        let answer = if self.input.is_empty() || !is_name {
-            let input = if is_name { piped_input(FunctionLimits::MOST.input.into())? } else { Vec::new() };
-            let _progress = progress("calling");
-            client.invoke(&self.function, input.into(), receipt, self.timeout).await
-        } else {
-            let _progress = progress("calling");
-            client.calculate(&Submission { receipt, ..self.submission() }, false, self.timeout).await
+        let is_bare = self.input.is_empty() || !is_name;
+        let input =
+            if is_bare && is_name { piped_input(FunctionLimits::MOST.input.into())? } else { Vec::new() };
+        client.set_key(self.idempotency_key.clone());
+        let called = async {
+            let answer = {
+                let _progress = progress("calling");
+                if is_bare {
+                    client.invoke(&self.function, input.into(), receipt, self.timeout).await
+                } else {
+                    client.calculate(&Submission { receipt, ..self.submission() }, false, self.timeout).await
+                }
+            };
+            with_receipt(client, answer, self.receipt.as_deref(), "").await
         };
-        let answer = with_receipt(client, answer, self.receipt.as_deref(), "")
-            .await
-            .map_err(|failure| self.explained(failure))?;
+        let answer = tokio::select! {
+            biased;
+            _ = asked_to_end() => Err(Failure::Interrupted),
+            answer = called => answer,
+        };
+        let answer = answer.map_err(|failure| self.explained(failure).or_unsettled(client.unsettled()))?;
         if global.json {
             return print_json(&answer);
         }

@@ -3,7 +3,7 @@
 use super::{
     explain,
     failure::Failure,
-    input::{text, time},
+    input::{idempotency_key, text, time},
     options::{GlobalOptions, PlatformOptions},
     output::{check_writable, print, print_json},
     platform::{self, Platform},
@@ -56,6 +56,9 @@ pub(crate) struct Eval {
     /// Prints on standard error when and on which worker set each operation ran.
     #[arg(long)]
     explain: bool,
+    /// Executes the request at most once, however often the command is run with this key.
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
+    idempotency_key: Option<String>,
     /// Gives up after this time, such as 250ms, 10s or 5m.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
     timeout: Duration,
@@ -104,6 +107,8 @@ impl Eval {
             receipt: self.receipt.is_some(),
         };
 
+        // Only deployed functions can have effects.
+        let may_have_effects = parsed.is_none();
         // Signals are caught before the platform is started, so that an interrupted command stops it.
         let mut asked_to_end = pin!(asked_to_end());
         let started = Platform::find_or_start(&self.at, loaded.config, global.program()?);
@@ -113,6 +118,7 @@ impl Eval {
         };
         let asked = async {
             let client = platform.client();
+            client.set_key(self.idempotency_key.clone());
             let answer = {
                 let _progress = platform::progress("computing");
                 client.calculate(&submission, self.explain, self.timeout).await
@@ -130,6 +136,8 @@ impl Eval {
             asked = asked => asked,
             _ = &mut asked_to_end => Err(Failure::Interrupted),
         };
+        let unsettled = platform.client().unsettled().filter(|_| may_have_effects);
+        let asked = asked.map_err(|failure| failure.or_unsettled(unsettled));
         platform.stop().await;
         let (answer, parsed) = asked?;
         if let Some(parsed) = parsed.filter(|_| self.explain) {

@@ -11,7 +11,10 @@ use quorate_config::{
 };
 use quorate_dag::ExpressionError;
 use quorate_formats::environment::EnvironmentError;
-use quorate_gateway::{api::Problem, client::ClientError};
+use quorate_gateway::{
+    api::Problem,
+    client::{ClientError, Unsettled},
+};
 use quorate_group::Error as GroupError;
 use quorate_records::{
     deployed::NotSwitched,
@@ -163,6 +166,12 @@ pub(crate) enum Failure {
         None => "`quorate group outcome` looks it up".to_owned(),
     })]
     Undecided { cause: Box<Self>, fate: &'static str, id: String, path: Option<PathBuf> },
+    /// The outcome of a request that may have been accepted has not reached the user.
+    #[error(
+        "{cause}. The request may take effect, or may have. To get its outcome without executing it twice, repeat the \
+         command with --idempotency-key {}", request.key
+    )]
+    Unsettled { cause: Box<Self>, request: Unsettled },
     /// A group's log has no such call from the index `first` on.
     #[error("until {date}, {}", match first {
         0 => "the call was not executed. It can't be after it has expired, usually five minutes after it was signed".to_owned(),
@@ -245,6 +254,14 @@ impl Failure {
         }
     }
 
+    /// The same with the way to learn the outcome, if a request is unsettled.
+    pub(crate) fn or_unsettled(self, request: Option<&Unsettled>) -> Self {
+        match request {
+            Some(request) => Self::Unsettled { cause: self.into(), request: request.clone() },
+            None => self,
+        }
+    }
+
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Expression { .. }
@@ -272,6 +289,7 @@ impl Failure {
                 GroupError::TimedOut { .. } | GroupError::Untimely { .. } | GroupError::Executed(_),
             )
             | Self::Undecided { .. }
+            | Self::Unsettled { .. }
             | Self::NotLogged { .. }
             | Self::InterruptedVote => Exit::TimedOut,
             Self::Group(_) | Self::Stopped { .. } | Self::Incomplete { .. } | Self::Unverified { .. } => {
@@ -360,6 +378,8 @@ impl Failure {
             Self::NotBuilt { .. } => "not-webassembly",
             Self::Project(ProjectError::Failed { .. }) => "command-failed",
             Self::Client(ClientError::Unknown { .. }) => "not-yet-known",
+            Self::Unsettled { cause, .. } if cause.exit() == Exit::TimedOut => cause.kind(),
+            Self::Unsettled { .. } => "not-yet-known",
             _ => match self.exit() {
                 Exit::TimedOut => "timed-out",
                 Exit::Unavailable => "platform-unavailable",
@@ -383,6 +403,12 @@ impl Failure {
                 }
                 if let Some(effects) = &problem.effects {
                     error["effects"] = serde_json::json!(effects);
+                }
+            }
+            if let Self::Unsettled { request, .. } = self {
+                error["idempotency_key"] = serde_json::json!(request.key);
+                if let Some(id) = request.id {
+                    error["id"] = serde_json::json!(id);
                 }
             }
             if let Self::Undecided { id, .. } = self {

@@ -124,6 +124,12 @@ pub(super) fn size(text: &str) -> Result<u32, String> {
         .ok_or_else(|| "expected a number of bytes such as 65536, 64Ki or 4Mi".to_owned())
 }
 
+/// An `Idempotency-Key`.
+pub(super) fn idempotency_key(text: &str) -> Result<String, String> {
+    let is_key = (1..=255).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+    is_key.then(|| text.to_owned()).ok_or_else(|| "expected 1 to 255 visible ASCII characters".to_owned())
+}
+
 /// A time in the syntax of the configuration.
 pub(super) fn time(text: &str) -> Result<Duration, String> {
     parse_time(text).ok_or_else(|| "expected a time such as 250ms, 10s or 5m".to_owned())
