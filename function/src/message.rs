@@ -150,11 +150,12 @@ fn header_name(name: &str) -> &str {
 pub enum Outcome {
     /// The receiver has executed it exactly once, or the HTTP status is 2xx.
     Ok,
-    /// It has had no effect: the receiver has failed or has no such export, or the HTTP status is 3xx or 4xx. The platform
-    /// retries after 408, 425 and 429, as it does after 5xx and network errors.
+    /// It has had no effect: the receiver has failed or has no such export, or the HTTP status is 3xx or 4xx and no
+    /// earlier attempt can have arrived. The platform retries after 408, 425 and 429, as it does after 5xx and network errors.
     Refused,
-    /// It may or may not have had an effect: an operator has restored a state or dropped the message, or an HTTP request
-    /// was still failing after 24 hours.
+    /// It may or may not have had an effect: an HTTP request was turned down after an attempt that may have arrived, was
+    /// redirected with 302 or 303 unless it only reads, or was still failing after 24 hours. Or an operator has restored a state
+    /// or dropped the message.
     Unknown,
 }
 

@@ -13,6 +13,7 @@ mod outcomes;
 pub(crate) mod programs;
 mod receipts;
 mod recovery;
+mod requests;
 mod runbook;
 mod saved;
 mod sizes;

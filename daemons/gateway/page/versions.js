@@ -3,12 +3,13 @@
 import { bytes, el, list, setText, table, time } from "./dom.js";
 
 /** Its settings, and the limits in which it differs from the current version. */
-function settings({ public: isPublic, content_type, environment, send_to, undo_5xx, limits }, current) {
+function settings({ public: isPublic, content_type, environment, send_to, requests_at_once, undo_5xx, limits }, current) {
   const other = Object.entries(limits).filter(([name, limit]) => limit !== current.limits[name]);
   const own = other.map(([name, limit]) => `${name} ${name === "fuel" ? limit : bytes(limit)}`);
   const variables = environment?.variables.length && `variables ${environment.variables.join(", ")}`;
   const receivers = send_to?.length && `sends to ${send_to.join(", ")}`;
-  return [isPublic && "public", undo_5xx && "undoes 5xx", content_type, variables, receivers, ...own].filter(Boolean).join("; ");
+  const pace = requests_at_once && `requests at once ${requests_at_once}`;
+  return [isPublic && "public", undo_5xx && "undoes 5xx", content_type, variables, receivers, pace, ...own].filter(Boolean).join("; ");
 }
 
 function role({ current, next, refused }, { version, untried }) {

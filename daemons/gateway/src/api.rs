@@ -424,6 +424,9 @@ pub struct Amendment {
     /// The functions, origins and queues to which a module with state may send messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub send_to: Option<Vec<String>>,
+    /// The most requests that a module with state has under way to one origin or queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requests_at_once: Option<u16>,
     /// Whether a request that a program answers with a status from 500 to 599 is undone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub undo_5xx: Option<bool>,
@@ -620,7 +623,8 @@ impl Deployment {
     /// The same deployment with the settings and limits that an amendment has.
     #[must_use]
     pub fn amended(self, changes: &Amendment) -> Self {
-        let Settings { content_type, public, answers_mib, state_mib, send_to, undo_5xx } = self.settings;
+        let Settings { content_type, public, answers_mib, state_mib, send_to, requests_at_once, undo_5xx } =
+            self.settings;
         Self {
             settings: Settings {
                 content_type: changes.content_type.clone().or(content_type).filter(|given| !given.is_empty()),
@@ -628,6 +632,7 @@ impl Deployment {
                 answers_mib: changes.answers_mib.or(answers_mib),
                 state_mib: changes.state_mib.or(state_mib),
                 send_to: changes.send_to.clone().unwrap_or(send_to),
+                requests_at_once: changes.requests_at_once.or(requests_at_once),
                 undo_5xx: changes.undo_5xx.unwrap_or(undo_5xx),
             },
             fuel: changes.fuel.or(self.fuel),

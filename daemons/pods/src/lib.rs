@@ -3,6 +3,7 @@
 //! ([`quorate_transport::pod`]).
 
 mod call;
+mod flow;
 pub mod liar;
 pub mod program;
 mod remark;

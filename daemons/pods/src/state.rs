@@ -9,6 +9,7 @@
 //!
 //! `sending` commits a call with its messages and `events`. `delivery` executes a message at its receiver, `settlement` ends it at
 //! its sender, and `outbox` serves workers and operators. They keep their records in `mail`, and make their calls in a `round`.
+//! `departures` knows which messages may have been sent before.
 //!
 //! `snapshot` reads and writes saved states, `adoption` has what travels with them, and `replay` gets one out of journals.
 
@@ -18,6 +19,7 @@ mod bare;
 mod books;
 mod calls;
 mod delivery;
+mod departures;
 mod edits;
 mod events;
 mod first;
@@ -53,8 +55,9 @@ use quorate_formats::{
     encoding::Encoded,
     environment::{EnvironmentKey, StateKey},
     state::{
-        Order, RULES_OF_ALARMS, RULES_OF_LINEAGE, RULES_OF_MESSAGES, Release, Reply, STATE_BYTES_MAX, Staged,
-        Status, outbox::Terms,
+        Order, RULES_OF_ALARMS, RULES_OF_LINEAGE, RULES_OF_MESSAGES, RULES_OF_OUTCOMES, Release, Reply,
+        STATE_BYTES_MAX, Staged, Status,
+        outbox::{MoreTerms, Post, Terms},
     },
 };
 use quorate_pbft::{Context, Sequence, State};
@@ -136,6 +139,7 @@ impl StateModule {
             self.identify(context, &books, state);
         }
         let within = |bytes_max| Terms { bytes_max, ..Terms::default() };
+        let no_more = MoreTerms::default();
         let (reply, log) = match order {
             Order::Call(call) => self.call(context, (&call, String::new()), &mut books, state),
             Order::Traced((call, trace)) => self.call(context, (&call, trace), &mut books, state),
@@ -143,13 +147,20 @@ impl StateModule {
                 self.read_call(context, &call, &books, state, |limits| self.room.enter_ordered(limits))
             }
             Order::Install(install) => {
-                self.install_within(context, &install, &within(STATE_BYTES_MAX), &mut books, state)
+                self.install_within(context, &install, &within(STATE_BYTES_MAX), no_more, &mut books, state)
             }
             Order::InstallWithin((install, limit)) => {
-                self.install_within(context, &install, &within(limit), &mut books, state)
+                self.install_within(context, &install, &within(limit), no_more, &mut books, state)
             }
             Order::InstallWith((install, terms)) => {
-                self.install_within(context, &install, &terms, &mut books, state)
+                self.install_within(context, &install, &terms, no_more, &mut books, state)
+            }
+            Order::InstallWithMore((install, (terms, more))) => {
+                self.install_within(context, &install, &terms, more, &mut books, state)
+            }
+            Order::Claim(worker) => {
+                departures::claim(worker, state);
+                (Reply::Done(books.status()), Bytes::new())
             }
             Order::Try(install) => self.try_install(context, &install, &mut books, state),
             Order::Post(_) | Order::Ring(_) if let Some(reply) = migration::holds_writes(state) => {
@@ -179,6 +190,7 @@ impl StateModule {
             | Order::FailedAlarms
             | Order::Lanes
             | Order::Take(_)
+            | Order::Fetch(_)
             | Order::Letters(_)
             | Order::Events(_) => self.look(context, &order, &books, state),
         };
@@ -223,11 +235,14 @@ impl StateModule {
             Order::Alarms(from) => self.alarms(from, books, state),
             Order::Lanes => Reply::Lanes(self.lanes(books, state)),
             Order::Take(take) => Reply::Batch(outbox::take(take, state)),
+            Order::Fetch((worker, take)) => departures::fetch(*worker, take, books, state),
             Order::Letters(from) => Reply::Letters(outbox::letters(from, state)),
             Order::Events(after) => Reply::Events(events::list(*after, books, state)),
             Order::Install(_)
             | Order::InstallWithin(_)
             | Order::InstallWith(_)
+            | Order::InstallWithMore(_)
+            | Order::Claim(_)
             | Order::Try(_)
             | Order::Traced(_)
             | Order::Post(_)
@@ -254,6 +269,8 @@ fn decoded(context: &Context, order: &[u8]) -> Option<Order> {
     let first_version = |order: &Order| match order {
         Order::Ring(_) | Order::FailedAlarms | Order::Alarms(_) | Order::StageAlarms(_) => RULES_OF_ALARMS,
         Order::Adopt(_) | Order::Lineage | Order::InstallWithin(_) | Order::Read(_) => RULES_OF_LINEAGE,
+        Order::Claim(_) | Order::Fetch(_) | Order::InstallWithMore(_) => RULES_OF_OUTCOMES,
+        Order::Post(Post::Move(_) | Post::Rest(_)) => RULES_OF_OUTCOMES,
         Order::InstallWith(_) | Order::Traced(_) | Order::Post(_) | Order::StageMail(_) => RULES_OF_MESSAGES,
         Order::Lanes | Order::Take(_) | Order::Letters(_) | Order::Events(_) => RULES_OF_MESSAGES,
         _ => 1,

@@ -205,15 +205,16 @@ async fn one_id_leads_through_the_logs_of_a_loop_until_it_ends() {
 }
 
 /// A web server. It responds with the status in the path, to `/flaky` first with 503, and to `/silent` never. To `/held` it
-/// responds with 200 when it gets another request, and 429 asks for a long pause.
-struct Partner {
-    origin: String,
+/// responds with 200 when it gets another request, and 429 and 503 ask for a long pause. The first request to `/lost` gets no
+/// response, and later ones get 404.
+pub(super) struct Partner {
+    pub(super) origin: String,
     requests: Arc<Mutex<Vec<String>>>,
     _tasks: JoinSet<()>,
 }
 
 impl Partner {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let origin = format!("http://localhost:{}", listener.local_addr().expect("it is bound").port());
         let (requests, mut tasks) = (Arc::new(Mutex::new(Vec::<String>::new())), JoinSet::new());
@@ -233,20 +234,30 @@ impl Partner {
                 let is_first = {
                     let mut seen = seen.lock().expect("nobody panics with it");
                     seen.push(head);
-                    seen.iter().filter(|head| head.contains("/flaky")).count() == 1
+                    seen.iter().filter(|head| head.contains(&format!(" /{path} "))).count() == 1
                 };
-                let status = if path == "flaky" { ["200", "503"][usize::from(is_first)] } else { &path };
+                let status = match (&*path, is_first) {
+                    ("flaky", true) => "503",
+                    ("flaky", false) => "200",
+                    ("lost", true) => continue,
+                    ("lost", false) => "404",
+                    (status, _) => status,
+                };
                 if let Some(mut held) = held.take() {
-                    let _ = held.write_all(b"HTTP/1.1 200 \r\nContent-Length: 0\r\n\r\n").await;
+                    let _ = held
+                        .write_all(b"HTTP/1.1 200 \r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+                        .await;
                 }
                 if path == "held" {
                     held = Some(stream);
                     continue;
                 }
                 if path != "silent" {
-                    let pause = if path == "429" { "Retry-After: 3000\r\n" } else { "" };
-                    let response =
-                        format!("HTTP/1.1 {status} \r\n{pause}Content-Length: {}\r\n\r\n{key}", key.len());
+                    let pause = if ["429", "503"].contains(&&*path) { "Retry-After: 3000\r\n" } else { "" };
+                    let response = format!(
+                        "HTTP/1.1 {status} \r\n{pause}Connection: close\r\nContent-Length: {}\r\n\r\n{key}",
+                        key.len()
+                    );
                     let _ = stream.write_all(response.as_bytes()).await;
                 }
                 open.push(stream);
@@ -255,21 +266,21 @@ impl Partner {
         Self { origin, requests, _tasks: tasks }
     }
 
-    fn requests(&self) -> Vec<String> {
+    pub(super) fn requests(&self) -> Vec<String> {
         self.requests.lock().expect("nobody panics with it").clone()
     }
 }
 
-fn header<'a>(head: &'a str, name: &str) -> &'a str {
+pub(super) fn header<'a>(head: &'a str, name: &str) -> &'a str {
     head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
 }
 
-fn allowing(partners: &[&Partner], ranges: &str) -> String {
+pub(super) fn allowing(partners: &[&Partner], ranges: &str) -> String {
     let origins = Vec::from_iter(partners.iter().map(|partner| &partner.origin));
     format!("{NONE}[outbound]\nallow = {origins:?}\nprivate_ranges = \"{ranges}\"\n")
 }
 
-const LOOPBACK: &str = "127.0.0.1, ::1";
+pub(super) const LOOPBACK: &str = "127.0.0.1, ::1";
 
 #[tokio::test]
 async fn a_request_is_repeated_with_its_key_and_its_secret_is_stored_nowhere() {
@@ -311,8 +322,8 @@ async fn commands_break_off_no_request_and_hurry_only_what_they_name() {
     let shop = deploy(&platform, "shop", &["--send-to", &partner.origin]).await;
     let send = async |path| shop.call("send", letter(&format!("{}/{path}", partner.origin), "", &[])).await;
     let seen = |path: &str| partner.requests().iter().filter(|head| head.contains(path)).count();
-    let busy = send("429").await;
-    shows(&platform, "outbox shop list", "status 429 (next attempt in 29").await;
+    let busy = send("503").await;
+    shows(&platform, "outbox shop list", "status 503 (next attempt in 29").await;
     send("held").await;
     eventually("a request under way", async || (seen(" /held ") == 1).then_some(())).await;
     for command in ["outbox shop resume", "outbox shop discard --all", "outbox shop pause"] {
@@ -325,10 +336,10 @@ async fn commands_break_off_no_request_and_hurry_only_what_they_name() {
     platform.data.answer(&["outbox", "shop", "resume"]).await;
     send("200").await;
     shop.lines("heard", 2).await;
-    shows(&platform, "outbox shop", "retrying: the server has responded with status 429").await;
-    assert_eq!([" /held ", " /429 "].map(seen), [1, 1]);
+    shows(&platform, "outbox shop", "retrying: the server has responded with status 503").await;
+    assert_eq!([" /held ", " /503 "].map(seen), [1, 1]);
     platform.data.answer(&["outbox", "shop", "retry", "--id", &busy]).await;
-    eventually("another attempt", async || (seen(" /429 ") == 2).then_some(())).await;
+    eventually("another attempt", async || (seen(" /503 ") == 2).then_some(())).await;
     platform.stop().await;
 }
 

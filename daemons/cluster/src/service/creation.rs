@@ -221,6 +221,7 @@ impl Cluster {
                     bytes_max: version.settings.state_bytes_max(),
                     undoes_5xx: version.settings.undo_5xx
                         && version.functions.iter().any(|function| function.shape.export == "_start"),
+                    requests_at_once: version.settings.requests_at_once,
                     // A group that was given up is not upgraded, but its replicas have to read any journal.
                     rules_max: Some(*rules)
                         .filter(|rules| *rules != RULES && !self.replaced.contains(&set.name)),

@@ -1,7 +1,7 @@
 //! The settings in which two versions of a function differ, so that none changes in silence.
 
 use crate::api::{FunctionLimits, SettingChange, Settings};
-use quorate_formats::state::STATE_BYTES_MAX;
+use quorate_formats::state::{STATE_BYTES_MAX, outbox::REQUESTS_AT_ONCE_MAX};
 use quorate_records::deployed::{NewVersion, Version};
 
 fn listed(names: &[String]) -> String {
@@ -29,8 +29,9 @@ impl<'a> Described<'a> {
     }
 
     /// Each setting with its value.
-    fn values(&self) -> [(&'static str, String); 10] {
-        let Settings { content_type, public, answers_mib: _, state_mib, send_to, undo_5xx } = self.settings;
+    fn values(&self) -> [(&'static str, String); 11] {
+        let Settings { content_type, public, answers_mib: _, state_mib, send_to, requests_at_once, undo_5xx } =
+            self.settings;
         let FunctionLimits { fuel, memory, input, output } = self.limits;
         [
             ("public", public.to_string()),
@@ -38,6 +39,7 @@ impl<'a> Described<'a> {
             ("answers_mib", (self.settings.answer_bytes_max() >> 20).to_string()),
             ("state_mib", state_mib.map_or(STATE_BYTES_MAX >> 20, u64::from).to_string()),
             ("send_to", listed(send_to)),
+            ("requests_at_once", requests_at_once.unwrap_or(REQUESTS_AT_ONCE_MAX).to_string()),
             ("undo_5xx", undo_5xx.to_string()),
             ("fuel", fuel.to_string()),
             ("memory", memory.to_string()),

@@ -106,7 +106,7 @@ impl StateModule {
         let lineage = self.next_lineage(context, adoption, books, state);
         state.write(LINEAGE, &lineage.to_bytes());
         if context.version >= RULES_OF_MESSAGES {
-            mail_restore::adopt(adoption, &lineage, books, state);
+            mail_restore::adopt(adoption, &lineage, books, context.version, state);
         }
         swap_sides(adoption.heritage.as_ref().map(|heritage| heritage.origin), books, state);
         Ok(())

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use quorate_formats::{
     encoded,
     encoding::Encoded,
-    state::{Alarm, CallId, Code, Kept, Release, STATE_BYTES_MAX, StateEntries, Status},
+    state::{Alarm, CallId, Code, Kept, Release, STATE_BYTES_MAX, StateEntries, Status, outbox::MoreTerms},
 };
 use quorate_pbft::{Context, Limits, SortedMap, State};
 use quorate_wasm::Entries;
@@ -28,6 +28,8 @@ pub(super) const MODULE: &[u8] = b"module";
 pub(super) const VARIABLES: &[u8] = b"variables";
 pub(super) const SEND_TO: &[u8] = b"send to";
 pub(super) const UNDO_5XX: &[u8] = b"undo 5xx";
+const MORE_TERMS: &[u8] = b"more terms";
+pub(super) const CLAIM: &[u8] = b"claim";
 pub(super) const MIGRATION: &[u8] = b"migration";
 /// Each [`Code`] that has run, by the beginning of its digest, and each module, with [`Books::migrations`] at that time.
 pub(super) const PAST: SortedMap = SortedMap::new(1 << 29..(1 << 29) + (1 << 20));
@@ -57,6 +59,14 @@ const fn map(number: u64) -> SortedMap {
     SortedMap::new(number << 24..(number + 1) << 24)
 }
 
+pub(super) const UNREADABLE: &str = "the state has a record that this release cannot decode";
+
+/// Decodes what this service has stored. Bytes that it can't decode must not pass for a missing record, because a mark of
+/// zero would execute messages again.
+pub(super) fn stored<T: Encoded>(bytes: &[u8]) -> T {
+    T::from_slice(bytes).expect(UNREADABLE)
+}
+
 /// The most bytes of the entries and alarms of a side.
 pub(super) fn bytes_max(state: &State) -> u64 {
     u64::from_slice(state.page(LIMIT)).unwrap_or(STATE_BYTES_MAX)
@@ -78,6 +88,18 @@ pub(super) fn undoes_5xx(state: &State) -> bool {
 pub(super) fn set_undoes_5xx(is_set: bool, state: &mut State) {
     if is_set != undoes_5xx(state) {
         CODE.insert(state, UNDO_5XX, &is_set.to_bytes());
+    }
+}
+
+/// The further settings of the current version.
+pub(super) fn more_terms(state: &State) -> MoreTerms {
+    CODE.get(state, MORE_TERMS).map(|terms| stored(&terms)).unwrap_or_default()
+}
+
+/// Writes nothing if they stay the same.
+pub(super) fn set_more_terms(terms: MoreTerms, state: &mut State) {
+    if terms != more_terms(state) {
+        CODE.insert(state, MORE_TERMS, &terms.to_bytes());
     }
 }
 

@@ -3,7 +3,7 @@
 //! All of it is in one sorted map, so a saved state carries it as plain records. There are two such maps: one is live, and a
 //! restore fills the other one. They are apart from the sides of the entries, because an import of entries keeps the mail.
 
-use super::books::{CODE, MAIL, MAIL_SIDE, SEND_TO, bytes_max};
+use super::books::{CODE, MAIL, MAIL_SIDE, SEND_TO, UNREADABLE, bytes_max, stored};
 use bytes::Bytes;
 use quorate_formats::{
     encoded,
@@ -18,8 +18,27 @@ const LANE: u8 = b'l';
 const REPLIES: u8 = b'a';
 const BIRTH: u8 = b'b';
 const RESTORED: u8 = b'r';
+const DEPARTURES: u8 = b'd';
 /// The shelves, in the order in which operators see them.
 const SHELVES: [(u8, Shelf); 3] = [(b'1', Shelf::Dead), (b'2', Shelf::Waiting), (b'3', Shelf::Delayed)];
+
+/// Whether a key and its value are a record of the mail. A saved state with any other one is refused.
+pub(super) fn is_record(key: &[u8], value: &[u8]) -> bool {
+    fn are<K: Encoded, V: Encoded>(key: &[u8], value: &[u8]) -> bool {
+        K::from_slice(key).is_some() && V::from_slice(value).is_some()
+    }
+    match key.split_first() {
+        Some((&LANE, rest)) => are::<String, Lane>(rest, value),
+        Some((&DEPARTURES, rest)) => are::<String, Departures>(rest, value),
+        Some((&REPLIES, rest)) => are::<(String, u64), Vec<(u64, Response)>>(rest, value),
+        Some((&BIRTH, rest)) => are::<[u8; 0], [u8; 16]>(rest, value),
+        Some((&RESTORED, rest)) => are::<[u8; 0], u64>(rest, value),
+        Some((&kind, rest)) if kind == Way::In as u8 || kind == Way::Out as u8 => {
+            are::<(String, u64), Mark>(rest, value)
+        }
+        _ => Shelved::of(key, value).is_some(),
+    }
+}
 
 /// The most bytes of an outbox: an eighth of the state's limit, within these bounds.
 pub(super) fn outbox_bytes_max(state: &State) -> u64 {
@@ -33,7 +52,7 @@ pub(super) fn lane_bytes_max(state: &State) -> u64 {
 
 /// The receivers that the current version lists.
 pub(super) fn send_to(state: &State) -> Vec<String> {
-    CODE.get(state, SEND_TO).and_then(|listed| Vec::from_slice(&listed)).unwrap_or_default()
+    CODE.get(state, SEND_TO).map(|listed| stored(&listed)).unwrap_or_default()
 }
 
 pub(super) fn set_send_to(receivers: &Vec<String>, state: &mut State) {
@@ -59,6 +78,19 @@ encoded! {
         /// How many are on each shelf, and what they take.
         pub(super) waiting: u64, pub(super) delayed: u64, pub(super) dead: u64, pub(super) bytes: u64,
         pub(super) is_paused: bool,
+    }
+}
+
+encoded! {
+    /// What a worker has to know about the attempts of its predecessors at one receiver.
+    #[derive(Copy, Default)]
+    pub(super) struct Departures {
+        /// The waiting messages up to this place may have been sent.
+        pub(super) inherited: Place,
+        /// The delayed messages up to this serial number are from a backup, whose original may send them, too.
+        pub(super) copied: u64,
+        /// The end of a pause that the receiver has asked for, in milliseconds since 1970.
+        pub(super) rest_until_ms: u64,
     }
 }
 
@@ -132,7 +164,7 @@ impl Shelved {
         Some(Self { key: key.to_vec(), shelf, lane, message, death })
     }
 
-    /// The place of a waiting message. A dead letter has only a serial number.
+    /// The place of a waiting message. For the others, only the number has a meaning: it is their serial number.
     pub(super) fn place(&self) -> Place {
         Place::from_slice(&self.key[self.key.len().saturating_sub(2 * size_of::<u64>())..])
             .unwrap_or_default()
@@ -208,13 +240,13 @@ impl Mail {
     }
 
     fn get<T: Encoded>(self, key: &[u8], state: &State) -> Option<T> {
-        T::from_slice(&self.0.get(state, key)?)
+        self.0.get(state, key).map(|value| stored(&value))
     }
 
     /// The records of a kind, each with the rest of its key.
     fn all<K: Encoded, V: Encoded>(self, kind: u8, state: &State) -> Vec<(K, V)> {
         let records = self.0.range(state, &[kind][..]..&[kind + 1][..]);
-        records.filter_map(|one| K::from_slice(&one.key()[1..]).zip(V::from_slice(&one.value()))).collect()
+        records.map(|one| (stored(&one.key()[1..]), stored(&one.value()))).collect()
     }
 
     pub(super) fn lane(self, name: &str, state: &State) -> Lane {
@@ -240,6 +272,25 @@ impl Mail {
         let changed = change(&mut lane);
         self.0.insert(state, &key(LANE, name, &[]), &lane.to_bytes());
         changed
+    }
+
+    pub(super) fn departures(self, name: &str, state: &State) -> Departures {
+        self.get(&key(DEPARTURES, name, &[]), state).unwrap_or_default()
+    }
+
+    /// Writes nothing if they stay the same, as they do in all versions of the service without them.
+    pub(super) fn change_departures(
+        self,
+        name: &str,
+        state: &mut State,
+        change: impl FnOnce(&mut Departures),
+    ) {
+        let before = self.departures(name, state);
+        let mut after = before;
+        change(&mut after);
+        if after != before {
+            self.0.insert(state, &key(DEPARTURES, name, &[]), &after.to_bytes());
+        }
     }
 
     /// Puts a message on a shelf of its lane. A waiting one gets the next place in this epoch, and a dead letter follows the
@@ -288,7 +339,9 @@ impl Mail {
         from: &[u8],
         state: &'a State,
     ) -> impl Iterator<Item = Shelved> + use<'a> {
-        self.0.range(state, from..).map_while(|record| Shelved::of(record.key(), &record.value()))
+        let is_shelved = |key: &[u8]| SHELVES.iter().any(|(kind, _)| key.first() == Some(kind));
+        let records = self.0.range(state, from..).take_while(move |record| is_shelved(record.key()));
+        records.map(|record| Shelved::of(record.key(), &record.value()).expect(UNREADABLE))
     }
 
     /// The waiting messages of a lane after a place.
@@ -304,7 +357,7 @@ impl Mail {
 
     pub(super) fn waiting_at(self, name: &str, place: Place, state: &State) -> Option<Shelved> {
         let key = key(kind_of(Shelf::Waiting), name, &place);
-        Shelved::of(&key, &self.0.get(state, &key)?)
+        self.0.get(state, &key).map(|value| Shelved::of(&key, &value).expect(UNREADABLE))
     }
 
     pub(super) fn earliest_delayed(self, state: &State) -> Option<Shelved> {

@@ -9,14 +9,14 @@ use super::{
 };
 use quorate_formats::{
     encoding::Encoded,
-    state::{Adoption, Lineage, outbox::Place},
+    state::{Adoption, Lineage, RULES_OF_OUTCOMES, outbox::Place},
     target::is_function,
 };
 use quorate_pbft::State;
 use sha2::{Digest as _, Sha256};
 
 /// `lineage` and `books` are those after and before the restore.
-pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state: &mut State) {
+pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, rules: u32, state: &mut State) {
     let (live, saved) = (Mail::live(state), Mail::spare(state));
     let heritage = adoption.heritage.as_ref();
     end_epoch(live, state);
@@ -45,6 +45,10 @@ pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, state
                 }
             }
         });
+        let Lane { serial, delayed, .. } = saved.lane(&name, state);
+        if rules >= RULES_OF_OUTCOMES && !is_alone && !is_function(&name) && delayed > 0 {
+            saved.change_departures(&name, state, |departures| departures.copied = serial);
+        }
     }
     if is_alone {
         if saved.earliest_delayed(state).is_some() {

@@ -15,8 +15,8 @@ use quorate_formats::{
     state::{
         Reply,
         outbox::{
-            Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Place, Post,
-            Progress, Shelf, Take,
+            Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Outcome,
+            Place, Post, Progress, Shelf, Take,
         },
     },
 };
@@ -43,7 +43,12 @@ impl StateModule {
         };
         let reply = match post {
             Post::Deliver(batch) => Reply::News(round.deliver(&batch)),
-            Post::Settle(settlement) => Reply::Progress(round.settle(settlement)),
+            Post::Settle(settlement) => Reply::Progress(round.settle(settlement, None)),
+            Post::Move((settlement, reach)) => Reply::Progress(round.settle(settlement, Some(reach))),
+            Post::Rest((lane, pause_ms)) => {
+                round.rest_until(&lane, round.books.time_ms.saturating_add(pause_ms));
+                Reply::Progress(Progress::default())
+            }
             Post::Advance => Reply::Progress(round.advance()),
             Post::Intervene(intervention) => Reply::Progress(round.intervene(&intervention)),
         };
@@ -117,6 +122,12 @@ pub(super) fn letters(from: &[u8], state: &State) -> (Vec<Letter>, Option<Bytes>
 impl Round<'_> {
     /// The count is that of the lanes for a pause and its end, and otherwise that of the messages.
     fn intervene(&mut self, wish: &Intervention) -> Progress {
+        if wish.action == Action::Retry && wish.id.is_none() {
+            let names = self.mail.lane_names(self.state);
+            for name in names.iter().filter(|name| wish.lane.as_ref().is_none_or(|lane| lane == *name)) {
+                self.rest_until(name, 0);
+            }
+        }
         if wish.id.is_some() || matches!(wish.action, Action::Retry | Action::Discard) {
             return self.intervene_in_messages(wish);
         }
@@ -163,17 +174,20 @@ impl Round<'_> {
                 (Action::Retry, Some(Death { response, error: Some(_) })) => {
                     self.end_message(shelved, response)
                 }
-                (Action::Retry | Action::Discard, Some(_)) => {
+                (Action::Retry | Action::Discard, Some(death)) => {
                     self.step();
                     self.mail.remove(&shelved, self.state);
                     if wish.action == Action::Retry {
                         let now_ms = self.books.time_ms;
                         shelved.message.due_ms = now_ms;
                         queue(&shelved.lane, shelved.message, (self.lineage.epoch, now_ms), self.state);
+                        if death.response.outcome == Outcome::Unknown {
+                            self.inherit_last(&shelved.lane);
+                        }
                     }
                 }
                 // Its worker ends the wait for the next attempt.
-                (Action::Retry, None) if shelved.shelf == Shelf::Waiting => {}
+                (Action::Retry, None) if shelved.shelf == Shelf::Waiting => self.rest_until(&shelved.lane, 0),
                 _ => continue,
             }
             count += 1;

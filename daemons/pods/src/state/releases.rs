@@ -6,7 +6,8 @@
 use super::{
     StateModule,
     books::{
-        Books, CODE, MODULE, PAST, VARIABLES, WRITERS, bytes_max, name_of, set_bytes_max, set_undoes_5xx,
+        Books, CODE, MODULE, PAST, VARIABLES, WRITERS, bytes_max, name_of, set_bytes_max, set_more_terms,
+        set_undoes_5xx,
     },
     mail::set_send_to,
     migration::{self, Migrated, Migration, NotDone, Purpose, migrates},
@@ -18,7 +19,8 @@ use quorate_formats::{
     encoding::Encoded,
     state::{
         Install, ModulePart, RULES_OF_ALARMS, RULES_OF_MESSAGES, RULES_OF_STEPS, Refusal, Release, Reply,
-        Status, outbox::Terms,
+        Status,
+        outbox::{MoreTerms, Terms},
     },
 };
 use quorate_pbft::{Context, State};
@@ -34,6 +36,7 @@ impl StateModule {
         context: &Context,
         install: &Install,
         &Terms { bytes_max: limit, ref send_to, undoes_5xx }: &Terms,
+        more: MoreTerms,
         books: &mut Books,
         state: &mut State,
     ) -> (Reply, Bytes) {
@@ -46,6 +49,7 @@ impl StateModule {
         if matches!(replied.0, Reply::Done(_)) {
             set_send_to(send_to, state);
             set_undoes_5xx(undoes_5xx, state);
+            set_more_terms(more, state);
         } else {
             set_bytes_max(former, state);
         }

@@ -74,6 +74,11 @@ impl<'a> Round<'a> {
         })
     }
 
+    /// The version of the service.
+    pub(super) const fn rules(&self) -> u32 {
+        self.context.version
+    }
+
     fn log_bytes(&self) -> usize {
         self.log.iter().map(|logged| logged.text.len() + LOGGED_BYTES).sum()
     }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::call::reason;
 use quorate_formats::{
-    state::outbox::{Death, Message, News, Outcome, Place, Progress, Response, Settlement, Shelf},
+    state::outbox::{Death, Message, News, Outcome, Place, Progress, Reach, Response, Settlement, Shelf},
     target::is_function,
 };
 use quorate_pbft::State;
@@ -53,17 +53,23 @@ fn reply_fields(message: &Message, response: &Response) -> Vec<(String, String)>
 
 impl Round<'_> {
     /// The count says how many of the responses need not be brought again.
-    pub(super) fn settle(&mut self, Settlement { lane: name, epoch, peer, news }: Settlement) -> Progress {
+    pub(super) fn settle(
+        &mut self,
+        Settlement { lane: name, epoch, peer, news }: Settlement,
+        reach: Option<Reach>,
+    ) -> Progress {
         let lane = self.mail.lane(&name, self.state);
         let is_current = (epoch, peer) == (self.lineage.epoch, lane.peer);
         let mut count = 0;
         match news {
             News::Moved(new) if is_current => {
                 self.step();
+                let seen = reach.and_then(|reach| self.last_seen(&name, reach)).unwrap_or(lane.last);
                 self.mail.change_lane(&name, self.state, |lane| {
                     if lane.peer.replace(new).is_some_and(|former| former.birth != new.birth) {
-                        (lane.given_up, lane.answered) =
-                            (Some((lane.last, Reason::Replaced)), Place::default());
+                        let later = lane.given_up.filter(|(until, _)| *until > seen);
+                        lane.given_up = later.or(Some((seen, Reason::Replaced)));
+                        lane.answered = Place::default();
                     }
                 });
             }
@@ -85,6 +91,7 @@ impl Round<'_> {
                         self.mail.waiting_at(&name, place, self.state).filter(|_| is_current)
                     {
                         answered = answered.max(place);
+                        let response = self.in_truth(&shelved, response);
                         self.end_message(shelved, response);
                     }
                     count += 1;
@@ -111,6 +118,7 @@ impl Round<'_> {
                     self.give_up(due, Reason::Restored);
                 } else {
                     self.step();
+                    let may_have_left = self.may_have_left(&due);
                     self.mail.remove(&due, self.state);
                     self.mail.put(
                         (&due.lane, Shelf::Waiting),
@@ -118,6 +126,9 @@ impl Round<'_> {
                         self.lineage.epoch,
                         self.state,
                     );
+                    if may_have_left {
+                        self.inherit_last(&due.lane);
+                    }
                 }
             } else {
                 break;

@@ -7,7 +7,11 @@
 //! file   "\0\0\0\0QRJ1" · (length u32 · order)… · SHA-256 of all that; the last order is `Adopt`
 //! ```
 
-use super::{StateModule, adoption, books::Books, mail::Mail};
+use super::{
+    StateModule, adoption,
+    books::Books,
+    mail::{Mail, is_record},
+};
 use bytes::Bytes;
 use quorate_formats::{
     backup,
@@ -189,6 +193,11 @@ fn read_orders(mut file: impl Read, stage: Stage<'_>) -> io::Result<Heritage> {
         digest.update(&length);
         digest.update(&order);
         match Order::from_bytes(order) {
+            Some(Order::StageMail((_, records)))
+                if !records.iter().all(|(key, value)| is_record(key, value)) =>
+            {
+                return Err(backup::damaged());
+            }
             Some(part @ (Order::Stage(_) | Order::StageAlarms(_) | Order::StageMail(_))) => stage(part)?,
             Some(Order::Adopt(adoption)) => {
                 let is_whole = take(usize::MAX)? == digest.finalize()[..];

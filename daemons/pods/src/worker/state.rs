@@ -1,6 +1,7 @@
 //! The worker of a module with state. It passes orders on to its replicas, and decides nothing.
 
 mod alarms;
+mod consignments;
 mod errands;
 mod failed_alarms;
 mod idle;
@@ -28,13 +29,13 @@ use errands::Errands;
 use idle::Activity;
 use quorate_formats::{
     encoding::Encoded,
-    environment::Environment,
+    environment::EnvironmentKey,
     function::Answer,
     group::set_number,
     hex,
     state::{
         Answered, Attempt, Call, Code, Fate, Install, Order, RULES_OF_LINEAGE, RULES_OF_MESSAGES, Refusal,
-        Release, Reply, Signed, Status,
+        Release, Reply, Signed, Status, outbox::MoreTerms,
     },
 };
 use quorate_pbft::{Options, Sequence, runtime::ClientFailed};
@@ -48,7 +49,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -77,12 +78,17 @@ pub(super) struct Keepers {
     /// The version that this worker was started with, and whether the replicas are to switch to it.
     install: Install,
     switches: bool,
+    runs_own_version: AtomicBool,
     /// The limit of that version's state, if it has one.
     bytes_max: Option<u64>,
     undoes_5xx: bool,
-    /// The receivers of its messages, and the variables for their secret headers.
+    /// Its further terms. They are only for installing it, because the replicas may refuse it and go on with another one.
     send_to: Vec<String>,
-    variables: Option<Environment>,
+    more_terms: MoreTerms,
+    /// Opens the variables that come with messages.
+    key: Option<EnvironmentKey>,
+    /// What tells this worker from others in its claim on the outbox.
+    number: u64,
     /// Whether its module can send messages or emit events.
     uses_outbox: bool,
     /// The newest version of the service that the replicas may use.
@@ -145,14 +151,17 @@ impl Keepers {
         Ok(Self {
             replicas,
             send_to: file.send_to.clone(),
-            variables: file.variables.clone(),
+            more_terms: MoreTerms { requests_at_once: settings.requests_at_once.map(u32::from) },
+            key: file.key.as_ref().map(|key| key.cipher()),
+            number: uuid::Uuid::now_v7().as_u64_pair().1,
             uses_outbox,
             changes: watch::Sender::new(started_ms << 20),
             started_ms,
             errands: Errands::default(),
-            running: Running::default(),
+            running: Running::new(),
             install,
             switches: settings.switch.is_some(),
+            runs_own_version: AtomicBool::new(false),
             bytes_max: settings.bytes_max,
             undoes_5xx: settings.undoes_5xx,
             rules: spec.rules(),
@@ -168,6 +177,11 @@ impl Keepers {
             ordered,
             proven,
         })
+    }
+
+    /// Whether the version that runs may send messages. It is another one than this worker's after a refusal.
+    fn may_send(&self) -> bool {
+        !self.send_to.is_empty() || !self.runs_own_version.load(Ordering::Relaxed)
     }
 
     fn note_change(&self) {
@@ -297,7 +311,7 @@ impl Keepers {
         let (attempt, order) = if is_stale {
             let last = Call { attempt: Attempt::Last, content: None, ..call };
             (last.attempt, Order::Call(last).to_bytes())
-        } else if !self.send_to.is_empty()
+        } else if self.may_send()
             && self.rules >= RULES_OF_MESSAGES
             && !asked.traceparent.is_empty()
             && !asked.receipt

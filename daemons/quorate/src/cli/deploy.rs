@@ -113,7 +113,16 @@ struct Changes {
 impl Changes {
     fn amendment(&self) -> Amendment {
         let Self {
-            settings: Settings { ref content_type, public, answers_mib, state_mib, ref send_to, undo_5xx },
+            settings:
+                Settings {
+                    ref content_type,
+                    public,
+                    answers_mib,
+                    state_mib,
+                    ref send_to,
+                    requests_at_once,
+                    undo_5xx,
+                },
             private,
             keep_5xx,
             fuel,
@@ -129,6 +138,7 @@ impl Changes {
             answers_mib,
             state_mib,
             send_to: Some(send_to.clone()).filter(|listed| !listed.is_empty()),
+            requests_at_once,
             undo_5xx: (undo_5xx || keep_5xx).then_some(undo_5xx),
             fuel,
             memory,

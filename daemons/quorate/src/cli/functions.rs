@@ -213,6 +213,10 @@ fn show(function: &DeployedFunction, global: &GlobalOptions) -> Result<(), Failu
             format!("version {} may send to {}\n", version.version, version.settings.send_to.join(", "))
         }),
     );
+    let limits = limits.chain(function.versions.iter().filter_map(|version| {
+        let most = version.settings.requests_at_once?;
+        Some(format!("version {} limits its requests to {most} at once for each receiver\n", version.version))
+    }));
     let undoing = function.versions.iter().filter(|version| version.settings.undo_5xx);
     let limits = limits
         .chain(undoing.map(|version| {

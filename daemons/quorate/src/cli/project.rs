@@ -36,7 +36,7 @@ pub(super) const FILE_BYTES_MAX: u64 = 1 << 20;
 pub(super) const ENV: &str = ".env";
 
 /// The keys that stand before its sections.
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 13] = [
     "name",
     "build",
     "test",
@@ -47,6 +47,7 @@ const KEYS: [&str; 12] = [
     "answers_mib",
     "state_mib",
     "send_to",
+    "requests_at_once",
     "undo_5xx",
     "secrets",
 ];
@@ -73,6 +74,8 @@ pub(super) struct Project {
     /// An entry `$NAME` stands for the receiver in that variable.
     #[serde(default, alias = "send-to")]
     send_to: Vec<String>,
+    #[serde(alias = "requests-at-once")]
+    requests_at_once: Option<u16>,
     #[serde(default, alias = "undo-5xx")]
     undo_5xx: bool,
     /// The variables that a deployment has to have, although their values are not in the file.
@@ -202,6 +205,7 @@ impl Project {
             answers_mib,
             state_mib: self.state_mib,
             send_to: self.send_to.clone(),
+            requests_at_once: self.requests_at_once,
             undo_5xx: self.undo_5xx,
         };
         Deployment { name, export, settings, fuel, memory, input, output, ..Deployment::default() }

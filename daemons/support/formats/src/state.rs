@@ -21,7 +21,7 @@ pub use lines::{Line, StateEntry, read_lines};
 
 use crate::{encoded, encoding::Encoded, function::Answer};
 use bytes::Bytes;
-use outbox::{Batch, Events, Lanes, Letter, News, Post, Progress, Take, Terms};
+use outbox::{Batch, Consignment, Events, Lanes, Letter, MoreTerms, News, Post, Progress, Take, Terms};
 use quorate_request::{FunctionLimits, InputKind, Shape};
 use ring::digest::{Context, SHA256};
 
@@ -50,6 +50,9 @@ pub const RULES_OF_EDITS: u32 = 5;
 
 /// The first version of the service whose replicas take early checkpoints, which earlier releases cannot follow.
 pub const RULES_OF_CHECKPOINTS: u32 = 6;
+
+/// The first version of the service that knows which messages a former worker may have sent.
+pub const RULES_OF_OUTCOMES: u32 = 6;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.
 pub const MODULE_PART_BYTES_MAX: usize = 8 << 20;
@@ -127,6 +130,12 @@ encoded! {
         Events(after: u64) = 45,
         /// Adds records of its outbox and of its received messages to the saved state with this [number](Staged::upload).
         StageMail(part: (u64, Vec<(Bytes, Bytes)>)) = 46,
+        /// Makes the worker with this number the only one that gets messages. Those that wait may have been sent by another.
+        Claim(worker: u64) = 47,
+        /// Asks for a [`Consignment`]. The reply is [`Reply::Closed`] unless this worker has made the last [claim](Order::Claim).
+        Fetch(fetch: (u64, Take)) = 48,
+        /// [`Order::InstallWith`] for a version with [`MoreTerms`].
+        InstallWithMore(install: (Install, (Terms, MoreTerms))) = 49,
     }
 }
 
@@ -463,6 +472,8 @@ encoded! {
         Events(events: Events) = 36,
         /// The order was not carried out yet, because a migration in steps is under way. It has to be sent again.
         Migrating(progress: Migrating) = 37,
+        /// Some messages to send, and how to send them.
+        Consignment(consignment: Consignment) = 38,
     }
 }
 

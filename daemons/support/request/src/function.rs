@@ -78,6 +78,10 @@ pub struct Settings {
     #[cfg_attr(feature = "openapi", param(value_type = String, required = false))]
     #[serde(deserialize_with = "list_or_text", skip_serializing_if = "Vec::is_empty")]
     pub send_to: Vec<String>,
+    /// The most requests that a module with state has under way to one origin or queue; 512 by default.
+    #[cfg_attr(feature = "flags", arg(long, value_name = "COUNT"))]
+    #[serde(deserialize_with = "some_or_text", skip_serializing_if = "Option::is_none")]
+    pub requests_at_once: Option<u16>,
     /// Undoes the changes of a request that a program answers with a status from 500 to 599. The client still gets that response.
     #[cfg_attr(feature = "flags", arg(long))]
     #[serde(deserialize_with = "or_text", skip_serializing_if = "std::ops::Not::not")]

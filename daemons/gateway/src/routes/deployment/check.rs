@@ -8,7 +8,10 @@ use bytes::Bytes;
 use quorate_config::Config;
 use quorate_formats::{
     function::{ALL_FUNCTIONS, NAME_MAX, is_free_name, state::MIGRATE},
-    state::{STATE_BYTES_MAX, outbox::RECEIVERS_MAX},
+    state::{
+        STATE_BYTES_MAX,
+        outbox::{RECEIVERS_MAX, REQUESTS_AT_ONCE_MAX},
+    },
     target::{Target, is_function},
 };
 use quorate_records::deployed::ExportedFunction;
@@ -120,9 +123,10 @@ pub(super) fn check(
     let sizes = [
         ("answers_mib", how.settings.answers_mib, ANSWERS_MIB_MAX.into()),
         ("state_mib", how.settings.state_mib, STATE_BYTES_MAX >> 20),
+        ("requests_at_once", how.settings.requests_at_once, REQUESTS_AT_ONCE_MAX.into()),
     ];
-    for (name, mib, most) in sizes {
-        if mib.is_some_and(|mib| !module.keeps_state() || !(1..=most).contains(&mib.into())) {
+    for (name, size, most) in sizes {
+        if size.is_some_and(|size| !module.keeps_state() || !(1..=most).contains(&size.into())) {
             let detail = format!("{name} is for modules that keep state, and must be from 1 to {most}");
             return Err(ProblemKind::NotDeployable.with(detail));
         }

@@ -1,8 +1,10 @@
 //! Messages and events, with orders that arrive as a worker would send them.
 
+mod claims;
 mod late;
 mod losses;
 mod postman;
+mod requests;
 mod simulation;
 
 use super::*;
@@ -418,6 +420,33 @@ fn an_import_of_entries_keeps_the_mail_and_a_backup_pauses_only_requests() {
     assert_eq!([&shop, &copy].map(|one| one.take(HOOK, 9).messages.len()), [1, 0]);
     copy.flush(&mut stock);
     assert_eq!(copy.lines("heard"), ["a ok  a"]);
+}
+
+#[test]
+fn a_saved_state_with_a_mark_that_cannot_be_decoded_is_refused() {
+    let (mut shop, mut stock) = pair();
+    shop.send(&[note("a")]);
+    shop.flush(&mut stock);
+    let mail = crate::state::mail::Mail::live(&stock.state);
+    let (key, value) =
+        mail.records(&stock.state).find(|(key, _)| key.starts_with(b"k")).expect("it has a mark");
+    assert!(snapshot::read(&stock.save()[..], None).is_ok());
+    mail.stage(&[(key, value.slice(1..))], &mut stock.state);
+    assert!(snapshot::read(&stock.save()[..], None).is_err());
+}
+
+#[test]
+#[should_panic = "cannot decode"]
+fn a_stored_mark_that_cannot_be_decoded_executes_nothing_again() {
+    let (mut shop, mut stock) = pair();
+    shop.send(&[note("a")]);
+    shop.post(Post::Settle(stock.deliver("stock", shop.take("stock", 9))));
+    stock.deliver("stock", shop.take("stock", 9));
+    let mail = crate::state::mail::Mail::live(&stock.state);
+    let (key, value) =
+        mail.records(&stock.state).find(|(key, _)| key.starts_with(b"k")).expect("it has a mark");
+    mail.stage(&[(key, value.slice(1..))], &mut stock.state);
+    stock.deliver("stock", shop.take("stock", 9));
 }
 
 #[test]

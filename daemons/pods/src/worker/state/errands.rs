@@ -2,9 +2,12 @@
 
 use quorate_transport::proto::{Errand, ErrandResult};
 use std::{collections::HashMap, sync::PoisonError, time::Duration};
-use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::{
+    sync::{Mutex, mpsc, oneshot},
+    time::timeout,
+};
 
-/// How long an errand may take. Schedulers give up earlier.
+/// How long an errand may wait for a scheduler, and how long it may then take. Schedulers give up earlier.
 const PATIENCE: Duration = Duration::from_secs(45);
 
 type Waiting = (Errand, oneshot::Sender<ErrandResult>);
@@ -23,18 +26,21 @@ impl Default for Errands {
 }
 
 impl Errands {
-    /// The response to an errand, or why there is none.
-    pub(super) async fn run(&self, errand: Errand) -> Result<ErrandResult, String> {
-        let (to, result) = oneshot::channel();
-        let done = async {
-            self.to.send((errand, to)).await.expect("this has the receiver");
-            result.await
+    /// The response to an errand, or the problem for which there is none.
+    pub(super) async fn run(&self, errand: Errand) -> ErrandResult {
+        let failed = |problem: &str, is_certain| ErrandResult {
+            problem: problem.into(),
+            is_certain,
+            ..ErrandResult::default()
         };
-        match tokio::time::timeout(PATIENCE, done).await {
-            Ok(Ok(result)) if result.problem.is_empty() => Ok(result),
-            Ok(Ok(result)) => Err(result.problem),
-            Ok(Err(_)) => Err("the scheduler that made the attempt has gone".into()),
-            Err(_) => Err("no scheduler has made the attempt in time".into()),
+        let (to, result) = oneshot::channel();
+        if timeout(PATIENCE, self.to.send((errand, to))).await.is_err() {
+            return failed("no scheduler has taken the attempt in time", true);
+        }
+        match timeout(PATIENCE, result).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => failed("the scheduler that made the attempt has gone", false),
+            Err(_) => failed("no scheduler has made the attempt in time", false),
         }
     }
 }

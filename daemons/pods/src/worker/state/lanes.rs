@@ -4,79 +4,52 @@ use super::{
     Keepers,
     alarms::now_ms,
     post::AGAIN,
-    requests::{Attempts, Prepared},
-    running::Failure,
+    requests::{Prepared, heard},
+    running::Lane,
 };
+use crate::flow::{Attempt, Heard};
 use futures::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use quorate_formats::{
     encoding::Encoded,
+    hex,
     state::{
         Order, Reply,
-        outbox::{BATCH_MAX, Batch, Message, News, Place, Post, Response, Settlement, Take},
+        outbox::{BATCH_MAX, Message, News, Place, Post, Sender, Settlement, Take},
     },
 };
 use quorate_transport::proto::Errand;
 use std::time::Duration;
-use tokio::{
-    sync::{Semaphore, watch},
-    time::{Instant, sleep, sleep_until},
-};
+use tokio::time::{sleep, sleep_until};
 use uuid::Uuid;
 
 /// The longest pause before a batch is brought to a function again.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// How many requests go to one origin or queue at once.
-const AT_ONCE: usize = 8;
-/// How many messages for it are tried in turn, and how much they may take. Later ones wait until one of them has ended.
-const WINDOW: usize = 1024;
-const WINDOW_BYTES: u64 = 4 << 20;
-/// How often a lane with such messages looks for new ones, at most.
+/// How often a lane to an origin or a queue looks for new messages while it has nothing else to tell the replicas, at most.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 impl Keepers {
-    async fn take(&self, lane: &str, after: Place, most: usize) -> Batch {
-        let most = u32::try_from(most).unwrap_or(u32::MAX);
-        let order = Order::Take(Take { lane: lane.to_owned(), after, most });
+    /// This may be dropped at any point, because a function recognises a batch that comes again.
+    pub(super) async fn send_to_function(&self, lane: &Lane) {
+        let mut take = Take { lane: lane.name.clone(), after: Place::default(), most: BATCH_MAX };
+        let mut backoff = AGAIN;
         loop {
-            // During a backup, nothing leaves that its checkpoint may lack.
-            let in_flight = self.calls.read().await;
-            if let Ok(Reply::Batch(batch)) = self.order(&order, true).await {
-                return batch;
-            }
-            drop(in_flight);
-            sleep(AGAIN).await;
-        }
-    }
-
-    /// Brings news to the replicas until they have dealt with all of them.
-    async fn settle(&self, mut settlement: Settlement) {
-        loop {
-            match (self.post(Post::Settle(settlement.clone())).await, &mut settlement.news) {
-                (Ok(Reply::Progress(done)), News::Responses(all)) if done.count < all.len() as u64 => {
-                    all.drain(..usize::try_from(done.count).unwrap_or(0));
-                }
-                (Ok(Reply::Progress(_)), _) => return,
-                _ => sleep(AGAIN).await,
-            }
-        }
-    }
-
-    pub(super) async fn send_to_function(&self, lane: &str) {
-        let (mut most, mut backoff) = (BATCH_MAX as usize, AGAIN);
-        loop {
-            let batch = self.take(lane, Place::default(), most).await;
-            if batch.messages.is_empty() {
-                return;
-            }
+            let batch = self.fetch(&take).await.batch;
+            let Some(&(last, _)) = batch.messages.last() else { return };
             let (epoch, peer, count) = (batch.epoch, batch.peer, batch.messages.len());
+            let reached = lane.batches().reached;
+            lane.batches().reached = reached.max(last);
             let body = Order::Post(Post::Deliver(batch)).to_bytes();
             let result =
-                self.errands.run(Errand { target: lane.to_owned(), body, ..Errand::default() }).await;
-            let news = result.and_then(|result| match Reply::from_bytes(result.body) {
+                self.errands.run(Errand { target: lane.name.clone(), body, ..Errand::default() }).await;
+            let news = match Reply::from_bytes(result.body) {
+                _ if !result.problem.is_empty() => Err(result.problem),
                 Some(Reply::News(news)) => Ok(news),
-                _ => Err(format!("`{lane}` has no state yet, or the rules of an earlier release")),
-            });
-            self.running.note_batch(lane, news.clone().err());
+                _ => Err(format!("`{}` has no state yet, or the rules of an earlier release", lane.name)),
+            };
+            if result.is_certain && !matches!(news, Ok(News::Responses(_))) {
+                lane.batches().reached = reached;
+            }
+            lane.batches().problem = news.as_ref().err().cloned();
             let Ok(news) = news else {
                 sleep(backoff).await;
                 backoff = BACKOFF_MAX.min(2 * backoff);
@@ -84,119 +57,106 @@ impl Keepers {
             };
             if let News::Responses(responses) = &news {
                 // A receiver with slow functions executes only a few messages of each batch.
-                most = 2 * if responses.len() < count {
-                    responses.len().max(1)
-                } else {
-                    most.min(BATCH_MAX as usize)
-                };
+                let executed = u32::try_from(responses.len()).unwrap_or(BATCH_MAX);
+                take.most =
+                    2 * if responses.len() < count { executed.max(1) } else { take.most.min(BATCH_MAX) };
             }
             backoff = AGAIN;
-            self.settle(Settlement { lane: lane.to_owned(), epoch, peer, news }).await;
+            let settlement = Settlement { lane: lane.name.clone(), epoch, peer, news };
+            if let News::Moved(_) = settlement.news {
+                let reached = lane.batches().reached;
+                self.settle_move(settlement, reached).await;
+            } else {
+                self.settle(settlement).await;
+            }
         }
     }
 
-    pub(super) async fn send_outside(&self, lane: &str, is_allowed: bool, ending: &watch::Receiver<bool>) {
-        // A FIFO queue gets its messages in their order.
-        let window = if lane.starts_with("sqs:") && lane.ends_with(".fifo") { 1 } else { WINDOW };
-        let (places, mut changes) = (Semaphore::new(AT_ONCE), self.changes.subscribe());
-        let (mut open, mut last, mut bytes) = (FuturesUnordered::new(), Place::default(), 0);
-        while !*ending.borrow() {
-            let (has_room, is_idle) = (open.len() < window && bytes < WINDOW_BYTES, open.is_empty());
-            let (after, most) = (last, window - open.len());
-            let mut more = Box::pin(async {
-                if !is_idle {
-                    sleep(LOOK_EVERY).await;
-                    let _ = changes.changed().await;
-                }
-                self.take(lane, after, most).await
-            });
-            let batch = loop {
-                tokio::select! {
-                    batch = &mut more, if has_room => break Some(batch),
-                    Some(ended) = open.next() => {
-                        bytes -= ended;
-                        if !has_room || open.is_empty() {
-                            break None;
-                        }
-                    }
-                }
-            };
-            drop(more);
-            let Some(Batch { epoch, messages, .. }) = batch else { continue };
-            if messages.is_empty() && open.is_empty() {
+    /// Drives the lane's flow until it is idle. No attempt is broken off, because the server would go on with it.
+    pub(super) async fn send_outside(&self, lane: &Lane) {
+        tokio::select! {
+            () = self.exchange(lane) => {}
+            () = self.make_attempts(lane) => {}
+        }
+    }
+
+    /// Lists and settles in turn.
+    async fn exchange(&self, lane: &Lane) {
+        let mut changes = self.changes.subscribe();
+        loop {
+            let rest = lane.flow().take_rest(self.running.now());
+            if let Some(pause_ms) = rest {
+                self.post_if_known(Post::Rest((lane.name.clone(), pause_ms))).await;
+            }
+            if changes.borrow_and_update().has_changed() || lane.flow().has_more() {
+                let wanted = lane.flow().wanted();
+                let consignment = self.fetch(&wanted.take).await;
+                lane.flow().list(&wanted, consignment, self.running.now());
+                lane.has_work.notify_one();
+            }
+            let replies = lane.flow().replies();
+            if let Some((settlement, count)) = replies {
+                self.settle(settlement).await;
+                lane.flow().settled(count);
+            }
+            if lane.flow().is_idle() {
                 return;
             }
-            for (place, message) in messages {
-                (last, bytes) = (place, bytes + message.bytes());
-                let places = &places;
-                open.push(async move {
-                    if let Some(response) =
-                        self.insist_on((lane, is_allowed), &message, places, ending.clone()).await
-                    {
-                        self.running.note(lane, message.id, None);
-                        let news = News::Responses(vec![(place, response)]);
-                        self.settle(Settlement { lane: lane.to_owned(), epoch, peer: None, news }).await;
-                    }
-                    message.bytes()
-                });
-            }
-            if last != after {
-                // The batch may not have had room for all.
-                changes.mark_changed();
+            if !lane.flow().has_more() {
+                let changed = async {
+                    sleep(LOOK_EVERY).await;
+                    // The next turn has to see the change, too.
+                    let _ = changes.clone().changed().await;
+                };
+                tokio::select! {
+                    () = changed => {}
+                    () = lane.has_news.notified() => {}
+                }
             }
         }
-        while open.next().await.is_some() {}
     }
 
-    /// Makes attempts at a message until it has a reply, or its task has to end. No attempt is broken off, because the server
-    /// would go on with it.
-    async fn insist_on(
-        &self,
-        (lane, is_allowed): (&str, bool),
-        message: &Message,
-        places: &Semaphore,
-        mut ending: watch::Receiver<bool>,
-    ) -> Option<Response> {
-        let (mut attempts, mut next) = match self.running.recall(lane, message.id) {
-            Some(failure) => (failure.attempts, Some(failure.next)),
-            None => (Attempts::new(message, self.started_ms), None),
-        };
+    /// Never returns.
+    async fn make_attempts(&self, lane: &Lane) {
+        let mut open = FuturesUnordered::new();
         loop {
-            let turn = async {
-                OptionFuture::from(next.map(sleep_until)).await;
-                places.acquire().await
+            let now = self.running.now();
+            let next_ms = {
+                let mut flow = lane.flow();
+                open.extend(
+                    std::iter::from_fn(|| flow.start(now)).map(|attempt| self.attempt(lane, attempt)),
+                );
+                flow.next_ms(now)
             };
-            let place = tokio::select! {
-                biased;
-                _ = ending.wait_for(|ending| *ending) => return None,
-                place = turn => place,
-            };
-            let attempt = async {
-                let _place = place;
-                if !is_allowed {
-                    return Err(format!("the current version does not list `{lane}` in `send_to`").into());
-                }
-                let Prepared { errand, secrets } = Prepared::of(message, self.variables.as_ref(), now_ms())?;
-                attempts.judge(self.errands.run(errand).await?, &secrets)
-            };
-            let setback = match attempt.await {
-                Ok(response) => return Some(response),
-                Err(setback) => setback,
-            };
-            if attempts.is_first() {
-                let id = Uuid::from_bytes(message.id);
-                let line = format!("the message {id} to {lane} will be tried again: {}\n", setback.why);
-                self.log(message.cause.request, self.install.release.version, line.into()).await;
+            tokio::select! {
+                Some(()) = open.next() => {}
+                Some(()) = OptionFuture::from(next_ms.map(|ms| sleep_until(self.running.instant_of(ms)))) => {}
+                () = lane.has_work.notified() => {}
             }
-            let next = match attempts.after(&setback, now_ms()) {
-                Ok(pause) => *next.insert(Instant::now() + pause),
-                Err(unknown) => return Some(unknown),
-            };
-            self.running.note(
-                lane,
-                message.id,
-                Some(Failure { attempts: attempts.clone(), why: setback.why, next }),
-            );
         }
+    }
+
+    async fn attempt(&self, lane: &Lane, Attempt { place, message, sender }: Attempt) {
+        let result = match self.prepare(&lane.name, &message, &sender) {
+            Ok(Prepared { errand, secrets }) => heard(self.errands.run(errand).await, &secrets),
+            Err(why) => Heard::Nothing { why, is_certain: true },
+        };
+        let first_failure = lane.flow().finish(place, result, self.running.now());
+        lane.has_news.notify_one();
+        if let Some(why) = first_failure {
+            lane.has_work.notify_one();
+            let id = Uuid::from_bytes(message.id);
+            let line = format!("the message {id} to {} will be tried again: {why}\n", lane.name);
+            self.log(message.cause.request, sender.version, line.into()).await;
+        }
+    }
+
+    fn prepare(&self, lane: &str, message: &Message, sender: &Sender) -> Result<Prepared, String> {
+        if !sender.is_allowed {
+            return Err(format!("the current version does not list `{lane}` in `send_to`"));
+        }
+        let sealed = self.key.as_ref().zip(sender.variables.as_ref());
+        let variables = sealed.map(|(key, (digest, sealed))| key.open(&hex::encode(digest), sealed));
+        Prepared::of(message, variables.transpose().map_err(|error| error.to_string())?.as_ref(), now_ms())
     }
 }

@@ -94,16 +94,14 @@ impl Keepers {
 
     /// Returns whether any lane has needed a task.
     fn start_lanes(self: &Arc<Self>, lanes: &Lanes, tasks: &mut JoinSet<()>) -> bool {
-        self.running.tidy(lanes);
         let before = tasks.len();
-        for LaneStatus { to, allowed, .. } in lanes.lanes.iter().filter(|lane| lane.has_work()) {
-            let Some(mut ending) = self.running.claim(to) else { continue };
-            let (keepers, lane, is_allowed) = (Arc::clone(self), to.clone(), *allowed);
+        for LaneStatus { to, .. } in lanes.lanes.iter().filter(|lane| lane.has_work()) {
+            let Some((lane, mut ending)) = self.running.begin(to) else { continue };
+            let keepers = Arc::clone(self);
             tasks.spawn(async move {
-                if !is_function(&lane) {
-                    return keepers.send_outside(&lane, is_allowed, &ending).await;
+                if !is_function(&lane.name) {
+                    return keepers.send_outside(&lane).await;
                 }
-                // A function recognises a batch that comes again, so this may end at any point.
                 tokio::select! {
                     () = keepers.send_to_function(&lane) => {}
                     _ = ending.wait_for(|ending| *ending) => {}
@@ -134,7 +132,7 @@ impl Keepers {
 
     pub(super) async fn intervene(&self, intervention: Intervention) -> Result<Reply, Failed> {
         let reply = self.post(Post::Intervene(intervention.clone())).await;
-        self.running.end(Some(&intervention));
+        self.running.restart(Some(&intervention));
         reply
     }
 }

@@ -1,7 +1,8 @@
-//! Turns a message into an attempt at an HTTP request or at a message in SQS, and the result into a reply.
+//! Turns a message into an attempt at an HTTP request or at a message in SQS, and its result into what may be stored.
 //!
 //! Only an attempt has the values of secrets. The outbox has the names of their variables.
 
+use crate::flow::Heard;
 use bytes::Bytes;
 use data_encoding::BASE64;
 use quorate_formats::{
@@ -15,14 +16,6 @@ use ring::hmac;
 use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 
-/// The pause after the first attempt, which doubles up to the longest one.
-const BACKOFF: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = Duration::from_secs(300);
-/// The longest `Retry-After` that counts.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
-/// A message ends as unknown after this long, but not before this worker has made some attempts.
-const LIFE_MS: u64 = 24 * 3_600_000;
-const ATTEMPTS_MIN: u32 = 8;
 /// The most bytes of a response's headers that reach the function.
 const HEADER_BYTES_MAX: usize = 8 << 10;
 /// Shorter values would also be found where they are not meant.
@@ -126,17 +119,12 @@ fn redacted(text: &[u8], secrets: &[String]) -> Vec<u8> {
     clean
 }
 
-/// An attempt without a reply.
-#[derive(Debug)]
-pub(super) struct Setback {
-    pub(super) why: String,
-    retry_after: Duration,
-}
-
-impl From<String> for Setback {
-    fn from(why: String) -> Self {
-        Self { why, retry_after: Duration::ZERO }
-    }
+/// A body that was cut, without a beginning of a secret at its end.
+fn without_last_secret<'a>(body: &'a [u8], secrets: &[String]) -> &'a [u8] {
+    let long = secrets.iter().map(String::as_bytes).filter(|secret| secret.len() >= SECRET_BYTES_MIN);
+    let begun =
+        long.filter_map(|secret| (1..secret.len()).rfind(|length| body.ends_with(&secret[..*length])));
+    &body[..body.len() - begun.max().unwrap_or(0)]
 }
 
 /// Seconds or a date (RFC 9110, section 10.2.3).
@@ -146,73 +134,28 @@ fn retry_after(headers: &[Header]) -> Option<Duration> {
     value.parse().ok().map(Duration::from_secs).or_else(until)
 }
 
-/// The attempts of this worker at one message.
-#[derive(Clone)]
-pub(super) struct Attempts {
-    failed: u32,
-    due_ms: u64,
-    /// Whether a former worker may have made some.
-    is_inherited: bool,
-    /// Spreads the attempts at messages that have failed together.
-    jitter: u8,
-}
-
-impl Attempts {
-    pub(super) const fn new(message: &Message, started_ms: u64) -> Self {
-        Self {
-            failed: 0,
-            due_ms: message.due_ms,
-            is_inherited: message.due_ms <= started_ms,
-            jitter: message.id[0],
-        }
+/// The result of an attempt, without the secrets that it had.
+pub(super) fn heard(result: ErrandResult, secrets: &[String]) -> Heard {
+    let ErrandResult { problem, status, headers, body, is_certain, is_cut, .. } = result;
+    if !problem.is_empty() {
+        return Heard::Nothing { why: problem, is_certain };
     }
-
-    pub(super) const fn is_first(&self) -> bool {
-        self.failed == 0
-    }
-
-    /// The reply that a result is, unless the message has to be sent again.
-    pub(super) fn judge(&self, result: ErrandResult, secrets: &[String]) -> Result<Response, Setback> {
-        let ErrandResult { status, headers, body, .. } = result;
-        let outcome = match status {
-            // A queue has no status.
-            0 | 200..300 => Some(Outcome::Ok),
-            // The server may still be working on an earlier attempt with the same key.
-            409 if (self.is_inherited || !self.is_first()) && self.failed < ATTEMPTS_MIN => None,
-            408 | 425 | 429 => None,
-            300..500 => Some(Outcome::Refused),
-            _ => None,
-        };
-        let Some(outcome) = outcome else {
-            let retry_after = retry_after(&headers).unwrap_or_default().min(RETRY_AFTER_MAX);
-            return Err(Setback {
-                why: format!("the server has responded with status {status}"),
-                retry_after,
-            });
-        };
-        let mut room = HEADER_BYTES_MAX;
-        let headers = headers.into_iter().filter(|header| header.name != "set-cookie").filter_map(|header| {
-            room = room.checked_sub(header.name.len() + header.value.len())?;
-            Some((
-                header.name,
-                String::from_utf8_lossy(&redacted(header.value.as_bytes(), secrets)).into_owned(),
-            ))
-        });
-        let (headers, is_truncated) = (headers.collect(), body.len() > MESSAGE_BYTES_MAX);
-        let body = Bytes::from(redacted(&body, secrets));
-        Ok(Response { outcome, status, headers, body, is_truncated }.within(MESSAGE_BYTES_MAX))
-    }
-
-    /// The pause before the next attempt, or the reply if there is none.
-    pub(super) fn after(&mut self, setback: &Setback, now_ms: u64) -> Result<Duration, Response> {
-        let backoff = BACKOFF.saturating_mul(1 << self.failed.min(20)).min(BACKOFF_MAX);
-        self.failed += 1;
-        if self.failed >= ATTEMPTS_MIN && now_ms.saturating_sub(self.due_ms) >= LIFE_MS {
-            let why = format!("no attempt has succeeded in 24 hours; the last one says: {}", setback.why);
-            return Err(Response::new(Outcome::Unknown, why));
-        }
-        Ok(backoff.mul_f64(1.0 - f64::from(self.jitter) / 512.0).max(setback.retry_after))
-    }
+    let retry_after_ms =
+        retry_after(&headers).map(|pause| u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
+    let mut room = HEADER_BYTES_MAX;
+    let headers = headers.into_iter().filter(|header| header.name != "set-cookie").filter_map(|header| {
+        room = room.checked_sub(header.name.len() + header.value.len())?;
+        Some((header.name, String::from_utf8_lossy(&redacted(header.value.as_bytes(), secrets)).into_owned()))
+    });
+    let clean = redacted(&body, secrets);
+    let response = Response {
+        outcome: Outcome::Unknown,
+        status,
+        headers: headers.collect(),
+        body: Bytes::copy_from_slice(if is_cut { without_last_secret(&clean, secrets) } else { &clean }),
+        is_truncated: is_cut || body.len() > MESSAGE_BYTES_MAX,
+    };
+    Heard::Response { response: response.within(MESSAGE_BYTES_MAX), retry_after_ms }
 }
 
 #[cfg(test)]
@@ -238,6 +181,11 @@ mod tests {
     fn result(status: u32, header: (&str, &str), body: &'static str) -> ErrandResult {
         let headers = vec![Header { name: header.0.into(), value: header.1.into() }];
         ErrandResult { status, headers, body: body.into(), ..ErrandResult::default() }
+    }
+
+    fn response_of(result: ErrandResult, secrets: &[String]) -> Response {
+        let Heard::Response { response, .. } = heard(result, secrets) else { panic!("it has no problem") };
+        response
     }
 
     /// The example in the tests of the Standard Webhooks libraries.
@@ -268,7 +216,7 @@ mod tests {
         assert_eq!(values, ["Bearer sk_12345678", "{KEY}", "7"]);
 
         let echo = result(401, ("x-key", "sk_12345678"), "sk_12345678 is wrong");
-        let response = Attempts::new(&message, 0).judge(echo, &secrets).expect("it is final");
+        let response = response_of(echo, &secrets);
         assert_eq!((&*response.body, &*response.headers[0].1), (&b"[secret] is wrong"[..], "[secret]"));
         assert_eq!(
             Prepared::of(&message, None, 0).err().as_deref(),
@@ -277,30 +225,19 @@ mod tests {
     }
 
     #[test]
-    fn a_status_is_final_unless_another_attempt_may_have_another() {
-        let outcome = |status, started_ms| {
-            let attempts = Attempts::new(&message(&[]), started_ms);
-            attempts.judge(result(status, ("a", "b"), ""), &[]).ok().map(|response| response.outcome)
-        };
-        assert_eq!([200, 204].map(|status| outcome(status, 0)), [Some(Outcome::Ok); 2]);
-        assert_eq!([302, 402, 409].map(|status| outcome(status, 0)), [Some(Outcome::Refused); 3]);
-        assert_eq!([408, 429, 500, 503].map(|status| outcome(status, 0)), [None; 4]);
-        assert_eq!(outcome(409, 2000), None, "a former worker may have sent it");
+    fn a_body_that_was_cut_does_not_end_with_a_part_of_a_secret() {
+        let cut = ErrandResult { is_cut: true, ..result(200, ("a", "b"), "sk_12345678, sk_1234567") };
+        let response = response_of(cut, &["sk_12345678".into()]);
+        assert_eq!((&*response.body, response.is_truncated), (&b"[secret], "[..], true));
     }
 
     #[test]
-    fn attempts_slow_down_and_end_after_a_day() {
-        let (mut attempts, mut now_ms, mut pauses) = (Attempts::new(&message(&[]), 0), 1000, Vec::new());
-        let busy = attempts.judge(result(429, ("retry-after", "2"), ""), &[]).expect_err("it is not final");
-        let last = loop {
-            match attempts.after(&busy, now_ms) {
-                Ok(pause) => pauses.push(pause.as_secs()),
-                Err(last) => break last,
-            }
-            now_ms = 1000 + 1000 * pauses.iter().sum::<u64>();
+    fn a_server_can_ask_for_a_pause_in_seconds_or_with_a_date() {
+        let later = httpdate::fmt_http_date(SystemTime::now() + Duration::from_secs(7200));
+        let pause = |value| {
+            retry_after(&result(429, ("retry-after", value), "").headers).map(|pause| pause.as_secs())
         };
-        assert_eq!(pauses[..12], [2, 2, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
-        assert!(last.outcome == Outcome::Unknown && (LIFE_MS..LIFE_MS + 302_000).contains(&now_ms));
-        assert!(Attempts::new(&message(&[]), 0).after(&busy, 9 * LIFE_MS).is_ok(), "it may have been paused");
+        assert_eq!([" 120", "soon", "Sun, 06 Nov 1994 08:49:37 GMT"].map(pause), [Some(120), None, None]);
+        assert!(pause(&later).is_some_and(|seconds| (3600..=7200).contains(&seconds)));
     }
 }

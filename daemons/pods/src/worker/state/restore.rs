@@ -76,7 +76,7 @@ impl Keepers {
             progress.end(refusal);
         }
         self.untidy.notify_one();
-        self.running.end(None);
+        self.running.restart(None);
         self.note_change();
         Ok(match reply? {
             (Reply::Done(status), reason) => {

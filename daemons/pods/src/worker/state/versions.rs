@@ -4,11 +4,12 @@ use super::{AGAIN, Failed, Keepers, UPGRADING, UPKEEP, progress::Progress};
 use bytes::Bytes;
 use quorate_formats::state::{
     Install, MODULE_PART_BYTES_MAX, Migrating, ModulePart, Order, RULES_OF_LINEAGE, RULES_OF_MESSAGES,
-    RULES_OF_STEPS, Release, Reply, STATE_BYTES_MAX, outbox::Terms,
+    RULES_OF_OUTCOMES, RULES_OF_STEPS, Release, Reply, STATE_BYTES_MAX,
+    outbox::{MoreTerms, Terms},
 };
 use quorate_transport::{pod::FromPod, proto::failure::Kind};
 use quorate_wasm::Rule;
-use std::sync::PoisonError;
+use std::sync::{PoisonError, atomic::Ordering};
 use tokio::time::{sleep, timeout};
 
 /// The size of a part of a large module. Calls wait for one part at most.
@@ -99,15 +100,22 @@ impl Keepers {
     /// Asks the replicas to switch to this worker's version, and returns the reason of a refusal.
     async fn install(&self) -> Option<String> {
         let needs_terms = self.uses_outbox || !self.send_to.is_empty() || self.undoes_5xx;
+        let needs_more = self.more_terms != MoreTerms::default();
         if needs_terms && self.rules < RULES_OF_MESSAGES
+            || needs_more && self.rules < RULES_OF_OUTCOMES
             || self.bytes_max.is_some() && self.rules < RULES_OF_LINEAGE
         {
             return Some(UPGRADING.into());
         }
         let order = |install| match self.bytes_max {
-            limit if needs_terms => {
+            limit if needs_terms || needs_more => {
                 let (bytes_max, send_to) = (limit.unwrap_or(STATE_BYTES_MAX), self.send_to.clone());
-                Order::InstallWith((install, Terms { bytes_max, send_to, undoes_5xx: self.undoes_5xx }))
+                let terms = Terms { bytes_max, send_to, undoes_5xx: self.undoes_5xx };
+                if needs_more {
+                    Order::InstallWithMore((install, (terms, self.more_terms)))
+                } else {
+                    Order::InstallWith((install, terms))
+                }
             }
             None => Order::Install(install),
             Some(limit) => Order::InstallWithin((install, limit)),
@@ -139,6 +147,10 @@ impl Keepers {
             if self.rules >= RULES_OF_LINEAGE {
                 // This also waits until the replicas have agreed on the newest rules.
                 let _ = self.insist(&Order::Lineage).await;
+            }
+            self.runs_own_version.store(status.release == Some(self.install.release), Ordering::Relaxed);
+            if self.may_send() {
+                self.claim().await;
             }
             let version = status.release.map_or(0, |runs| runs.version);
             send(&FromPod::Installed { version, refused: refused.clone(), is_waiting: status.is_waiting });

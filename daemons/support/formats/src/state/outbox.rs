@@ -13,6 +13,9 @@ pub const BATCH_MAX: u32 = 256;
 /// The most receivers that a version can list.
 pub const RECEIVERS_MAX: usize = 64;
 
+/// The most requests that are under way to one origin or queue, unless a version has a lower limit.
+pub const REQUESTS_AT_ONCE_MAX: u16 = 512;
+
 /// The number of the error of a call whose messages have no room. Those of `quorate-wasm` end before it.
 const FULL: u8 = 64;
 
@@ -44,6 +47,15 @@ encoded! {
         pub send_to: Vec<String>,
         /// Whether a request to its program changes nothing if the response is a [server error](crate::cgi::is_server_error).
         pub undoes_5xx: bool,
+    }
+}
+
+encoded! {
+    /// The further settings of a version since [`RULES_OF_OUTCOMES`](super::RULES_OF_OUTCOMES).
+    #[derive(Copy, Default)]
+    pub struct MoreTerms {
+        /// The most requests that are under way to one origin or queue, if the version has a limit of its own.
+        pub requests_at_once: Option<u32>,
     }
 }
 
@@ -192,6 +204,36 @@ encoded! {
 }
 
 encoded! {
+    /// A batch with all that its worker needs to know for sending it.
+    #[derive(Default)]
+    pub struct Consignment {
+        /// The batch.
+        pub batch: Batch,
+        /// The messages up to this place may have been sent before this worker got them.
+        pub inherited: Place,
+        /// The end of a pause that the receiver has asked for, in milliseconds since 1970.
+        pub rest_until_ms: u64,
+        /// The version that the replicas run. A worker may have been started with one that they have refused.
+        pub sender: Sender,
+    }
+}
+
+encoded! {
+    /// What the current version means for the requests of one lane.
+    #[derive(Default)]
+    pub struct Sender {
+        /// Its number.
+        pub version: u32,
+        /// Whether it lists the receiver in `send_to`.
+        pub is_allowed: bool,
+        /// Its further settings.
+        pub terms: MoreTerms,
+        /// The digest of its variables, and these as they are encrypted in the state. A lane to a function needs none.
+        pub variables: Option<([u8; 32], Bytes)>,
+    }
+}
+
+encoded! {
     /// What a receiver says about a batch.
     pub enum News {
         /// It is not the batch's peer, but this one, and has executed nothing.
@@ -214,6 +256,17 @@ encoded! {
         pub peer: Option<Peer>,
         /// The news.
         pub news: News,
+    }
+}
+
+encoded! {
+    /// How far the messages of a lane can have reached a receiver, as far as one worker has sent them.
+    #[derive(Copy)]
+    pub struct Reach {
+        /// The worker's number in its [claim](super::Order::Claim).
+        pub worker: u64,
+        /// The last of these messages.
+        pub last: Place,
     }
 }
 
@@ -261,6 +314,11 @@ encoded! {
         Advance = 2,
         /// Does what an operator wants.
         Intervene(intervention: Intervention) = 3,
+        /// [`Post::Settle`] for [`News::Moved`]. If the receiver has another state, this gives up only the messages that the
+        /// former one can have seen.
+        Move(news: (Settlement, Reach)) = 4,
+        /// Notes that the receiver of a lane has asked for a pause of this many milliseconds.
+        Rest(pause: (String, u64)) = 5,
     }
 }
 

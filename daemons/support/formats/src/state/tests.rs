@@ -94,10 +94,29 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
         Reply::FailedAlarms((41, Vec::new())),
         Reply::Lineage(lineage),
     ];
-    let (more_orders, more_replies) = of_messages(install, call);
-    orders.extend(more_orders);
-    replies.extend(more_replies);
+    for (more_orders, more_replies) in [of_messages(install.clone(), call), of_outcomes(install)] {
+        orders.extend(more_orders);
+        replies.extend(more_replies);
+    }
     (orders, replies)
+}
+
+fn of_outcomes(install: Install) -> (Vec<Order>, Vec<Reply>) {
+    use outbox::*;
+    let place = Place { epoch: 90, number: 91 };
+    let terms = MoreTerms { requests_at_once: Some(92) };
+    let news = News::Moved(Peer { birth: [93; 16], epoch: 94 });
+    let settlement = Settlement { lane: "a".into(), epoch: 95, peer: None, news };
+    let orders = vec![
+        Order::Claim(96),
+        Order::Fetch((97, Take { lane: "a".into(), after: place, most: 98 })),
+        Order::InstallWithMore((install, (Terms::default(), terms))),
+        Order::Post(Post::Move((settlement, Reach { worker: 99, last: place }))),
+        Order::Post(Post::Rest(("a".into(), 100))),
+    ];
+    let sender = Sender { version: 101, is_allowed: true, terms, variables: Some(([102; 32], "v".into())) };
+    let consignment = Consignment { batch: Batch::default(), inherited: place, rest_until_ms: 103, sender };
+    (orders, vec![Reply::Consignment(consignment)])
 }
 
 fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {

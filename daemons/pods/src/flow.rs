@@ -1,0 +1,326 @@
+//! The requests of one function to one origin or queue, as a state machine without I/O.
+//!
+//! Its owner lists the lane's messages with [`Flow::wanted`] and [`Flow::list`], makes the attempts between [`Flow::start`] and
+//! [`Flow::finish`], and brings [`Flow::replies`] to the replicas. It never lists and settles at the same time, because a
+//! list that is older than a settlement would bring back a message that has ended.
+//!
+//! `attempts` decides what a result means, and `turns` decides which request goes next.
+
+mod attempts;
+#[cfg(test)]
+mod tests;
+mod turns;
+
+pub(crate) use attempts::Heard;
+
+use attempts::Attempts;
+use quorate_formats::{
+    encoding::Encoded,
+    state::outbox::{
+        BATCH_MAX, Consignment, Message, News, Place, REQUESTS_AT_ONCE_MAX, Response, Sender, Settlement,
+        Take,
+    },
+};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Bound,
+    sync::Arc,
+};
+use turns::{Signal, Turns};
+
+/// The longest `Retry-After` that counts.
+const PAUSE_MAX_MS: u64 = 3_600_000;
+/// No attempt begins while this many replies wait for the replicas. A crash would repeat their requests.
+const REPLIES_MAX: usize = 512;
+/// Once a settlement is this long, it has no more replies.
+const SETTLEMENT_BYTES: usize = 256 << 10;
+
+/// A moment on two clocks, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Time {
+    /// From any start. It never jumps, and measures all pauses.
+    pub(crate) steady_ms: u64,
+    /// Since 1970.
+    pub(crate) wall_ms: u64,
+}
+
+/// The messages that a flow wants to have listed.
+pub(crate) struct Wanted {
+    pub(crate) take: Take,
+    /// [`Flow::restarts`] at that time.
+    restarts: u64,
+}
+
+/// An attempt that is to be made.
+pub(crate) struct Attempt {
+    pub(crate) place: Place,
+    pub(crate) message: Message,
+    pub(crate) sender: Sender,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// Its next attempt may begin at this steady time.
+    Waiting(u64),
+    Open,
+    /// Its reply waits for the replicas.
+    Ended,
+}
+
+struct Entry {
+    id: [u8; 16],
+    url: Arc<str>,
+    attempts: Attempts,
+    phase: Phase,
+    /// Why its last attempt has failed.
+    why: Option<String>,
+    /// `None` unless the present list has it. Without its message, an entry only remembers the attempts.
+    message: Option<Message>,
+}
+
+pub(crate) struct Flow {
+    lane: String,
+    entries: BTreeMap<Place, Entry>,
+    /// The number of entries that have their message.
+    listed: usize,
+    /// The end of the list, and whether more messages are known to follow it.
+    last: Place,
+    has_more: bool,
+    /// How often the list has begun again.
+    restarts: u64,
+    /// The epoch and the version of the last consignment.
+    epoch: Option<u64>,
+    sender: Sender,
+    /// Each listed message that waits is in one of these.
+    pausing: BTreeSet<(u64, Place)>,
+    turns: Turns,
+    replies: VecDeque<(Place, Response)>,
+    /// The steady time at which the pause of all requests ends, and whether the replicas still have to learn of it.
+    rest_until_ms: u64,
+    is_rest_new: bool,
+}
+
+impl Flow {
+    pub(crate) fn new(lane: &str) -> Self {
+        Self {
+            lane: lane.to_owned(),
+            entries: BTreeMap::new(),
+            listed: 0,
+            last: Place::default(),
+            has_more: true,
+            restarts: 0,
+            epoch: None,
+            sender: Sender::default(),
+            pausing: BTreeSet::new(),
+            turns: Turns::new(),
+            replies: VecDeque::new(),
+            rest_until_ms: 0,
+            is_rest_new: false,
+        }
+    }
+
+    /// A FIFO queue gets a message only when the one before it has ended.
+    fn is_ordered(&self) -> bool {
+        self.lane.starts_with("sqs:") && self.lane.ends_with(".fifo")
+    }
+
+    /// Begins no attempt until its message is listed again, because an operator may have paused, dropped or restored it.
+    /// Attempts that are under way go on, and all are remembered.
+    pub(crate) fn restart(&mut self) {
+        self.entries.values_mut().for_each(|entry| entry.message = None);
+        self.pausing.clear();
+        self.turns.clear();
+        self.listed = 0;
+        self.last = Place::default();
+        self.has_more = true;
+        self.restarts += 1;
+    }
+
+    /// Ends the pause of one message or of all, and restarts the list.
+    pub(crate) fn hurry(&mut self, id: Option<[u8; 16]>) {
+        self.restart();
+        for entry in self.entries.values_mut().filter(|entry| id.is_none_or(|id| id == entry.id)) {
+            self.rest_until_ms = 0;
+            if let Phase::Waiting(next_ms) = &mut entry.phase {
+                *next_ms = 0;
+            }
+        }
+    }
+
+    /// Whether it is worth listing although the state has not changed.
+    pub(crate) const fn has_more(&self) -> bool {
+        self.has_more
+    }
+
+    /// Whether it has nothing to do until the state changes.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.has_more
+            && self.listed == 0
+            && self.turns.open() == 0
+            && self.replies.is_empty()
+            && !self.is_rest_new
+    }
+
+    pub(crate) fn wanted(&self) -> Wanted {
+        let most = if self.is_ordered() { u32::from(self.listed == 0) } else { BATCH_MAX };
+        Wanted { take: Take { lane: self.lane.clone(), after: self.last, most }, restarts: self.restarts }
+    }
+
+    /// Takes what the replicas have replied to a wish.
+    pub(crate) fn list(&mut self, wanted: &Wanted, consignment: Consignment, now: Time) {
+        let Consignment { batch, inherited, rest_until_ms, sender } = consignment;
+        if wanted.restarts != self.restarts {
+            return;
+        }
+        match self.epoch.replace(batch.epoch) {
+            // Later pauses are those of this worker.
+            None => {
+                self.rest_until_ms =
+                    now.steady_ms + rest_until_ms.saturating_sub(now.wall_ms).min(PAUSE_MAX_MS)
+            }
+            Some(former) if former != batch.epoch => return self.restart(),
+            Some(_) => {}
+        }
+        self.sender = sender;
+        self.has_more = !batch.messages.is_empty();
+        for (place, message) in batch.messages {
+            self.forget_before(place);
+            self.last = place;
+            self.listed += 1;
+            let entry = self.entries.entry(place).or_insert_with(|| Entry {
+                id: message.id,
+                url: message.target.as_str().into(),
+                attempts: Attempts::new(&message),
+                phase: Phase::Waiting(0),
+                why: None,
+                message: None,
+            });
+            entry.message = Some(message);
+            if place <= inherited {
+                entry.attempts.inherit();
+            }
+            if let Phase::Waiting(next_ms) = entry.phase {
+                self.pausing.insert((next_ms, place));
+            }
+        }
+    }
+
+    /// Forgets the messages between the end of the list and the next one in it. An operator has ended them.
+    fn forget_before(&mut self, next: Place) {
+        let between = (Bound::Excluded(self.last), Bound::Excluded(next));
+        self.entries.extract_if(between, |_, entry| matches!(entry.phase, Phase::Waiting(_))).for_each(drop);
+    }
+
+    /// The next attempt that may begin now.
+    pub(crate) fn start(&mut self, now: Time) -> Option<Attempt> {
+        if now.steady_ms < self.rest_until_ms {
+            return None;
+        }
+        while let Some(&(next_ms, place)) = self.pausing.first()
+            && next_ms <= now.steady_ms
+        {
+            self.pausing.pop_first();
+            self.turns.push(&self.entries[&place].url, place);
+        }
+        if self.replies.len() >= REPLIES_MAX {
+            return None;
+        }
+        let limit = self.sender.terms.requests_at_once.unwrap_or(REQUESTS_AT_ONCE_MAX.into());
+        let place = self.turns.pop(if self.is_ordered() { 1 } else { limit })?;
+        let entry = self.entries.get_mut(&place).expect("it is listed");
+        entry.phase = Phase::Open;
+        Some(Attempt {
+            place,
+            message: entry.message.clone().expect("it is listed"),
+            sender: self.sender.clone(),
+        })
+    }
+
+    /// After [`start`](Self::start) has returned nothing at this time: when it may return something although nothing else happens.
+    pub(crate) fn next_ms(&self, now: Time) -> Option<u64> {
+        let rest = Some(self.rest_until_ms).filter(|until_ms| *until_ms > now.steady_ms);
+        rest.or_else(|| self.pausing.first().map(|(next_ms, _)| *next_ms))
+    }
+
+    /// Takes the result of an attempt. Returns the reason if it is the first one at its message that has failed.
+    pub(crate) fn finish(&mut self, place: Place, heard: Heard, now: Time) -> Option<String> {
+        let entry = self.entries.get_mut(&place).expect("an open attempt keeps its entry");
+        let is_throttled = heard.is_throttled();
+        let until_ms = now.steady_ms + heard.pause_ms();
+        if is_throttled && until_ms > self.rest_until_ms.max(now.steady_ms) {
+            self.rest_until_ms = until_ms;
+            self.is_rest_new = true;
+        }
+        let setback = match entry.attempts.judge(heard, now.wall_ms) {
+            Ok(response) => {
+                self.turns.finish(&entry.url, Signal::Replied);
+                entry.phase = Phase::Ended;
+                self.replies.push_back((place, response));
+                return None;
+            }
+            Err(setback) => setback,
+        };
+        self.turns.finish(&entry.url, if is_throttled { Signal::Throttled } else { Signal::Failed });
+        let next_ms = now.steady_ms + setback.pause_ms;
+        entry.phase = Phase::Waiting(next_ms);
+        if entry.message.is_some() {
+            self.pausing.insert((next_ms, place));
+        }
+        entry.why.replace(setback.why.clone()).is_none().then_some(setback.why)
+    }
+
+    /// The length of a pause of all requests that the replicas have not learnt of yet.
+    pub(crate) fn take_rest(&mut self, now: Time) -> Option<u64> {
+        std::mem::take(&mut self.is_rest_new).then(|| self.rest_until_ms.saturating_sub(now.steady_ms))
+    }
+
+    /// The first replies for the replicas, with their number.
+    pub(crate) fn replies(&self) -> Option<(Settlement, usize)> {
+        let mut bytes = 0;
+        let has_room = |(_, response): &&(Place, Response)| {
+            let before = bytes;
+            bytes += response.to_bytes().len();
+            before < SETTLEMENT_BYTES
+        };
+        let replies: Vec<_> =
+            self.replies.iter().take(BATCH_MAX as usize).take_while(has_room).cloned().collect();
+        let count = Some(replies.len()).filter(|count| *count > 0)?;
+        Some((
+            Settlement {
+                lane: self.lane.clone(),
+                epoch: self.epoch?,
+                peer: None,
+                news: News::Responses(replies),
+            },
+            count,
+        ))
+    }
+
+    /// Forgets this number of replies, because the replicas have dealt with them.
+    pub(crate) fn settled(&mut self, count: usize) {
+        for (place, _) in self.replies.drain(..count) {
+            let was_listed = self.entries.remove(&place).is_some_and(|entry| entry.message.is_some());
+            self.listed -= usize::from(was_listed);
+        }
+        // The replicas may have ignored them, as they do after a restore. The next list tells.
+        self.has_more = true;
+    }
+
+    /// Why one message waits, or else the one whose attempt is next.
+    pub(crate) fn problem(&self, id: Option<[u8; 16]>, now: Time) -> Option<String> {
+        let is_meant = |entry: &&Entry| id.map_or(entry.message.is_some(), |id| id == entry.id);
+        let next_ms = |entry: &Entry| match entry.phase {
+            Phase::Waiting(next_ms) => next_ms.max(self.rest_until_ms),
+            Phase::Open | Phase::Ended => 0,
+        };
+        let meant = self.entries.values().filter(is_meant).filter(|entry| entry.phase != Phase::Ended);
+        let entry = meant.min_by_key(|entry| (entry.why.is_none(), next_ms(entry)))?;
+        let rest =
+            (next_ms(entry) > now.steady_ms).then_some("the server has asked for a pause with status 429");
+        let why = entry.why.as_deref().or(rest)?;
+        Some(match next_ms(entry).saturating_sub(now.steady_ms) / 1000 {
+            0 => why.to_owned(),
+            seconds => format!("{why} (next attempt in {seconds} s)"),
+        })
+    }
+}

@@ -1,0 +1,123 @@
+//! Decides what the result of one attempt means for its message.
+//!
+//! The outcome describes the message, and not its last attempt: once an attempt may have taken effect, the message is
+//! *in doubt*, and ends as `ok` or as `unknown`.
+
+use super::PAUSE_MAX_MS;
+use quorate_formats::{
+    state::outbox::{Message, Outcome, Response},
+    target::METHOD,
+};
+
+/// The pause after the first attempt, which doubles up to the longest one.
+const BACKOFF_MS: u64 = 500;
+const BACKOFF_MAX_MS: u64 = 300_000;
+/// A message ends as unknown after this long, but not before this worker has made some attempts.
+const LIFE_MS: u64 = 24 * 3_600_000;
+const ATTEMPTS_MIN: u32 = 8;
+
+/// The result of an attempt.
+#[derive(Clone, Debug)]
+pub(crate) enum Heard {
+    /// A response, whose outcome is not decided yet. A queue has the status 0.
+    Response { response: Response, retry_after_ms: Option<u64> },
+    /// No response. It is certain if the request has not left.
+    Nothing { why: String, is_certain: bool },
+}
+
+impl Heard {
+    /// Whether the receiver says that it gets too many requests.
+    pub(super) const fn is_throttled(&self) -> bool {
+        matches!(self, Self::Response { response: Response { status: 429, .. }, .. })
+    }
+
+    /// The pause that the receiver asks for.
+    pub(super) fn pause_ms(&self) -> u64 {
+        match self {
+            Self::Response { retry_after_ms: Some(pause_ms), .. } => PAUSE_MAX_MS.min(*pause_ms),
+            _ => 0,
+        }
+    }
+}
+
+/// An attempt after which the message is sent again.
+#[derive(Debug)]
+pub(super) struct Setback {
+    pub(super) why: String,
+    pub(super) pause_ms: u64,
+}
+
+/// What a worker knows about the attempts at one message.
+pub(super) struct Attempts {
+    failed: u32,
+    is_in_doubt: bool,
+    /// The status of the last response, or 0.
+    status: u32,
+    due_ms: u64,
+    /// Whether its method only reads.
+    is_safe: bool,
+    /// Spreads the attempts at messages that have failed together.
+    jitter: u8,
+}
+
+impl Attempts {
+    pub(super) fn new(message: &Message) -> Self {
+        let method =
+            message.options.iter().rfind(|(name, _)| name == METHOD).map_or("POST", |(_, method)| method);
+        Self {
+            failed: 0,
+            is_in_doubt: false,
+            status: 0,
+            due_ms: message.due_ms,
+            is_safe: ["GET", "HEAD", "OPTIONS"].iter().any(|safe| safe.eq_ignore_ascii_case(method)),
+            jitter: message.id[0],
+        }
+    }
+
+    /// Notes that somebody else may have sent the message.
+    pub(super) const fn inherit(&mut self) {
+        self.is_in_doubt = true;
+    }
+
+    /// The outcome of a message whose attempt has got this status, unless it has to be sent again.
+    const fn outcome(&self, status: u32) -> Option<Outcome> {
+        match status {
+            0 | 200..300 => Some(Outcome::Ok),
+            // Servers redirect in this way after they have done the work (RFC 9110, sections 15.4.3 and 15.4.4).
+            302 | 303 if !self.is_safe => Some(Outcome::Unknown),
+            // The server may still be working on an earlier attempt with the same key.
+            409 if self.is_in_doubt && self.failed < ATTEMPTS_MIN => None,
+            408 | 425 | 429 => None,
+            300..500 if self.is_in_doubt => Some(Outcome::Unknown),
+            300..500 => Some(Outcome::Refused),
+            _ => None,
+        }
+    }
+
+    /// The reply to the message, unless it has to be sent again.
+    pub(super) fn judge(&mut self, heard: Heard, wall_ms: u64) -> Result<Response, Setback> {
+        let asked_ms = heard.pause_ms();
+        let (why, may_have_acted) = match heard {
+            Heard::Nothing { why, is_certain } => (why, !is_certain),
+            Heard::Response { response, .. } => {
+                if let Some(outcome) = self.outcome(response.status) {
+                    return Ok(Response { outcome, ..response });
+                }
+                self.status = response.status;
+                // A proxy may respond with any 5xx after it has passed the request on.
+                (
+                    format!("the server has responded with status {}", self.status),
+                    !(400..500).contains(&self.status),
+                )
+            }
+        };
+        self.is_in_doubt |= may_have_acted;
+        let backoff_ms = BACKOFF_MAX_MS.min(BACKOFF_MS << self.failed.min(20));
+        self.failed += 1;
+        if self.failed >= ATTEMPTS_MIN && wall_ms.saturating_sub(self.due_ms) >= LIFE_MS {
+            let why = format!("no attempt has succeeded in 24 hours; the last one says: {why}");
+            return Ok(Response { status: self.status, ..Response::new(Outcome::Unknown, why) });
+        }
+        Err(Setback { why, pause_ms: asked_ms.max(backoff_ms - backoff_ms * u64::from(self.jitter) / 512) })
+    }
+}

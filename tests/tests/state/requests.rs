@@ -1,0 +1,132 @@
+//! The outcomes and the pace of requests and messages, after lost responses, refused deployments and restarts.
+
+use super::messages::{LOOPBACK, Partner, allowing, at, deploy, header, shows};
+use quorate_tests::{
+    NONE, Platform, eventually,
+    postman::{self, letter},
+    process,
+};
+use rustix::process::Signal;
+use std::fs;
+
+#[tokio::test]
+async fn a_request_that_may_have_arrived_is_not_refused_and_a_refused_version_sends_nothing() {
+    let partner = Partner::start().await;
+    let platform = Platform::up(&allowing(&[&partner], LOOPBACK)).await;
+    let shop = deploy(&platform, "shop", &["--send-to", &partner.origin, "--env", "KEY=live"]).await;
+    let request =
+        |path| letter(&format!("{}/{path}", partner.origin), "", &[(":secret:Authorization", "{KEY}")]);
+    shop.call("send", request("lost")).await;
+    assert_eq!(shop.lines("heard", 1).await, [" unknown 404 live"]);
+
+    let failing = platform.data.place("failing.wasm");
+    let source = postman::SOURCE.replace(r#""bounce""#, r#""migrate""#);
+    fs::write(&failing, wat::parse_str(source).expect("it is a module")).expect("it is written");
+    let refused = platform.data.run(&["deploy", &failing, "--name", "shop", "--env", "KEY=other"]).await;
+    assert_eq!(refused.code, Some(2), "{refused:?}");
+    shop.call("send", request("404")).await;
+    assert_eq!(shop.lines("heard", 2).await[1], " refused 404 live");
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn a_pause_that_a_server_has_asked_for_outlasts_a_crash() {
+    let partner = Partner::start().await;
+    let platform = Platform::up(&allowing(&[&partner], LOOPBACK)).await;
+    let shop = deploy(&platform, "shop", &["--send-to", &partner.origin, "--requests-at-once", "1"]).await;
+    let request = |path| letter(&format!("{}/{path}", partner.origin), "", &[]);
+    let first = shop.call("send", request("429")).await;
+    shows(&platform, "outbox shop", "status 429 (next attempt in 29").await;
+    shop.call("send", request("404")).await;
+    // The worker lists this message only after it has told the replicas about the pause.
+    shows(&platform, "outbox shop list", "has asked for a pause").await;
+
+    process::signal(platform.supervisor(), Signal::KILL);
+    let platform = Platform::up_on(platform.gone().await.0, &allowing(&[&partner], LOOPBACK)).await;
+    shows(&platform, "outbox shop", "has asked for a pause").await;
+    assert_eq!(partner.requests().len(), 1);
+    platform.data.answer(&["outbox", "shop", "drop", "--id", &first]).await;
+    platform.data.answer(&["outbox", "shop", "retry"]).await;
+    let heard = at(&platform, "shop").lines("heard", 2).await;
+    assert_eq!(heard[1], " unknown 404 ", "the former worker may have sent it");
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn a_url_that_hangs_holds_up_no_other_one_and_an_author_can_lower_the_limit() {
+    let partner = Partner::start().await;
+    let platform = Platform::up(&allowing(&[&partner], LOOPBACK)).await;
+    let shop = deploy(&platform, "shop", &["--send-to", &partner.origin, "--requests-at-once", "4"]).await;
+    let request = |path| letter(&format!("{}/{path}", partner.origin), "", &[]);
+    let keys = || {
+        partner.requests().iter().map(|head| header(head, "idempotency-key").to_owned()).collect::<Vec<_>>()
+    };
+    shop.call("send", request("silent").repeat(16)).await;
+    eventually("three requests that hang", async || (keys().len() >= 3).then_some(())).await;
+    let healthy = shop.call("send", request("200")).await;
+    assert_eq!(shop.lines("heard", 1).await, [" ok 200 "]);
+    assert_eq!(keys()[3..], [healthy]);
+    let wrong = platform.data.run(&["set", "shop", "--requests-at-once", "0"]).await;
+    assert!(wrong.code == Some(2) && wrong.stderr.contains("from 1 to 512"), "{wrong:?}");
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn a_receiver_that_is_deployed_again_gets_the_messages_that_are_sent_afterwards() {
+    let platform = Platform::up(NONE).await;
+    let shop = deploy(&platform, "shop", &["--send-to", "stock"]).await;
+    deploy(&platform, "stock", &[]).await;
+    shop.call("send", letter("stock.note", "before", &[])).await;
+    shop.lines("heard", 1).await;
+    let worker = platform.worker("stock-s1").await.process();
+    platform.data.answer(&["functions", "remove", "stock", "--delete-state"]).await;
+    let is_there = || platform.data.processes().iter().any(|one| one.pid == worker);
+    eventually("the end of its worker", async || (!is_there()).then_some(())).await;
+    shop.call("send", letter("stock.note", "between", &[])).await;
+    shows(&platform, "outbox shop", "`stock` is not deployed").await;
+    deploy(&platform, "stock", &[]).await;
+    shop.call("send", letter("stock.note", "after", &[])).await;
+    assert_eq!(shop.lines("heard", 3).await, [" ok  before", " ok  between", " ok  after"]);
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn a_call_without_its_outcome_prints_a_key_with_which_it_is_executed_once() {
+    let mut platform = Platform::up(NONE).await;
+    deploy(&platform, "stock", &[]).await.call("note", "first").await;
+    for (count, input) in [(2, "interrupted"), (3, "crashed")] {
+        let worker = platform.worker("stock-s1").await.process();
+        process::signal(worker, Signal::STOP);
+        let accepted = async || {
+            let metrics = platform.get("/metrics").await.text;
+            metrics.lines().any(|line| line == "quorate_expressions_accepted 1").then_some(())
+        };
+        let mut command = platform.data.command(&["call", "stock.note", input, "--json"]);
+        let call = command.stderr(std::process::Stdio::piped()).spawn().expect("it starts");
+        eventually("the accepted call", accepted).await;
+        if count == 2 {
+            process::signal(call.id().expect("it runs"), Signal::INT);
+        } else {
+            process::signal(platform.supervisor(), Signal::KILL);
+        }
+        let ended = call.wait_with_output().await.expect("it ends");
+        let error: serde_json::Value = serde_json::from_slice(&ended.stderr).expect("it is JSON");
+        assert_eq!(ended.status.code(), Some(4), "{error}");
+        if count == 2 {
+            process::signal(worker, Signal::CONT);
+        } else {
+            platform = Platform::up_on(platform.gone().await.0, NONE).await;
+        }
+        let key = error["idempotency_key"].as_str().expect("a key");
+        assert_eq!(
+            platform.data.answer(&["call", "stock.note", input, "--idempotency-key", key]).await.trim(),
+            input
+        );
+        assert_eq!(at(&platform, "stock").lines("got", count).await.len(), count);
+    }
+    platform.stop().await;
+}
