@@ -1,12 +1,13 @@
-//! Messages between two stateful functions, and the followers of a function's events.
+//! Messages between two stateful functions, HTTP requests, and the followers of a function's events.
 //!
-//!     cargo run --profile production -p quorate-benches --bin messages -- delivery|followers [--turns N --seconds N]
+//!     cargo run --profile production -p quorate-benches --bin messages -- delivery|requests|followers [--turns N --seconds N]
 //!
 //! `benches/restate/run messages` starts Restate, which then takes turns with Quorate in `delivery`.
 
 mod delivery;
 mod followers;
 mod pair;
+mod requests;
 
 use clap::Parser;
 use quorate_tests::{Platform, process};
@@ -15,11 +16,13 @@ use std::{fs, time::Duration};
 /// The platform syncs what it acknowledges to disk.
 const CONFIG: &str = "durability = \"disk\"\n";
 
-/// Messages between two stateful functions, and the followers of a function's events.
+/// Messages between two stateful functions, HTTP requests, and the followers of a function's events.
 #[derive(Parser)]
 enum Part {
     /// The rate, CPU time and latency of messages from one function to another.
     Delivery(delivery::Arguments),
+    /// The rate of HTTP requests from one function to a slow API.
+    Requests(requests::Arguments),
     /// What the followers of events cost the replicas and the gateway.
     Followers(followers::Arguments),
 }
@@ -29,6 +32,7 @@ enum Part {
 async fn main() {
     match Part::parse() {
         Part::Delivery(arguments) => delivery::measure(&arguments).await,
+        Part::Requests(arguments) => requests::measure(&arguments).await,
         Part::Followers(arguments) => followers::measure(&arguments).await,
     }
 }
