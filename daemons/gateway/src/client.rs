@@ -356,6 +356,8 @@ impl Client {
         patience: Duration,
     ) -> Result<Answer, ClientError> {
         let started = Instant::now();
+        // An earlier run may have sent the request with this key.
+        let is_key_given = self.key.is_some();
         let key = ("idempotency-key", self.key.take().unwrap_or_else(|| Uuid::now_v7().to_string()));
         self.unsettled = None;
         let mut id: Option<Uuid> = None;
@@ -376,6 +378,7 @@ impl Client {
                     self.send(Method::GET, &path, &[], Bytes::new(), wait + GRACE).await
                 }
             };
+            let is_success = answered.as_ref().is_ok_and(|(status, _)| status.is_success());
             let answer = answered.and_then(|(status, body)| match self.located {
                 // The response to the repeat of a call may be the bare output.
                 Some(located) if id.is_none() && function.is_some() && status.is_success() => {
@@ -385,7 +388,8 @@ impl Client {
             });
             let is_settled = match &answer {
                 Ok(answer) => answer.status != Status::Accepted,
-                Err(error) => error.is_outcome() || error.is_refusal() && !was_unsettled,
+                Err(error) if is_key_given && (error.is_passing() || error.is_over_rate()) => false,
+                Err(error) => error.is_outcome() || error.is_refusal() && !is_success && !was_unsettled,
             };
             if is_settled {
                 self.unsettled = None;

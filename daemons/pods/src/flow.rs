@@ -139,6 +139,9 @@ impl Flow {
     /// Ends the pause of one message or of all, and restarts the list.
     pub(crate) fn hurry(&mut self, id: Option<[u8; 16]>) {
         self.restart();
+        if id.is_none() {
+            self.rest_until_ms = 0;
+        }
         for entry in self.entries.values_mut().filter(|entry| id.is_none_or(|id| id == entry.id)) {
             self.rest_until_ms = 0;
             if let Phase::Waiting(next_ms) = &mut entry.phase {
@@ -302,7 +305,7 @@ impl Flow {
             let was_listed = self.entries.remove(&place).is_some_and(|entry| entry.message.is_some());
             self.listed -= usize::from(was_listed);
         }
-        // The replicas may have ignored them, as they do after a restore. The next list tells.
+        // A FIFO queue can get its next message.
         self.has_more = true;
     }
 

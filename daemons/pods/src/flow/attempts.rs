@@ -66,7 +66,7 @@ impl Attempts {
             message.options.iter().rfind(|(name, _)| name == METHOD).map_or("POST", |(_, method)| method);
         Self {
             failed: 0,
-            is_in_doubt: false,
+            is_in_doubt: message.is_repeat(),
             status: 0,
             due_ms: message.due_ms,
             is_safe: ["GET", "HEAD", "OPTIONS"].iter().any(|safe| safe.eq_ignore_ascii_case(method)),

@@ -194,6 +194,11 @@ fn too_many_requests_pause_all_until_an_operator_retries() {
     flow.list(&flow.wanted(), Consignment { rest_until_ms: 121_000, ..two() }, at(3000));
     assert_eq!(start_all(&mut flow, 3000).len(), 2);
 
+    let mut empty = flow_of(Consignment { rest_until_ms: 121_000, ..same(0) });
+    empty.hurry(None);
+    empty.list(&empty.wanted(), two(), at(0));
+    assert_eq!(start_all(&mut empty, 0).len(), 2, "dead letters were retried");
+
     let mut successor = flow_of(Consignment { rest_until_ms: 121_000, ..two() });
     assert!(successor.problem(None, at(0)).is_some_and(|why| why.contains("429 (next attempt in 121 s)")));
     assert_eq!([120_999, 121_000].map(|ms| start_all(&mut successor, ms).len()), [0, 2]);

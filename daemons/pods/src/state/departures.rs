@@ -1,13 +1,11 @@
 //! Knows which messages may have left before, so that no reply says "refused" about one that may have taken effect.
 //!
 //! Attempts are not recorded, because each would cost a round of consensus. Instead, one worker at a time has a claim on the
-//! outbox, and knows its own attempts. All messages that it may not be the first to send are *inherited*:
+//! outbox, and knows its own attempts. It *inherits* the messages that waited when it made its claim, and those from before a
+//! restore. One place in each lane marks the last of them.
 //!
-//! * those that waited when it made its claim;
-//! * those from before a restore, which the replaced state or the original of a backup may have sent;
-//! * those that an operator sends again after the outcome `unknown`.
-//!
-//! One place in each lane marks the last of them, so a message that waits before an inherited one counts as inherited, too.
+//! A delayed message or a dead letter gets a new place when it is to be sent. If it may have been sent in another place, it is
+//! marked as a *repeat*: by a state that a restore has replaced, by the original of a backup, or before the outcome `unknown`.
 
 use super::{
     books::{Books, CLAIM, CODE, VARIABLES, more_terms, stored},
@@ -19,9 +17,9 @@ use quorate_formats::{
     encoding::Encoded,
     state::{
         RULES_OF_OUTCOMES, Reply,
-        outbox::{Consignment, Outcome, Place, Reach, Response, Sender, Take},
+        outbox::{Consignment, Message, Outcome, Place, Reach, Response, Sender, Take},
     },
-    target::is_function,
+    target::{REPEAT, is_function},
 };
 use quorate_pbft::State;
 
@@ -66,11 +64,14 @@ pub(super) fn fetch(worker: u64, wanted: &Take, books: &Books, state: &State) ->
 impl Round<'_> {
     /// The response that counts for a waiting message. Its worker may have lost the claim since it has sent it.
     pub(super) fn in_truth(&self, shelved: &Shelved, response: Response) -> Response {
-        // A function recognises a repeat, so its refusal holds for all attempts.
+        // A function recognises a message that comes again in the same place, so its refusal holds for all attempts.
+        let is_inherited = || {
+            !is_function(&shelved.lane)
+                && shelved.place() <= inherited(&shelved.lane, self.lineage.epoch, self.state)
+        };
         let is_in_doubt = self.rules() >= RULES_OF_OUTCOMES
             && response.outcome == Outcome::Refused
-            && !is_function(&shelved.lane)
-            && shelved.place() <= inherited(&shelved.lane, self.lineage.epoch, self.state);
+            && (shelved.message.is_repeat() || is_inherited());
         if is_in_doubt { Response { outcome: Outcome::Unknown, ..response } } else { response }
     }
 
@@ -80,18 +81,21 @@ impl Round<'_> {
             .then(|| reach.last.max(inherited(lane, self.lineage.epoch, self.state)))
     }
 
-    /// Whether a delayed message can have been sent by a state that was replaced, or by the original of a backup.
-    pub(super) fn may_have_left(&self, delayed: &Shelved) -> bool {
-        delayed.message.due_ms <= self.mail.restored_ms(self.state)
-            || delayed.place().number <= self.mail.departures(&delayed.lane, self.state).copied
-    }
-
-    /// Notes that the newest waiting request of a lane may have been sent before.
-    pub(super) fn inherit_last(&mut self, lane: &str) {
-        if self.rules() >= RULES_OF_OUTCOMES && !is_function(lane) {
-            let last = self.mail.lane(lane, self.state).last;
-            self.mail.change_departures(lane, self.state, |departures| departures.inherited = last);
+    /// The message of a dead letter or a delayed one, as it gets a place among the waiting ones.
+    pub(super) fn leaving(&self, shelved: &Shelved) -> Message {
+        let departures = self.mail.departures(&shelved.lane, self.state);
+        let serial = shelved.place().number;
+        let may_have_left = match &shelved.death {
+            Some(death) => death.response.outcome == Outcome::Unknown || serial <= departures.restored,
+            None => {
+                shelved.message.due_ms <= self.mail.restored_ms(self.state) || serial <= departures.copied
+            }
+        };
+        let mut message = shelved.message.clone();
+        if self.rules() >= RULES_OF_OUTCOMES && may_have_left && !message.is_repeat() {
+            message.options.push((REPEAT.into(), String::new()));
         }
+        message
     }
 
     /// Notes when a pause that a receiver has asked for ends.

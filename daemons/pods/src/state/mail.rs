@@ -89,6 +89,8 @@ encoded! {
         pub(super) inherited: Place,
         /// The delayed messages up to this serial number are from a backup, whose original may send them, too.
         pub(super) copied: u64,
+        /// The dead letters up to this serial number are from a saved state, and may have been retried after it was saved.
+        pub(super) restored: u64,
         /// The end of a pause that the receiver has asked for, in milliseconds since 1970.
         pub(super) rest_until_ms: u64,
     }

@@ -45,9 +45,12 @@ pub(super) fn adopt(adoption: &Adoption, lineage: &Lineage, books: &Books, rules
                 }
             }
         });
-        let Lane { serial, delayed, .. } = saved.lane(&name, state);
+        let Lane { serial, delayed, dead, .. } = saved.lane(&name, state);
         if rules >= RULES_OF_OUTCOMES && !is_alone && !is_function(&name) && delayed > 0 {
             saved.change_departures(&name, state, |departures| departures.copied = serial);
+        }
+        if rules >= RULES_OF_OUTCOMES && dead > 0 {
+            saved.change_departures(&name, state, |departures| departures.restored = serial);
         }
     }
     if is_alone {

@@ -15,8 +15,8 @@ use quorate_formats::{
     state::{
         Reply,
         outbox::{
-            Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Outcome,
-            Place, Post, Progress, Shelf, Take,
+            Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Place, Post,
+            Progress, Shelf, Take,
         },
     },
 };
@@ -156,7 +156,7 @@ impl Round<'_> {
             <((String, u64), Bytes)>::from_slice(&wish.from).unwrap_or_default();
         let all = self.mail.messages(&from, &before);
         let concerned = all.take_while(|one| wish.id.is_some() || one.shelf == Shelf::Dead);
-        for (looks, mut shelved) in concerned.enumerate() {
+        for (looks, shelved) in concerned.enumerate() {
             if self.is_over() || looks >= LOOKS_MAX {
                 return Progress { count, next: Some(((lane, serial), Bytes::from(shelved.key)).to_bytes()) };
             }
@@ -174,16 +174,13 @@ impl Round<'_> {
                 (Action::Retry, Some(Death { response, error: Some(_) })) => {
                     self.end_message(shelved, response)
                 }
-                (Action::Retry | Action::Discard, Some(death)) => {
+                (Action::Retry | Action::Discard, Some(_)) => {
                     self.step();
                     self.mail.remove(&shelved, self.state);
                     if wish.action == Action::Retry {
                         let now_ms = self.books.time_ms;
-                        shelved.message.due_ms = now_ms;
-                        queue(&shelved.lane, shelved.message, (self.lineage.epoch, now_ms), self.state);
-                        if death.response.outcome == Outcome::Unknown {
-                            self.inherit_last(&shelved.lane);
-                        }
+                        let message = Message { due_ms: now_ms, ..self.leaving(&shelved) };
+                        queue(&shelved.lane, message, (self.lineage.epoch, now_ms), self.state);
                     }
                 }
                 // Its worker ends the wait for the next attempt.

@@ -8,7 +8,10 @@ use super::{
 };
 use crate::call::reason;
 use quorate_formats::{
-    state::outbox::{Death, Message, News, Outcome, Place, Progress, Reach, Response, Settlement, Shelf},
+    state::{
+        RULES_OF_OUTCOMES,
+        outbox::{Death, Message, News, Outcome, Place, Progress, Reach, Response, Settlement, Shelf},
+    },
     target::is_function,
 };
 use quorate_pbft::State;
@@ -60,6 +63,8 @@ impl Round<'_> {
     ) -> Progress {
         let lane = self.mail.lane(&name, self.state);
         let is_current = (epoch, peer) == (self.lineage.epoch, lane.peer);
+        // A server's response stays true after a restore, and a place still names the same message.
+        let is_current = is_current || self.rules() >= RULES_OF_OUTCOMES && !is_function(&name);
         let mut count = 0;
         match news {
             News::Moved(new) if is_current => {
@@ -118,17 +123,14 @@ impl Round<'_> {
                     self.give_up(due, Reason::Restored);
                 } else {
                     self.step();
-                    let may_have_left = self.may_have_left(&due);
+                    let message = self.leaving(&due);
                     self.mail.remove(&due, self.state);
                     self.mail.put(
                         (&due.lane, Shelf::Waiting),
-                        &(due.message, None),
+                        &(message, None),
                         self.lineage.epoch,
                         self.state,
                     );
-                    if may_have_left {
-                        self.inherit_last(&due.lane);
-                    }
                 }
             } else {
                 break;

@@ -10,11 +10,11 @@ use super::{
 };
 use clap::Args;
 use quorate_formats::{function::is_free_name, hex};
-use quorate_gateway::api::{FunctionLimits, Parameter, Submission};
+use quorate_gateway::api::{Answer, FunctionLimits, Parameter, Submission};
 use quorate_process::shutdown::asked_to_end;
 use quorate_records::deployed::module_of;
 use quorate_request::ProblemKind;
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, pin::pin, time::Duration};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -26,6 +26,14 @@ Examples:
 
 The command repeats its request if a connection breaks, and the function still runs only once.
 If it ends without the outcome, it exits with code 4 and prints a key with which to repeat it.";
+
+fn print_answer(answer: Answer, is_json: bool) -> Result<(), Failure> {
+    if is_json {
+        return print_json(&answer);
+    }
+    let bytes = answer.result_hex.as_deref().and_then(hex::decode);
+    print_bytes(&answer.result.map(String::into_bytes).or(bytes).unwrap_or_default())
+}
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
@@ -74,17 +82,22 @@ impl Call {
             };
             with_receipt(client, answer, self.receipt.as_deref(), "").await
         };
+        let mut asked_to_end = pin!(asked_to_end());
         let answer = tokio::select! {
             biased;
-            _ = asked_to_end() => Err(Failure::Interrupted),
+            _ = &mut asked_to_end => Err(Failure::Interrupted),
             answer = called => answer,
         };
         let answer = answer.map_err(|failure| self.explained(failure).or_unsettled(client.unsettled()))?;
-        if global.json {
-            return print_json(&answer);
+        // Signals stay caught, so they have to end the wait for a reader that does not read, too.
+        let (done, printed) = tokio::sync::oneshot::channel();
+        let is_json = global.json;
+        std::thread::spawn(move || drop(done.send(print_answer(answer, is_json))));
+        tokio::select! {
+            biased;
+            printed = printed => printed.expect("printing does not panic"),
+            _ = asked_to_end => Err(Failure::Interrupted),
         }
-        let bytes = answer.result_hex.as_deref().and_then(hex::decode);
-        print_bytes(&answer.result.map(String::into_bytes).or(bytes).unwrap_or_default())
     }
 
     /// The call as an expression, in which the platform reads each operand as a text or as a number.

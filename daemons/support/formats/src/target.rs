@@ -13,6 +13,8 @@ pub const SIGN: &str = ":sign";
 pub const SECRET: &str = ":secret:";
 /// The option with the message group of a FIFO queue.
 pub const GROUP: &str = ":group";
+/// The option with which replicas mark a message that may have been sent in another place of its lane. No call can set it.
+pub const REPEAT: &str = ":repeat";
 
 /// Headers about the connection, which the platform sets.
 const RESERVED: [&str; 9] = [
@@ -310,6 +312,8 @@ mod tests {
             ("https://a", METHOD, "put", true),
             ("https://a", METHOD, "CONNECT", false),
             ("https://a", GROUP, "a", false),
+            ("https://a", REPEAT, "a", false),
+            ("sqs:a", REPEAT, "a", false),
             ("sqs:a.fifo", GROUP, "a", true),
             ("sqs:a", "AWS.a", "b", false),
             ("sqs:a", "kind", "", false),

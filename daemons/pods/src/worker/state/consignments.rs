@@ -81,13 +81,15 @@ impl Keepers {
 
     /// Insists on an order of the rules for outcomes. Returns false if the replicas do not have those yet.
     pub(super) async fn post_if_known(&self, post: Post) -> bool {
-        while self.rules >= RULES_OF_OUTCOMES {
+        if self.rules < RULES_OF_OUTCOMES {
+            return false;
+        }
+        loop {
             match self.post(post.clone()).await {
                 Ok(Reply::Progress(_)) => return true,
-                Ok(Reply::Invalid) => break,
+                Ok(Reply::Invalid) => return false,
                 _ => sleep(AGAIN).await,
             }
         }
-        false
     }
 }

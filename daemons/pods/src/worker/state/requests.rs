@@ -8,7 +8,7 @@ use data_encoding::BASE64;
 use quorate_formats::{
     environment::Environment,
     state::outbox::{Message, Outcome, Response},
-    target::{GROUP, METHOD, SECRET, SIGN},
+    target::{GROUP, METHOD, REPEAT, SECRET, SIGN},
 };
 use quorate_transport::proto::{Errand, ErrandResult, Header};
 use quorate_wasm::MESSAGE_BYTES_MAX;
@@ -78,6 +78,7 @@ impl Prepared {
         for (name, value) in &message.options {
             match (&**name, name.strip_prefix(SECRET)) {
                 (METHOD, _) => method = value.to_ascii_uppercase(),
+                (REPEAT, _) => {}
                 (GROUP, _) => group.clone_from(value),
                 (SIGN, _) => {
                     let seconds = now_ms / 1000;
@@ -209,6 +210,7 @@ mod tests {
             (":secret:Authorization", "Bearer {KEY}"),
             ("Note", "{KEY}"),
             ("idempotency-key", "7"),
+            (REPEAT, ""),
         ]);
         let Prepared { errand, secrets } =
             Prepared::of(&message, Some(&variables), 0).expect("it has the variable");

@@ -3,7 +3,7 @@
 //! A sender has a *lane* for each receiver. Its worker reads a [`Batch`] from a lane, the receiver executes that and returns
 //! [`News`], and a [`Settlement`] brings those to the sender. Each of these orders may come late or twice.
 
-use crate::{encoded, encoding::Encoded};
+use crate::{encoded, encoding::Encoded, target::REPEAT};
 use bytes::Bytes;
 use quorate_request::ProblemKind;
 
@@ -246,7 +246,7 @@ encoded! {
 }
 
 encoded! {
-    /// News for a sender. They count only if epoch and peer are still those of their [`Batch`].
+    /// News for a sender. Those from a function count only if epoch and peer are still those of their [`Batch`].
     pub struct Settlement {
         /// The lane.
         pub lane: String,
@@ -481,6 +481,12 @@ pub struct Backlog {
 }
 
 impl Message {
+    /// Whether it has the option [`REPEAT`].
+    #[must_use]
+    pub fn is_repeat(&self) -> bool {
+        self.options.iter().any(|(name, _)| name == REPEAT)
+    }
+
     /// What it takes in an outbox, with room for the beginning of a reply.
     #[must_use]
     pub fn bytes(&self) -> u64 {

@@ -106,3 +106,49 @@ fn the_former_rules_have_no_claims_and_believe_each_refusal() {
         assert_eq!(shop.lines("heard"), [heard]);
     }
 }
+
+#[test]
+fn a_function_cannot_refuse_for_good_what_it_may_have_executed_before_a_retry() {
+    let deaf = wat::parse_str(POSTMAN.replace(r#""_reply""#, r#""_other""#)).expect("it is valid");
+    let mut shop = Replica::with("shop", &deaf, SECOND_NS, false);
+    let mut stock = Replica::postman("stock");
+    shop.send(&[note("a")]);
+    let saved = shop.save();
+    shop.flush(&mut stock);
+    shop.restore(&saved);
+    shop.post(Post::Advance);
+    shop.act(Action::Resume, None);
+    assert_eq!(shop.act(Action::Retry, None), 1);
+    shop.post(Post::Settle(stock.deliver("stock", shop.take("stock", 9))));
+    shop.post(Post::Settle(stock.deliver("stock", refusing(shop.take("stock", 9), || true))));
+    assert_eq!(shop.letters()[0].death.as_ref().map(|death| death.response.outcome), Some(Outcome::Unknown));
+}
+
+#[test]
+fn a_restored_dead_letter_may_have_been_retried_but_puts_no_other_request_in_doubt() {
+    let deaf = wat::parse_str(POSTMAN.replace(r#""_reply""#, r#""_other""#)).expect("it is valid");
+    let mut shop = Replica::with("shop", &deaf, SECOND_NS, false);
+    shop.send(&[letter(HOOK, "", &[])]);
+    respond(&mut shop, Outcome::Refused);
+    shop.restore(&shop.save());
+    shop.act(Action::Resume, None);
+    shop.send(&[letter(HOOK, "", &[])]);
+    shop.act(Action::Retry, None);
+    (0..2).for_each(|_| respond(&mut shop, Outcome::Refused));
+    let deaths = shop.letters().into_iter().filter_map(|letter| letter.death);
+    assert_eq!(
+        Vec::from_iter(deaths.map(|death| death.response.outcome)),
+        [Outcome::Refused, Outcome::Unknown]
+    );
+}
+
+#[test]
+fn a_response_counts_although_entries_were_imported_since_its_request() {
+    let mut shop = Replica::postman("shop");
+    shop.send(&[letter(HOOK, "", &[])]);
+    let batch = shop.take(HOOK, 1);
+    shop.restore(br#"{"key": "k", "value": "v"}"#);
+    let news = News::Responses(vec![(batch.messages[0].0, Response::new(Outcome::Ok, "paid"))]);
+    shop.post(Post::Settle(Settlement { lane: HOOK.into(), epoch: batch.epoch, peer: None, news }));
+    assert_eq!(shop.lines("heard"), [" ok  paid"]);
+}
