@@ -21,6 +21,7 @@ const MODULE: &str = r#"(module
         (loop $each
             (call $send (i32.const 64) (local.get $length) (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0))
             (br_if $each (i32.lt_u (local.tee $sent (i32.add (local.get $sent) (i32.const 1))) (i32.const 250)))))
+    (func (export "wake"))
     (func (export "_reply") (call $set (i32.const 0) (i32.const 1) (i32.const 0) (i32.const 1))))"#;
 const BURST: u32 = 250;
 
@@ -75,7 +76,7 @@ async fn send(limit: &str, bursts: u32, latency: Duration) -> Measured {
     });
     let platform = Platform::up(&format!("{CONFIG}[outbound]\nallow = [\"{origin}\"]\n")).await;
     deploy(&platform, "mailer", MODULE, &["--send-to", &origin, "--requests-at-once", limit]).await;
-    platform.worker("mailer-s1").await;
+    assert_eq!(platform.post("/v1/functions/mailer.wake?wait=45", "").await.status, 200);
     let pids: Vec<_> = platform.data.processes().iter().map(|process| process.pid).collect();
     let requests = bursts * BURST;
 
