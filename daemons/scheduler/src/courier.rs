@@ -10,6 +10,7 @@ use dialer::Dialer;
 use quorate_config::Config;
 use quorate_engines::{
     Engine,
+    error_causes::causes,
     queue::external::{ExternalQueue, NewMessage},
     registry::open_external_queue,
 };
@@ -26,7 +27,6 @@ use quorate_transport::{
 };
 use std::{
     collections::HashMap,
-    error::Error,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -219,6 +219,5 @@ impl Courier {
 
 /// Whether a call has failed before anything could be sent.
 fn has_never_connected(status: &tonic::Status) -> bool {
-    let mut causes = std::iter::successors(status.source(), |cause| (*cause).source());
-    causes.any(|cause| cause.is::<tonic::ConnectError>())
+    causes(status).any(|cause| cause.is::<tonic::ConnectError>())
 }

@@ -10,6 +10,7 @@ use hyper_util::{
     rt::TokioIo,
 };
 use quorate_config::Outbound;
+use quorate_engines::error_causes::{causes, with_causes};
 use quorate_formats::target::{Origin, Target};
 use quorate_transport::tls::public;
 use rustls::pki_types::ServerName;
@@ -44,8 +45,7 @@ pub(super) fn resolve(host: String, port: u16) -> BoxFuture<'static, io::Result<
 
 /// An error with its causes. Those of hyper say little by themselves.
 pub(super) fn explained(error: &(dyn Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |error| (*error).source());
-    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    with_causes(error.to_string(), causes(error))
 }
 
 /// A connection with or without TLS.
