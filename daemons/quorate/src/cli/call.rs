@@ -46,7 +46,7 @@ pub(crate) struct Call {
     /// Writes a receipt of the replicas' signatures, for `quorate verify`.
     #[arg(long, value_name = "FILE")]
     receipt: Option<PathBuf>,
-    /// Executes the request at most once, however often the command is run with this key.
+    /// Executes the request at most once, however often the command is run with this key before the key expires.
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     idempotency_key: Option<String>,
     /// Gives up after this time, such as 250ms, 10s or 5m.

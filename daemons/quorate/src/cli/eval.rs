@@ -56,7 +56,7 @@ pub(crate) struct Eval {
     /// Prints on standard error when and on which worker set each operation ran.
     #[arg(long)]
     explain: bool,
-    /// Executes the request at most once, however often the command is run with this key.
+    /// Executes the request at most once, however often the command is run with this key before the key expires.
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     idempotency_key: Option<String>,
     /// Gives up after this time, such as 250ms, 10s or 5m.
