@@ -3,7 +3,7 @@
 #[path = "../../daemons/pods/src/state/tests/messages/postman.rs"]
 mod module;
 
-pub use module::{SOURCE, letter};
+pub use module::{SOURCE, letter, parcel};
 
 use crate::{Http, eventually};
 

@@ -7,7 +7,7 @@ spec:
   template:
     spec:
       enableServiceLinks: false # a Service could add QUORATE_* variables, and daemons refuse unknown ones
-      terminationGracePeriodSeconds: 15 # a daemon needs at most two seconds after QUORATE_GATEWAY_LINGER
+      terminationGracePeriodSeconds: 15 # a daemon needs at most four seconds after QUORATE_GATEWAY_LINGER, or after ten for running requests
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

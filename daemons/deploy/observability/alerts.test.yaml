@@ -294,6 +294,21 @@ tests:
             exp_annotations:
               summary: A message of restored has waited for 20m 0s
               description: "`quorate outbox restored` says why. The receiver fails, or the messages are paused, as after a restore; `quorate outbox restored resume` ends a pause."
+  - name: a lane that stays nearly full raises an alert
+    interval: 1m
+    input_series:
+      - series: quorate_outbox_fill_ratio{function="shop", instance="gateway-0"}
+        values: 0.7x2 0.8x2 0x2
+    alert_rule_test:
+      - {eval_time: 3m, alertname: QuorateOutboxFillsUp, exp_alerts: []}
+      - eval_time: 5m
+        alertname: QuorateOutboxFillsUp
+        exp_alerts:
+          - exp_labels: {severity: warning, function: shop}
+            exp_annotations:
+              summary: A lane in the outbox of shop is 80% full
+              description: "Calls that send to a full lane fail. `quorate outbox shop` shows whether waiting messages, delayed ones or dead letters take the room."
+      - {eval_time: 7m, alertname: QuorateOutboxFillsUp, exp_alerts: []}
   - name: an outbox has dead letters until they are retried, as two gateways see it
     interval: 1m
     input_series:

@@ -84,6 +84,14 @@ groups:
         annotations:
           summary: A message of {{ $labels.function }} has waited for {{ $value | humanizeDuration }}
           description: "`quorate outbox {{ $labels.function }}` says why. The receiver fails, or the messages are paused, as after a restore; `quorate outbox {{ $labels.function }} resume` ends a pause."
+      - alert: QuorateOutboxFillsUp
+        expr: max by (function) (quorate_outbox_fill_ratio) >= 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A lane in the outbox of {{ $labels.function }} is {{ $value | humanizePercentage }} full
+          description: "Calls that send to a full lane fail. `quorate outbox {{ $labels.function }}` shows whether waiting messages, delayed ones or dead letters take the room."
       - alert: QuorateOutboxDeadLetters
         expr: max by (function) (quorate_outbox_dead_letters) > 0
         labels:

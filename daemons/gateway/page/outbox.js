@@ -20,10 +20,11 @@ const WARNINGS = {
 const isSending = ({ waiting, paused }) => waiting > 0 && !paused;
 
 /** The kinds and texts of the badges for a `backlog` of `/v1/status`. */
-export function backlogBadges({ waiting = 0, dead = 0, paused = 0 } = {}) {
+export function backlogBadges({ waiting = 0, dead = 0, paused = 0, full_percent: full = 0 } = {}) {
   return [
     waiting > 0 && ["backlog", `${count(waiting, "message")} waiting`],
     paused > 0 && ["backlog", `${count(paused, "receiver")} paused`],
+    full > 0 && ["backlog", `outbox ${full} % full`],
     dead > 0 && ["failed", count(dead, "dead letter")],
   ];
 }
@@ -195,16 +196,20 @@ export class Outbox {
       badge.dataset.kind = kind;
       setText(badge, text);
       const oldest = lane.oldest_ms == null ? "" : `, the oldest for ${age(Date.now() - lane.oldest_ms)}`;
+      const delayed = this.#outbox.reminder_bytes?.[to] ?? 0;
+      const limit = to === ":alarms" ? "" : ` of ${bytes(this.#outbox.lane_bytes_max)}`;
       const parts = [
         lane.waiting > 0 && `${lane.waiting} waiting${oldest}`,
         lane.delayed > 0 && `${lane.delayed} delayed`,
         lane.dead > 0 && count(lane.dead, "dead letter"),
-        lane.bytes > 0 && `${bytes(lane.bytes)} of ${bytes(this.#outbox.lane_bytes_max)}`,
+        lane.bytes > delayed && `${bytes(lane.bytes - delayed)}${limit}`,
+        delayed > 0 && `${bytes(delayed)}${limit} for delayed messages`,
       ];
       setText(facts, parts.filter(Boolean).join("; "));
       setText(why, lane.problem ? `The last attempt has failed: ${lane.problem}` : "");
       setText(pause, lane.paused ? "Resume" : "Pause");
-      unlisted.hidden = lane.allowed;
+      unlisted.hidden = lane.allowed || to === ":alarms";
+      pause.hidden = to === ":alarms";
       retry.hidden = !isSending(lane) && lane.dead === 0;
       drop.hidden = lane.waiting === 0;
       discard.hidden = lane.dead === 0;

@@ -56,6 +56,10 @@ impl Metrics {
         describe_gauge!("quorate_outbox_dead_letters", "Dead letters in a function's outbox");
         describe_gauge!("quorate_outbox_paused", "Receivers for which a function's messages are paused");
         describe_gauge!(
+            "quorate_outbox_fill_ratio",
+            "How full the fullest lane of a function's outbox is; 0 below a half"
+        );
+        describe_gauge!(
             "quorate_alarm_failures",
             "Alarms of a function that have failed since its state began"
         );
@@ -92,13 +96,15 @@ impl Metrics {
         let mut backlogged = self.backlogged.lock().unwrap_or_else(PoisonError::into_inner);
         let former = std::mem::replace(&mut *backlogged, all.keys().cloned().collect());
         for name in former.union(&backlogged) {
-            let Backlog { waiting, oldest_ms, dead, paused } = all.get(name).copied().unwrap_or_default();
+            let Backlog { waiting, oldest_ms, dead, paused, full_percent } =
+                all.get(name).copied().unwrap_or_default();
             let age_ms = oldest_ms.map_or(0, |since_ms| clock::epoch_ms().saturating_sub(since_ms));
             gauge!("quorate_outbox_waiting", "function" => name.clone()).set(float(waiting));
             gauge!("quorate_outbox_oldest_seconds", "function" => name.clone())
                 .set(Duration::from_millis(age_ms));
             gauge!("quorate_outbox_dead_letters", "function" => name.clone()).set(float(dead));
             gauge!("quorate_outbox_paused", "function" => name.clone()).set(float(paused));
+            gauge!("quorate_outbox_fill_ratio", "function" => name.clone()).set(float(full_percent) / 100.0);
         }
     }
 

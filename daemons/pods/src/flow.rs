@@ -35,6 +35,9 @@ const REPLIES_MAX: usize = 512;
 /// Once a settlement is this long, it has no more replies.
 const SETTLEMENT_BYTES: usize = 256 << 10;
 
+/// Why a message that is [slowed down](Message::is_slowed) waits.
+pub(crate) const SLOWED: &str = "a long chain of messages is slowed down";
+
 /// A moment on two clocks, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Time {
@@ -94,6 +97,10 @@ pub(crate) struct Flow {
     /// Each listed message that waits is in one of these.
     pausing: BTreeSet<(u64, Place)>,
     turns: Turns,
+    /// The listed messages with a deadline, by its time since 1970. Some may not wait any more.
+    deadlines: BTreeSet<(u64, Place)>,
+    /// Whether it begins no attempt any more.
+    is_closed: bool,
     replies: VecDeque<(Place, Response)>,
     /// The steady time at which the pause of all requests ends, and whether the replicas still have to learn of it.
     rest_until_ms: u64,
@@ -113,6 +120,8 @@ impl Flow {
             sender: Sender::default(),
             pausing: BTreeSet::new(),
             turns: Turns::new(),
+            deadlines: BTreeSet::new(),
+            is_closed: false,
             replies: VecDeque::new(),
             rest_until_ms: 0,
             is_rest_new: false,
@@ -130,6 +139,7 @@ impl Flow {
         self.entries.values_mut().for_each(|entry| entry.message = None);
         self.pausing.clear();
         self.turns.clear();
+        self.deadlines.clear();
         self.listed = 0;
         self.last = Place::default();
         self.has_more = true;
@@ -150,6 +160,30 @@ impl Flow {
         }
     }
 
+    /// Begins no further attempt, because its worker is to end.
+    pub(crate) const fn close(&mut self) {
+        self.is_closed = true;
+    }
+
+    /// Whether no attempt is under way, and the replicas know all that it has heard.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.turns.open() == 0 && self.replies.is_empty() && !self.is_rest_new
+    }
+
+    /// The last message that it may have sent with an effect, among those that have not ended at the replicas.
+    pub(crate) fn reach(&self) -> Place {
+        let may_have_left =
+            |entry: &Entry| !matches!(entry.phase, Phase::Waiting(_)) || entry.attempts.is_in_doubt();
+        self.entries
+            .iter()
+            .rfind(|(_, entry)| may_have_left(entry))
+            .map_or_else(Place::default, |(place, _)| *place)
+    }
+
+    pub(crate) fn has_replies(&self) -> bool {
+        !self.replies.is_empty()
+    }
+
     /// Whether it is worth listing although the state has not changed.
     pub(crate) const fn has_more(&self) -> bool {
         self.has_more
@@ -157,11 +191,7 @@ impl Flow {
 
     /// Whether it has nothing to do until the state changes.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.has_more
-            && self.listed == 0
-            && self.turns.open() == 0
-            && self.replies.is_empty()
-            && !self.is_rest_new
+        !self.has_more && self.listed == 0 && self.is_quiet()
     }
 
     pub(crate) fn wanted(&self) -> Wanted {
@@ -171,7 +201,7 @@ impl Flow {
 
     /// Takes what the replicas have replied to a wish.
     pub(crate) fn list(&mut self, wanted: &Wanted, consignment: Consignment, now: Time) {
-        let Consignment { batch, inherited, rest_until_ms, sender } = consignment;
+        let Consignment { batch, inherited, rest_until_ms, sender, .. } = consignment;
         if wanted.restarts != self.restarts {
             return;
         }
@@ -194,10 +224,11 @@ impl Flow {
                 id: message.id,
                 url: message.target.as_str().into(),
                 attempts: Attempts::new(&message),
-                phase: Phase::Waiting(0),
+                phase: Phase::Waiting(now.steady_ms + message.rest_ms(now.wall_ms)),
                 why: None,
                 message: None,
             });
+            self.deadlines.extend(message.deadline_ms().map(|deadline_ms| (deadline_ms, place)));
             entry.message = Some(message);
             if place <= inherited {
                 entry.attempts.inherit();
@@ -214,8 +245,28 @@ impl Flow {
         self.entries.extract_if(between, |_, entry| matches!(entry.phase, Phase::Waiting(_))).for_each(drop);
     }
 
-    /// The next attempt that may begin now.
+    /// Ends the waiting messages whose deadline has come.
+    fn expire(&mut self, now: Time) {
+        while let Some(&(deadline_ms, place)) = self.deadlines.first()
+            && deadline_ms <= now.wall_ms
+        {
+            self.deadlines.pop_first();
+            if let Some(entry) = self.entries.get_mut(&place)
+                && let Phase::Waiting(next_ms) = entry.phase
+            {
+                self.pausing.remove(&(next_ms, place));
+                entry.phase = Phase::Ended;
+                self.replies.push_back((place, entry.attempts.expired(entry.why.as_deref())));
+            }
+        }
+    }
+
+    /// The next attempt that may begin now. Messages whose deadline has come get their replies instead.
     pub(crate) fn start(&mut self, now: Time) -> Option<Attempt> {
+        if self.is_closed {
+            return None;
+        }
+        self.expire(now);
         if now.steady_ms < self.rest_until_ms {
             return None;
         }
@@ -229,8 +280,15 @@ impl Flow {
             return None;
         }
         let limit = self.sender.terms.requests_at_once.unwrap_or(REQUESTS_AT_ONCE_MAX.into());
-        let place = self.turns.pop(if self.is_ordered() { 1 } else { limit })?;
-        let entry = self.entries.get_mut(&place).expect("it is listed");
+        let limit = if self.is_ordered() { 1 } else { limit };
+        let (place, entry) = loop {
+            let (url, place) = self.turns.pop(limit)?;
+            match self.entries.get_mut(&place).filter(|entry| entry.phase != Phase::Ended) {
+                Some(entry) => break (place, entry),
+                // It has expired while it waited for its turn.
+                None => self.turns.finish(&url, Signal::Skipped),
+            }
+        };
         entry.phase = Phase::Open;
         Some(Attempt {
             place,
@@ -242,7 +300,11 @@ impl Flow {
     /// After [`start`](Self::start) has returned nothing at this time: when it may return something although nothing else happens.
     pub(crate) fn next_ms(&self, now: Time) -> Option<u64> {
         let rest = Some(self.rest_until_ms).filter(|until_ms| *until_ms > now.steady_ms);
-        rest.or_else(|| self.pausing.first().map(|(next_ms, _)| *next_ms))
+        let attempt = rest.or_else(|| self.pausing.first().map(|(next_ms, _)| *next_ms));
+        // The clock may be set meanwhile.
+        let deadline = self.deadlines.first().map(|(deadline_ms, _)| deadline_ms.saturating_sub(now.wall_ms));
+        let deadline = deadline.map(|left_ms| now.steady_ms + left_ms.min(PAUSE_MAX_MS));
+        attempt.into_iter().chain(deadline).min().filter(|_| !self.is_closed)
     }
 
     /// Takes the result of an attempt. Returns the reason if it is the first one at its message that has failed.
@@ -266,8 +328,9 @@ impl Flow {
         self.turns.finish(&entry.url, if is_throttled { Signal::Throttled } else { Signal::Failed });
         let next_ms = now.steady_ms + setback.pause_ms;
         entry.phase = Phase::Waiting(next_ms);
-        if entry.message.is_some() {
+        if let Some(message) = &entry.message {
             self.pausing.insert((next_ms, place));
+            self.deadlines.extend(message.deadline_ms().map(|deadline_ms| (deadline_ms, place)));
         }
         entry.why.replace(setback.why.clone()).is_none().then_some(setback.why)
     }
@@ -318,9 +381,12 @@ impl Flow {
         };
         let meant = self.entries.values().filter(is_meant).filter(|entry| entry.phase != Phase::Ended);
         let entry = meant.min_by_key(|entry| (entry.why.is_none(), next_ms(entry)))?;
-        let rest =
-            (next_ms(entry) > now.steady_ms).then_some("the server has asked for a pause with status 429");
-        let why = entry.why.as_deref().or(rest)?;
+        let pause = if self.rest_until_ms > now.steady_ms {
+            "the server has asked for a pause with status 429"
+        } else {
+            SLOWED
+        };
+        let why = entry.why.as_deref().or((next_ms(entry) > now.steady_ms).then_some(pause))?;
         Some(match next_ms(entry).saturating_sub(now.steady_ms) / 1000 {
             0 => why.to_owned(),
             seconds => format!("{why} (next attempt in {seconds} s)"),

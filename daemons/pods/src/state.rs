@@ -9,7 +9,7 @@
 //!
 //! `sending` commits a call with its messages and `events`. `delivery` executes a message at its receiver, `settlement` ends it at
 //! its sender, and `outbox` serves workers and operators. They keep their records in `mail`, and make their calls in a `round`.
-//! `departures` knows which messages may have been sent before.
+//! `departures` knows which messages may have been sent before, `budget` which have room, and `forks` which multiply in a cycle.
 //!
 //! `snapshot` reads and writes saved states, `adoption` has what travels with them, and `replay` gets one out of journals.
 
@@ -17,12 +17,14 @@ mod adoption;
 mod alarms;
 mod bare;
 mod books;
+mod budget;
 mod calls;
 mod delivery;
 mod departures;
 mod edits;
 mod events;
 mod first;
+mod forks;
 mod mail;
 mod mail_restore;
 mod migration;
@@ -44,7 +46,7 @@ pub use bare::{Bare, Invocation};
 pub(crate) use calls::kind_of;
 pub use quorate_formats::state::Failure;
 pub use replay::{JournalFolder, replay};
-pub use sending::checked;
+pub use sending::{cancelled_by, checked};
 pub use snapshot::{Saved, check_alarm, check_entry, inspect};
 
 use crate::room::Room;
@@ -57,7 +59,7 @@ use quorate_formats::{
     state::{
         Order, RULES_OF_ALARMS, RULES_OF_LINEAGE, RULES_OF_MESSAGES, RULES_OF_OUTCOMES, Release, Reply,
         STATE_BYTES_MAX, Staged, Status,
-        outbox::{MoreTerms, Post, Terms},
+        outbox::{MoreTerms, News, Post, Settlement, Terms},
     },
 };
 use quorate_pbft::{Context, Sequence, State};
@@ -162,6 +164,10 @@ impl StateModule {
                 departures::claim(worker, state);
                 (Reply::Done(books.status()), Bytes::new())
             }
+            Order::Leave((worker, reached)) => {
+                departures::leave(worker, &reached, state);
+                (Reply::Done(books.status()), Bytes::new())
+            }
             Order::Try(install) => self.try_install(context, &install, &mut books, state),
             Order::Post(_) | Order::Ring(_) if let Some(reply) = migration::holds_writes(state) => {
                 (reply, Bytes::new())
@@ -189,6 +195,7 @@ impl StateModule {
             | Order::Alarms(_)
             | Order::FailedAlarms
             | Order::Lanes
+            | Order::Reminders
             | Order::Take(_)
             | Order::Fetch(_)
             | Order::Letters(_)
@@ -234,6 +241,7 @@ impl StateModule {
             Order::FailedAlarms => alarms::failed(state),
             Order::Alarms(from) => self.alarms(from, books, state),
             Order::Lanes => Reply::Lanes(self.lanes(books, state)),
+            Order::Reminders => Reply::Reminders(mail::Mail::live(state).reminder_bytes(state)),
             Order::Take(take) => Reply::Batch(outbox::take(take, state)),
             Order::Fetch((worker, take)) => departures::fetch(*worker, take, books, state),
             Order::Letters(from) => Reply::Letters(outbox::letters(from, state)),
@@ -243,6 +251,7 @@ impl StateModule {
             | Order::InstallWith(_)
             | Order::InstallWithMore(_)
             | Order::Claim(_)
+            | Order::Leave(_)
             | Order::Try(_)
             | Order::Traced(_)
             | Order::Post(_)
@@ -270,7 +279,9 @@ fn decoded(context: &Context, order: &[u8]) -> Option<Order> {
         Order::Ring(_) | Order::FailedAlarms | Order::Alarms(_) | Order::StageAlarms(_) => RULES_OF_ALARMS,
         Order::Adopt(_) | Order::Lineage | Order::InstallWithin(_) | Order::Read(_) => RULES_OF_LINEAGE,
         Order::Claim(_) | Order::Fetch(_) | Order::InstallWithMore(_) => RULES_OF_OUTCOMES,
-        Order::Post(Post::Move(_) | Post::Rest(_)) => RULES_OF_OUTCOMES,
+        Order::Reminders | Order::Leave(_) => RULES_OF_OUTCOMES,
+        Order::Post(Post::Move(_) | Post::Rest(_) | Post::Press(_)) => RULES_OF_OUTCOMES,
+        Order::Post(Post::Settle(Settlement { news: News::Wait(_), .. })) => RULES_OF_OUTCOMES,
         Order::InstallWith(_) | Order::Traced(_) | Order::Post(_) | Order::StageMail(_) => RULES_OF_MESSAGES,
         Order::Lanes | Order::Take(_) | Order::Letters(_) | Order::Events(_) => RULES_OF_MESSAGES,
         _ => 1,

@@ -103,7 +103,9 @@ async fn serve_with(
     let (health, health_server) = tonic_health::server::health_reporter();
     let service = <FunctionServer<Invoke> as NamedService>::NAME;
     health.set_service_status(service, ServingStatus::NotServing).await;
-    let invoke = Invoke::new(program.clone(), Arc::clone(&executor), spec.slots, ended.clone());
+    // The streams of the schedulers carry the running requests, so they outlast the signal to end.
+    let (end_streams, streams_end) = watch::channel(false);
+    let invoke = Invoke::new(program.clone(), Arc::clone(&executor), spec.slots, streams_end);
     send(&FromPod::Listening { address: address.to_string(), transport: None });
     let mut routes = Routes::new(FunctionServer::new(invoke).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(build_info::server())
@@ -152,11 +154,18 @@ async fn serve_with(
             () = keepers.abandoned() => {}
         }
     };
+    let ending = async {
+        let _ = ended.wait_for(|ended| *ended).await;
+        if let Some(keepers) = executor.keepers() {
+            keepers.finish().await;
+        }
+        end_streams.send_replace(true);
+    };
     tokio::select! {
         () = program.report_engine(&send), if spec.replication == Replication::None => Ok(()),
         served = server => served.map_err(WorkerError::Server),
         () = serving => Ok(()),
         () = executor.succeed(orders, &send) => Ok(()),
-        _ = ended.wait_for(|ended| *ended) => Ok(()),
+        () = ending => Ok(()),
     }
 }

@@ -29,6 +29,7 @@ use quorate_engines::{
     registry::EMBEDDED,
     store::{announce::Announcement, election::Leadership},
 };
+use quorate_formats::state::outbox::DRAIN;
 use quorate_gateway::{self as gateway, GatewayError, Injector, monitor};
 use quorate_process::{
     retry::Retries,
@@ -55,6 +56,7 @@ use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines, Stdin},
     sync::{mpsc, watch},
     task::JoinSet,
+    time::{Instant, timeout_at},
 };
 
 /// The [`LEASE`] if all daemons are in this process. Its next start removes them in any case, and each renewal would be
@@ -162,6 +164,7 @@ struct Running {
     leaving: Shutdown,
     ending: Shutdown,
     daemons: JoinSet<(&'static str, Result<(), Failure>)>,
+    has_scheduler: bool,
     announced: Vec<Announcement>,
     /// The gateway's address, once it listens.
     gateway: Option<SocketAddr>,
@@ -193,6 +196,7 @@ impl Running {
             leaving,
             ending,
             daemons,
+            has_scheduler: false,
             announced,
             gateway: None,
             injector: None,
@@ -236,6 +240,7 @@ impl Running {
                 }
                 let port = listen("advertise", config.any_port()).await?;
                 self.announce(daemon, Some(port.local_addr()?)).await?;
+                self.has_scheduler = true;
                 self.spawn(daemon, scheduler::run(config, engine, network, port, ending));
             }
             Daemon::Cluster => unreachable!("it is started with its pods"),
@@ -336,19 +341,24 @@ impl Running {
         }
     }
 
-    /// Waits for the daemons to shut down, for up to `grace`.
+    /// Waits for the daemons to shut down, for up to `grace` after the running requests of a scheduler have ended.
     async fn drain(mut self, grace: Duration) {
-        let drained = async {
-            while let Some(ended) = self.daemons.join_next().await {
-                if let Ok((daemon, Err(error))) = ended {
-                    tracing::warn!(daemon, %error, "a daemon failed while shutting down");
-                }
+        let mut end = Instant::now() + grace + if self.has_scheduler { DRAIN } else { Duration::ZERO };
+        while let Ok(Some(ended)) = timeout_at(end, self.daemons.join_next()).await {
+            let Ok((daemon, outcome)) = ended else { continue };
+            if daemon == Daemon::Scheduler.name() {
+                end = end.min(Instant::now() + grace);
             }
+            if let Err(error) = outcome {
+                tracing::warn!(daemon, %error, "a daemon failed while shutting down");
+            }
+        }
+        let withdrawn = async {
             for announcement in self.announced.drain(..) {
                 announcement.withdraw().await;
             }
         };
-        let _ = tokio::time::timeout(grace, drained).await;
+        let _ = timeout_at(end, withdrawn).await;
     }
 }
 

@@ -7,6 +7,7 @@
 
 use quorate_cluster::backend::process::{PodCommand, PodProcesses, PodReport, Program};
 use quorate_config::Config;
+use quorate_formats::state::outbox::DRAIN;
 use quorate_records::fault::{InjectedFault, Injection};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
@@ -21,8 +22,8 @@ use tokio::{
     sync::{oneshot, watch},
 };
 
-/// The time limit for a graceful shutdown of the control plane.
-const GRACE: Duration = Duration::from_secs(3);
+/// The time limit for a graceful shutdown of the control plane, whose scheduler lets running requests end.
+const GRACE: Duration = DRAIN.saturating_add(Duration::from_secs(3));
 
 /// The first pause before the control plane is restarted, which doubles with every restart, and its upper
 /// limit.

@@ -14,7 +14,7 @@ use quorate_engines::{
     queue::external::{ExternalQueue, NewMessage},
     registry::open_external_queue,
 };
-use quorate_formats::{function::Function, target::Target};
+use quorate_formats::{function::Function, options::TIMEOUT_MS_MAX, state::outbox::DRAIN, target::Target};
 use quorate_process::retry::AGAIN;
 use quorate_records::{
     deployed::KnownFunctions,
@@ -27,17 +27,25 @@ use quorate_transport::{
 };
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    pin::pin,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
-    sync::mpsc,
-    time::{Instant, timeout_at},
+    sync::{RwLock, mpsc},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use web::Web;
 
-/// How long an attempt may take.
+/// How long an attempt may take, unless its message says otherwise.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// After this much of a drain, the log says what the scheduler waits for.
+const NOTICE: Duration = Duration::from_secs(1);
+/// How long the last results get to reach their workers. Nothing confirms them.
+const LINGER: Duration = Duration::from_millis(100);
 /// How long an attempt waits for a function that is waking.
 const WAKING: Duration = Duration::from_secs(3);
 /// The most receivers of each kind that are remembered.
@@ -68,6 +76,9 @@ pub(super) struct Courier {
     /// Asks the cluster service for the set of a function.
     wake: mpsc::UnboundedSender<Function>,
     web: Web,
+    /// Shared by the attempts at origins and queues, and taken when the scheduler ends.
+    outbound: RwLock<()>,
+    is_closed: AtomicBool,
     functions: KnownFunctions,
     /// The sets and queues that have worked last time.
     sets: Mutex<HashMap<String, Arc<SetRecord>>>,
@@ -93,10 +104,23 @@ impl Courier {
             "quorate_outbox_attempts_total",
             "Attempts at an HTTP request, a message for SQS or a batch for a function, by kind and by their response"
         );
-        let (functions, sets, queues) = Default::default();
+        let (outbound, is_closed, functions, sets, queues) = Default::default();
         let states = States::new(network);
         let web = Web::new(Dialer::new(config.outbound.clone(), dialer::resolve));
-        Self { config, engine, states, wake, web, functions, sets, queues }
+        Self { config, engine, states, wake, web, outbound, is_closed, functions, sets, queues }
+    }
+
+    /// Begins no further request, and waits for a while until the running ones have ended.
+    pub(super) async fn drain(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+        if self.outbound.try_write().is_err() {
+            let mut ended = pin!(self.outbound.write());
+            if timeout(NOTICE, &mut ended).await.is_err() {
+                tracing::warn!("stopping as soon as the running requests have ended, within {DRAIN:?}");
+                drop(timeout(DRAIN.saturating_sub(NOTICE), ended).await);
+            }
+            sleep(LINGER).await;
+        }
     }
 
     pub(super) async fn run(&self, errand: Errand) -> ErrandResult {
@@ -126,12 +150,20 @@ impl Courier {
     }
 
     async fn attempt(&self, target: Target, errand: Errand) -> Result<ErrandResult, NoResponse> {
-        if !matches!(target, Target::Function { .. }) {
+        let is_outbound = !matches!(target, Target::Function { .. });
+        // During a drain, this holds the errand back, so that its worker does not send one after the other in vain.
+        let _running = if is_outbound { Some(self.outbound.read().await) } else { None };
+        if is_outbound {
             self.config.outbound.check(&target.receiver()).map_err(NoResponse::unsent)?;
+            if self.is_closed.load(Ordering::Relaxed) {
+                return Err(NoResponse::unsent("the scheduler is stopping"));
+            }
         }
-        let deadline = Instant::now() + PATIENCE;
+        let own = Duration::from_millis(errand.timeout_ms.min(TIMEOUT_MS_MAX).into());
+        let patience = if own.is_zero() { PATIENCE } else { own };
+        let deadline = Instant::now() + patience;
         let result = match target {
-            Target::Web { origin, path } => return self.web.request(&origin, &path, errand, deadline).await,
+            Target::Web { origin, path } => return self.web.request(&origin, &path, errand, patience).await,
             Target::Function { name, .. } => timeout_at(deadline, self.deliver(&name, errand)).await,
             Target::Queue(name) => timeout_at(deadline, self.enqueue(&name, &errand)).await,
         };
@@ -192,7 +224,7 @@ impl Courier {
                 _ if !std::mem::replace(&mut is_asked, true) => _ = self.wake.send(function),
                 _ => {}
             }
-            tokio::time::sleep(AGAIN).await;
+            sleep(AGAIN).await;
         }
         Err(format!("the worker set of `{name}` is not ready"))
     }

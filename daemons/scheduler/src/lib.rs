@@ -140,8 +140,9 @@ async fn work(
     let server =
         api::serve(Arc::clone(&config), Arc::clone(&inbound), Arc::clone(&meters), events.clone(), incoming);
     let courier = Courier::new(Arc::clone(&config), Arc::clone(&engine), network.clone(), scale.clone());
+    let courier = Arc::new(courier);
     let around = Context {
-        courier: Arc::new(courier),
+        courier: Arc::clone(&courier),
         config,
         network,
         me,
@@ -153,13 +154,19 @@ async fn work(
         scale,
         logs,
     };
-    // A set with a single task, whose result can be taken only once. The event loop receives the same
-    // shutdown signal as this function, so either may end first.
+    // A set with a single task, whose result can be taken only once.
     let mut event_loop = JoinSet::new();
-    event_loop.spawn(EventLoop::new(around).run(core_events, shutdown.clone()));
+    let (end_loop, loop_ends) = watch::channel(false);
+    event_loop.spawn(EventLoop::new(around).run(core_events, loop_ends));
+    // The event loop has the connections over which workers hear of their running requests.
+    let drained = async {
+        shutdown::requested(&mut shutdown).await;
+        courier.drain().await;
+        end_loop.send_replace(true);
+    };
     let mut served = tokio::select! {
         served = server => served.map_err(SchedulerError::Server),
-        () = shutdown::requested(&mut shutdown) => Ok(()),
+        () = drained => Ok(()),
         // Without its event loop or one of the other tasks, the scheduler would receive requests without
         // processing them. It therefore ends, and another scheduler runs them.
         Some(Err(panic)) = event_loop.join_next() => Err(SchedulerError::Part(panic)),

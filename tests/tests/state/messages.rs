@@ -184,23 +184,23 @@ async fn a_delayed_message_wakes_both_functions_and_a_dead_letter_stays_visible(
 
 #[tokio::test]
 #[ignore = "slow: tests/all slow"]
-async fn one_id_leads_through_the_logs_of_a_loop_until_it_ends() {
+async fn one_id_leads_through_the_logs_of_a_loop_that_is_slowed_down() {
     let platform = Platform::up(NONE).await;
     let shop = deploy(&platform, "shop", &["--send-to", "stock"]).await;
     let stock = deploy(&platform, "stock", &["--send-to", "stock"]).await;
     let response =
         platform.post("/v1/expressions?wait=60", r#"{"expression": "shop.bounce(\"stock.bounce\")"}"#).await;
     shop.call("bounce", "stock.note").await;
-    // The loop has 64 steps, each of which waits for the former.
-    for count in (9..63).step_by(9) {
+    // Each step of the loop waits for the former.
+    for count in (9..80).step_by(9) {
         stock.lines("heard", count).await;
     }
-    assert!(stock.lines("heard", 63).await[62].contains("looks like a loop"));
+    platform.data.answer(&["outbox", "stock", "pause"]).await;
     let command = format!("logs --request {}", response.json()["id"].as_str().expect("an id"));
-    let log = shows(&platform, &command, "looks like a loop").await;
+    let log = shows(&platform, &command, "is slowed down by a second").await;
     let lines_of =
         |function| log.lines().filter(|line| line.starts_with(function) && line.ends_with(".bounce")).count();
-    assert_eq!((lines_of("shop "), lines_of("stock "), log.contains("stock.note")), (1, 64, false), "{log}");
+    assert!(lines_of("shop ") == 1 && lines_of("stock ") >= 64 && !log.contains("stock.note"), "{log}");
     platform.stop().await;
 }
 
@@ -397,6 +397,8 @@ async fn a_dead_endpoint_fills_only_its_own_lane_until_its_messages_are_dropped(
         (!platform.get("/v1/status").await.text.contains("backlog")).then_some(())
     })
     .await;
+    // A stop would wait for the requests that hang.
+    drop(dead);
     platform.stop().await;
 }
 

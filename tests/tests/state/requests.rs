@@ -1,9 +1,10 @@
 //! The outcomes and the pace of requests and messages, after lost responses, refused deployments and restarts.
 
 use super::messages::{LOOPBACK, Partner, allowing, at, deploy, header, shows};
+use crate::environment::files_with;
 use quorate_tests::{
     NONE, Platform, eventually,
-    postman::{self, letter},
+    postman::{self, letter, parcel},
     process,
 };
 use rustix::process::Signal;
@@ -70,7 +71,11 @@ async fn a_url_that_hangs_holds_up_no_other_one_and_an_author_can_lower_the_limi
     assert_eq!(keys()[3..], [healthy]);
     let wrong = platform.data.run(&["set", "shop", "--requests-at-once", "0"]).await;
     assert!(wrong.code == Some(2) && wrong.stderr.contains("from 1 to 512"), "{wrong:?}");
-    platform.stop().await;
+    process::signal(platform.supervisor(), Signal::INT);
+    let has_said = async || platform.log().iter().any(|line| line.contains("running requests")).then_some(());
+    eventually("a word about the wait", has_said).await;
+    eventually("a stop that gives up", async || platform.data.processes().is_empty().then_some(())).await;
+    platform.gone().await;
 }
 
 #[tokio::test]
@@ -128,5 +133,88 @@ async fn a_call_without_its_outcome_prints_a_key_with_which_it_is_executed_once(
         );
         assert_eq!(at(&platform, "stock").lines("got", count).await.len(), count);
     }
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_deployment_and_a_stop_let_running_requests_end() {
+    let partner = Partner::start().await;
+    let settings = allowing(&[&partner], LOOPBACK);
+    let platform = Platform::up(&settings).await;
+    let shop = deploy(&platform, "shop", &["--send-to", &partner.origin, "--requests-at-once", "1"]).await;
+    let request = |path| letter(&format!("{}/{path}", partner.origin), "", &[]);
+    let held = async |count| {
+        let is_there = || partner.requests().iter().filter(|head| head.contains(" /held ")).count() == count;
+        eventually("a request under way", async || is_there().then_some(())).await;
+    };
+    let release =
+        async || platform.http.post(&format!("{}/200", partner.origin)).send().await.expect("it answers");
+
+    shop.call("send", [request("held"), request("404")].concat()).await;
+    held(1).await;
+    let drained = async {
+        shows(&platform, "outbox shop", "is being replaced").await;
+        shop.call("note", "calls go on").await;
+        release().await;
+    };
+    tokio::join!(platform.data.answer(&["set", "shop", "--env", "A=b"]), drained);
+    assert_eq!(shop.lines("heard", 2).await, [" ok 200 ", " refused 404 "], "the second one had not left");
+
+    shop.call("send", request("held")).await;
+    held(2).await;
+    process::signal(platform.supervisor(), Signal::INT);
+    let is_closed =
+        async || platform.http.get(&format!("{}/readyz", platform.url)).send().await.err().map(drop);
+    eventually("the end of the gateway", is_closed).await;
+    release().await;
+    let platform = Platform::up_on(platform.gone().await.0, &settings).await;
+    assert_eq!(at(&platform, "shop").lines("heard", 3).await[2], " ok 200 ");
+    held(2).await;
+    platform.stop().await;
+}
+
+#[tokio::test]
+async fn a_request_has_a_timeout_a_deadline_and_a_secret_in_its_path() {
+    const SECRET: &str = "T000/B000/0123456789";
+    let partner = Partner::start().await;
+    let platform = Platform::up(&allowing(&[&partner], LOOPBACK)).await;
+    let shop =
+        deploy(&platform, "shop", &["--send-to", &partner.origin, "--env", &format!("HOOK={SECRET}")]).await;
+    let url = format!("{}/silent/", partner.origin);
+    let insert = format!("HOOK {} :url", url.len());
+    shop.call("send", letter(&url, "", &[(":timeout", "300"), (":insert", &insert)])).await;
+    let listed = shows(&platform, "outbox shop list", "no response within 300ms").await;
+    assert!(
+        partner.requests()[0].starts_with(&format!("POST /silent/{SECRET} ")) && !listed.contains(SECRET)
+    );
+    shop.call("send", letter(&url, "", &[(":deadline", "1")])).await;
+    assert_eq!(shop.lines("heard", 1).await, [" refused  the deadline has passed"]);
+    let data = platform.stop().await;
+    assert_eq!(files_with(data.path(), SECRET), [""; 0]);
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn messages_wait_for_a_full_receiver_and_one_that_it_cannot_execute_is_kept() {
+    let partner = Partner::start().await;
+    let platform = Platform::up(&allowing(&[&partner], LOOPBACK)).await;
+    let shop = deploy(&platform, "shop", &["--send-to", "mailer"]).await;
+    let mailer = deploy(&platform, "mailer", &["--send-to", &partner.origin, "--state-mib", "8"]).await;
+    platform.data.answer(&["outbox", "mailer", "pause"]).await;
+    let mail = letter(&format!("{}/200", partner.origin), "", &[("Padding", &"a".repeat(8000))]);
+    shop.call(
+        "send",
+        [letter("mailer.missing", "", &[]), parcel("mailer.send", &mail, &[]).repeat(50)].concat(),
+    )
+    .await;
+    shows(&platform, "outbox shop", "`mailer` has no room").await;
+    shows(&platform, "status", "a lane that is at least 90 % full").await;
+    assert!(
+        platform.get("/metrics").await.text.contains(r#"quorate_outbox_fill_ratio{function="mailer"} 0.9"#)
+    );
+    platform.data.answer(&["outbox", "mailer", "resume"]).await;
+    assert_eq!(mailer.lines("heard", 50).await, [" ok 200 "; 50]);
+    assert!(shop.lines("heard", 50).await.iter().all(|line| line.starts_with(" ok ")));
+    shows(&platform, "outbox shop list", "no such function (unknown-function)").await;
     platform.stop().await;
 }

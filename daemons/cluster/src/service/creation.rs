@@ -222,6 +222,7 @@ impl Cluster {
                     undoes_5xx: version.settings.undo_5xx
                         && version.functions.iter().any(|function| function.shape.export == "_start"),
                     requests_at_once: version.settings.requests_at_once,
+                    keeps_traps: version.keeps_traps,
                     // A group that was given up is not upgraded, but its replicas have to read any journal.
                     rules_max: Some(*rules)
                         .filter(|rules| *rules != RULES && !self.replaced.contains(&set.name)),

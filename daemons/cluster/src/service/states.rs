@@ -4,6 +4,7 @@
 //! what it has found. Events only note what has happened, and mark their function as changed.
 
 mod advice;
+mod drain;
 mod effects;
 mod facts;
 mod sleep;
@@ -14,6 +15,7 @@ use crate::{
     copies::CopyService,
     disks::{Journals, group_of, saved_functions, snapshots},
 };
+use drain::Drain;
 use quorate_formats::{
     function::Function,
     group::keeps_state,
@@ -80,13 +82,18 @@ struct Background {
     /// Why a group has refused the backup's snapshot.
     refusal: Option<String>,
     slumber: Slumber,
+    drain: Option<Drain>,
 }
 
 pub(super) enum Finished {
     Closing(Closing),
+    /// The worker with this incarnation has drained, or will not.
+    Drained(u64),
     Asked(Option<(GroupId, Lineage)>),
     Unanswered(String),
-    Restored { refusal: Option<String> },
+    Restored {
+        refusal: Option<String>,
+    },
 }
 
 /// The records and files of one function.
@@ -144,6 +151,10 @@ impl Observations {
         let background = self.functions.entry(name.clone()).or_default();
         match finished {
             Finished::Closing(closing) => background.on_closing(closing),
+            Finished::Drained(worker) if background.drain == Some(Drain::Asked(worker)) => {
+                background.drain = Some(Drain::Over(worker));
+            }
+            Finished::Drained(_) => {}
             Finished::Asked(lineage) => {
                 (background.is_asking, background.unanswered) = (false, 0);
                 if lineage == background.lineage && background.has_asked {
@@ -269,6 +280,7 @@ impl Cluster {
             self.search_disks().await?;
             let facts = self.facts(&stored).await?;
             match quorate_lifecycle::next(&facts).filter(is_allowed) {
+                Some(action) if self.awaits_drain(&stored, &action) => break,
                 Some(action) => self.carry_out(&mut stored, action).await?,
                 None => {
                     self.ask_for_lineage(&stored, &facts);

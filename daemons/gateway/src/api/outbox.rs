@@ -10,10 +10,13 @@ pub use quorate_formats::state::outbox::{Action, Backlog, LaneStatus, Lost, Shel
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[non_exhaustive]
 pub struct OutboxStatus {
-    /// A lane for each receiver.
+    /// A lane for each receiver. The lane `:alarms` has the failed alarms, whose names are the tags of its dead letters.
     pub lanes: Vec<LaneStatus>,
-    /// The most bytes of one lane.
+    /// The most bytes of one lane. Its reminders may take as much again.
     pub lane_bytes_max: u64,
+    /// How many of the `bytes` of each lane belong to reminders, which are the messages that were sent with a later time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reminder_bytes: BTreeMap<String, u64>,
     /// The messages that the state lacks because of restores, by the function, origin or queue at the other end.
     pub lost: BTreeMap<String, Lost>,
 }
@@ -63,7 +66,7 @@ pub struct OutboxMessage {
 pub struct OutboxChange {
     /// The action.
     pub action: Action,
-    /// Limits it to the messages for this function, origin or queue.
+    /// Limits it to the messages for this function, origin or queue, or to `:alarms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// Limits it to one message.

@@ -18,10 +18,10 @@ use quorate_formats::{
     },
     target::Target,
 };
-use quorate_records::states::{decoded, within};
+use quorate_records::states::{decoded, newest_set, within};
 use quorate_request::ProblemKind;
 use quorate_transport::proto::StateOrder;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 use uuid::Uuid;
 
 fn no_outbox() -> Problem {
@@ -77,7 +77,7 @@ fn shown(Letter { shelf, message, bytes, death, problem }: Letter) -> OutboxMess
     let reason = |Death { response, error }: &Death| match (error, String::from_utf8_lossy(&response.body)) {
         (Some(error), _) => format!("`_reply` has failed: {}", of_call(error).1),
         (None, body) if response.status != 0 => format!("status {}: {body}", response.status),
-        (None, body) => body.into_owned(),
+        (None, body) => response.kind().map_or_else(|| body.to_string(), |kind| format!("{body} ({kind})")),
     };
     OutboxMessage {
         id: Uuid::from_bytes(message.id),
@@ -121,7 +121,7 @@ pub(super) async fn change_outbox(
         );
     }
     let lane =
-        to.map(|to| Target::listed(&to)).transpose().map_err(|why| ProblemKind::MalformedBody.with(why))?;
+        to.map(|to| Target::lane(&to)).transpose().map_err(|why| ProblemKind::MalformedBody.with(why))?;
     let lanes = gateway.outbox(&name).await?.lanes;
     if let Some(lane) = lane.as_ref().filter(|lane| lanes.iter().all(|known| known.to != **lane)) {
         return Err(ProblemKind::UnknownMessage.with(format!("`{name}` sends nothing to `{lane}`")));
@@ -159,7 +159,17 @@ impl Gateway {
         let (Reply::Lanes(all), _) = self.ask(&deployed, function, &Order::Lanes).await? else {
             return Err(no_outbox());
         };
+        let mut reminder_bytes = BTreeMap::new();
+        // A worker of an earlier release refuses the question, and has one budget for all messages.
+        if all.lanes.iter().any(|lane| lane.waiting + lane.delayed > 0)
+            && let Ok(set) = newest_set(self.engine.store(), function).await
+            && let Ok((Reply::Reminders(bytes), _)) =
+                within(self.patience(), self.states.ask(&set, &Order::Reminders)).await
+        {
+            reminder_bytes.extend(bytes);
+        }
         Ok(OutboxStatus {
+            reminder_bytes,
             lanes: all.lanes,
             lane_bytes_max: all.lane_bytes_max,
             lost: all.lost.into_iter().collect(),

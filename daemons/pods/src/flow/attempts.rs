@@ -5,14 +5,14 @@
 
 use super::PAUSE_MAX_MS;
 use quorate_formats::{
-    state::outbox::{Message, Outcome, Response},
+    state::outbox::{Message, Outcome, Response, kind},
     target::METHOD,
 };
 
 /// The pause after the first attempt, which doubles up to the longest one.
 const BACKOFF_MS: u64 = 500;
 const BACKOFF_MAX_MS: u64 = 300_000;
-/// A message ends as unknown after this long, but not before this worker has made some attempts.
+/// A message without a deadline ends as unknown after this long, but not before this worker has made some attempts.
 const LIFE_MS: u64 = 24 * 3_600_000;
 const ATTEMPTS_MIN: u32 = 8;
 
@@ -53,7 +53,8 @@ pub(super) struct Attempts {
     is_in_doubt: bool,
     /// The status of the last response, or 0.
     status: u32,
-    due_ms: u64,
+    /// When it is given up, in milliseconds since 1970, unless it has a deadline.
+    end_ms: Option<u64>,
     /// Whether its method only reads.
     is_safe: bool,
     /// Spreads the attempts at messages that have failed together.
@@ -62,13 +63,12 @@ pub(super) struct Attempts {
 
 impl Attempts {
     pub(super) fn new(message: &Message) -> Self {
-        let method =
-            message.options.iter().rfind(|(name, _)| name == METHOD).map_or("POST", |(_, method)| method);
+        let method = message.option(METHOD).unwrap_or("POST");
         Self {
             failed: 0,
             is_in_doubt: message.is_repeat(),
             status: 0,
-            due_ms: message.due_ms,
+            end_ms: message.deadline_ms().is_none().then(|| message.due_ms.saturating_add(LIFE_MS)),
             is_safe: ["GET", "HEAD", "OPTIONS"].iter().any(|safe| safe.eq_ignore_ascii_case(method)),
             jitter: message.id[0],
         }
@@ -77,6 +77,18 @@ impl Attempts {
     /// Notes that somebody else may have sent the message.
     pub(super) const fn inherit(&mut self) {
         self.is_in_doubt = true;
+    }
+
+    pub(super) const fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
+    }
+
+    /// The reply to a message whose deadline has come. `why` says why its last attempt has failed.
+    pub(super) fn expired(&self, why: Option<&str>) -> Response {
+        let outcome = if self.is_in_doubt { Outcome::Unknown } else { Outcome::Refused };
+        let last = why.map(|why| format!("; the last attempt says: {why}")).unwrap_or_default();
+        let response = Response::new(outcome, format!("the deadline has passed{last}"));
+        Response { status: self.status, ..response }.of_kind(Some(kind::DEADLINE))
     }
 
     /// The outcome of a message whose attempt has got this status, unless it has to be sent again.
@@ -114,7 +126,7 @@ impl Attempts {
         self.is_in_doubt |= may_have_acted;
         let backoff_ms = BACKOFF_MAX_MS.min(BACKOFF_MS << self.failed.min(20));
         self.failed += 1;
-        if self.failed >= ATTEMPTS_MIN && wall_ms.saturating_sub(self.due_ms) >= LIFE_MS {
+        if self.failed >= ATTEMPTS_MIN && self.end_ms.is_some_and(|end_ms| end_ms <= wall_ms) {
             let why = format!("no attempt has succeeded in 24 hours; the last one says: {why}");
             return Ok(Response { status: self.status, ..Response::new(Outcome::Unknown, why) });
         }

@@ -146,7 +146,10 @@ fn rounds(consignment: Consignment) -> Vec<usize> {
 fn a_healthy_url_gets_more_and_more_requests_up_to_the_limit_of_its_author() {
     assert_eq!(rounds(same(700)), [8, 32, 128, 256, 256, 20]);
     for limit in [1, 2] {
-        let sender = Sender { terms: MoreTerms { requests_at_once: Some(limit) }, ..Sender::default() };
+        let sender = Sender {
+            terms: MoreTerms { requests_at_once: Some(limit), ..MoreTerms::default() },
+            ..Sender::default()
+        };
         assert_eq!(rounds(Consignment { sender, ..same(4) }).into_iter().max(), Some(limit as usize));
     }
 }
@@ -235,4 +238,58 @@ fn a_fifo_queue_gets_a_message_when_the_one_before_is_settled() {
     settle(&mut flow);
     wanted.push(flow.wanted().take.most);
     assert_eq!(wanted, [1, 0, 1]);
+}
+
+fn until(deadline_ms: u64, mut consignment: Consignment) -> Consignment {
+    for (_, message) in &mut consignment.batch.messages {
+        message.options.push((":deadline".into(), deadline_ms.to_string()));
+    }
+    consignment
+}
+
+#[test]
+fn no_attempt_begins_after_a_deadline_and_a_running_one_counts() {
+    let mut flow = flow_of(until(2000, same(10)));
+    let running = start_all(&mut flow, 0);
+    flow.finish(running[0].place, status(429, Some(60_000)), at(1));
+    flow.finish(running[1].place, status(503, None), at(1));
+    assert_eq!((start_all(&mut flow, 1).len(), flow.next_ms(at(1))), (0, Some(2000)));
+    assert!(start_all(&mut flow, 2000).is_empty());
+    let ends =
+        |flow: &mut Flow| Vec::from_iter(settle(flow).iter().map(|reply| (reply.outcome, reply.status)));
+    let never_sent = (Outcome::Refused, 0);
+    assert_eq!(ends(&mut flow), [(Outcome::Refused, 429), (Outcome::Unknown, 503), never_sent, never_sent]);
+    flow.finish(running[2].place, status(200, None), at(3000));
+    flow.finish(running[3].place, silence(false), at(3000));
+    assert!(start_all(&mut flow, 99_000).is_empty());
+    assert_eq!(ends(&mut flow), [(Outcome::Ok, 200), (Outcome::Unknown, 0)]);
+}
+
+#[test]
+fn a_deadline_can_be_later_than_a_day() {
+    assert_eq!(end_of(until(3 * DAY_MS, same(1)), vec![status(503, None); 200]), None);
+}
+
+#[test]
+fn a_closed_flow_lets_its_attempts_end_and_knows_how_far_they_have_come() {
+    let mut flow = flow_of(same(20));
+    let running = start_all(&mut flow, 0);
+    flow.close();
+    for (attempt, heard) in
+        running.iter().zip([status(200, None), silence(false)].into_iter().chain(vec![silence(true); 6]))
+    {
+        assert!(!flow.is_quiet());
+        flow.finish(attempt.place, heard, at(1));
+    }
+    assert_eq!((start_all(&mut flow, DAY_MS).len(), flow.is_quiet()), (0, false));
+    settle(&mut flow);
+    assert_eq!((flow.is_quiet(), flow.reach()), (true, place(2)));
+}
+
+#[test]
+fn the_end_of_a_long_chain_rests_for_a_second_at_most() {
+    let mut slowed = same(1);
+    (slowed.batch.messages[0].1.cause.hops, slowed.batch.messages[0].1.due_ms) = (65, DAY_MS);
+    let mut flow = flow_of(slowed);
+    assert_eq!([999, 1000].map(|now_ms| start_all(&mut flow, now_ms).len()), [0, 1]);
 }

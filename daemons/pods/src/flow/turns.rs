@@ -26,6 +26,8 @@ pub(super) enum Signal {
     Failed,
     /// The whole origin gets too many requests.
     Throttled,
+    /// No attempt was made.
+    Skipped,
 }
 
 struct Window {
@@ -123,8 +125,8 @@ impl Turns {
         route.line.push_back(Arc::clone(name));
     }
 
-    /// The next request, if it may begin while at most `limit` are under way.
-    pub(super) fn pop(&mut self, limit: u32) -> Option<Place> {
+    /// The next request with its URL, if it may begin while at most `limit` are under way.
+    pub(super) fn pop(&mut self, limit: u32) -> Option<(Arc<str>, Place)> {
         let free = self.window.size.min(limit).checked_sub(self.window.open).filter(|free| *free > 0)?;
         let may_go = |route: &Route| route.window.has_room() && route.window.open < 3 * free;
         // Only routes with requests under way are passed over, and they keep their place in the line.
@@ -142,19 +144,23 @@ impl Turns {
         url.is_in_line = false;
         let place = url.ready.pop_front();
         self.line_up(&name);
-        place
+        Some((name, place?))
     }
 
     /// Ends a request that is under way.
     pub(super) fn finish(&mut self, name: &Arc<str>, signal: Signal) {
         let url = self.urls.get_mut(name).expect("it has a request under way");
         let route_name = Arc::clone(&url.route);
-        let resized = |size| if signal == Signal::Replied { size + GROWTH } else { size / 2 };
+        let resized = |size| match signal {
+            Signal::Replied => size + GROWTH,
+            Signal::Failed | Signal::Throttled => size / 2,
+            Signal::Skipped => size,
+        };
         url.window.close(resized);
         self.routes.get_mut(&route_name).expect("it has a request under way").window.close(resized);
         self.window.close(|size| match signal {
             Signal::Replied => size + 1,
-            Signal::Failed => size,
+            Signal::Failed | Signal::Skipped => size,
             Signal::Throttled => size / 2,
         });
         if url.window.open == 0 && url.ready.is_empty() {

@@ -3,20 +3,26 @@
 //! One operation removes an alarm and calls the module with it, so both happen or neither does. The order names no alarm, and the
 //! agreed time decides, so it can be sent too early and too often.
 //!
-//! A failed alarm is not retried. Functions are deterministic, so it would usually fail again and delay later alarms.
+//! Functions are deterministic, so a failed alarm would usually fail again and delay later ones. It becomes a dead letter, which an
+//! operator can ring again. One whose messages have no room is set to a later time.
 
 use super::{
     StateModule,
+    adoption::epoch,
     books::{Books, FAILED, ROUND},
     events::correspondence,
-    sending::commit,
+    mail::{Mail, outbox_bytes_max},
+    sending::{Blame, Halt, Occasion, commit},
 };
 use crate::call::{Effects, limits_of};
 use crate::remark::Spent;
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
-    state::{ALARMS_LISTED_MAX, Alarm, Alarms, Release, Reply, Rung, outbox::Cause},
+    state::{
+        ALARMS_LISTED_MAX, Alarm, Alarms, RULES_OF_OUTCOMES, Release, Reply, Rung,
+        outbox::{ALARMS, Cause, Death, Message, Outcome, Response, Shelf},
+    },
 };
 use quorate_pbft::{Context, State};
 use quorate_wasm::{Handler, Module, Surroundings, World};
@@ -28,6 +34,10 @@ use uuid::Uuid;
 pub(super) const ROUND_FUEL: u64 = 10_000_000;
 /// How many failures are kept. Logs can be lost, and no caller hears of these.
 const FAILURES_KEPT: u64 = 100;
+/// How much later an alarm rings again whose messages had no room.
+const AGAIN_MS: u64 = 5000;
+/// How much of its error the dead letter of an alarm keeps.
+const EXCERPT_BYTES: usize = 200;
 
 pub(super) fn failed(state: &State) -> Reply {
     let latest = FAILED.range(state, ..).rev().filter_map(|kept| Rung::from_slice(&kept.value()));
@@ -42,6 +52,27 @@ fn keep_failure(rung: &Rung, state: &mut State) {
     let number = failures(state) + 1;
     FAILED.insert(state, &number.to_bytes(), &rung.to_bytes());
     FAILED.remove(state, &number.saturating_sub(FAILURES_KEPT).to_bytes());
+}
+
+/// Keeps a failed alarm in place of an earlier one with its name, unless all of them would take more than an outbox may.
+fn bury(alarm: &Alarm, cause: Cause, halt: &Halt, state: &mut State) {
+    let mail = Mail::live(state);
+    mail.forget_failed_alarm(&alarm.name, state);
+    if mail.lane(ALARMS, state).bytes >= outbox_bytes_max(state) {
+        return;
+    }
+    let (kind, detail) = halt.reason();
+    let response = Response::new(Outcome::Refused, detail).within(EXCERPT_BYTES).of_kind(Some(&kind));
+    let message = Message {
+        id: cause.request,
+        due_ms: alarm.at_ms,
+        cause,
+        target: ALARMS.into(),
+        tag: alarm.name.clone(),
+        options: Vec::new(),
+        body: Bytes::new(),
+    };
+    mail.put((ALARMS, Shelf::Dead), (message, Some(Death { response, error: None })), epoch(state), state);
 }
 
 impl StateModule {
@@ -74,8 +105,19 @@ impl StateModule {
             module.handle(&world, Handler::Alarm(&alarm.name), &limits, around, &known);
         state.write(ROUND, &(round, fuel + called.fuel).to_bytes());
         let cause = Cause { request: request.into_bytes(), ..Cause::default() };
-        let refusal = commit(Effects::of(&mut called, outgoing), &cause, books, state).err();
-        let error = called.outcome.err().map(|error| error.to_bytes().into()).or(refusal);
+        let occasion = Occasion { rules: context.version, cause: &cause, carrier: None };
+        let refusal = commit(Effects::of(&mut called, outgoing), occasion, books, state).err();
+        let halt = called.outcome.err().map(Halt::from).or(refusal);
+        if let Some(halt) = halt.as_ref().filter(|_| context.version >= RULES_OF_OUTCOMES) {
+            let later = [(alarm.name.clone(), Some(books.time_ms + AGAIN_MS))].into();
+            if halt.blame == Blame::Crowd
+                && books.live.apply(&Effects { alarms: later, ..Effects::default() }, state)
+            {
+                return (Reply::Rung(None), Bytes::new());
+            }
+            bury(&alarm, cause, halt, state);
+        }
+        let error = halt.map(|halt| halt.error);
         let rung = Rung { alarm, request: request.into_bytes(), version: release.version, error };
         if rung.error.is_some() {
             keep_failure(&rung, state);

@@ -4,6 +4,7 @@ use super::{
     StateModule,
     books::Books,
     calls::{apply, closes_reads, note_writer},
+    sending::Occasion,
 };
 use crate::call::{DIGITS_MAX, Effects, numbers_in};
 use bytes::Bytes;
@@ -134,7 +135,8 @@ impl Bare {
             if closes_reads(&executed, RULES_OF_ALARMS) {
                 note_writer(&content.export, state);
             }
-            let (_, answer) = apply(executed, &Cause::default(), &mut books, state);
+            let occasion = Occasion { rules: context.version, cause: &Cause::default(), carrier: None };
+            let (_, answer) = apply(executed, occasion, &mut books, state);
             books.write(state);
             Answer::from_bytes(&answer).unwrap_or(Answer::Invalid)
         } else if executed.changes.is_empty() {

@@ -54,6 +54,18 @@ pub(super) const MAIL_SIDE: u64 = ROUND + 3;
 pub(super) const EVENTS: SortedMap = map(13);
 pub(super) const EVENT_TOTALS: u64 = ROUND + 4;
 
+/// The index in [`MAIL`] of the map that is live.
+pub(super) fn mail_side(state: &State) -> usize {
+    usize::from(state.page(MAIL_SIDE) == [1])
+}
+
+/// What begins the key in the mail that leads from the name of a failed alarm to its dead letter.
+pub(super) const FAILED_ALARM: u8 = b'n';
+
+pub(super) fn failed_alarm_key(name: &str) -> Vec<u8> {
+    [&[FAILED_ALARM], name.as_bytes()].concat()
+}
+
 /// One of the large maps.
 const fn map(number: u64) -> SortedMap {
     SortedMap::new(number << 24..(number + 1) << 24)
@@ -458,6 +470,10 @@ impl Entries for Before {
     fn previous(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
         let end = if key.is_empty() { Bound::Unbounded } else { Bound::Excluded(key) };
         self.entries.range(&self.state, (Bound::Unbounded, end)).next_back().map(|entry| entry.key().into())
+    }
+
+    fn has_failed_alarm(&self, name: &str) -> bool {
+        MAIL[mail_side(&self.state)].get(&self.state, &failed_alarm_key(name)).is_some()
     }
 
     fn alarm(&self, name: &str) -> Option<u64> {

@@ -18,7 +18,7 @@ use super::{
     edits,
     events::correspondence,
     migration::holds_writes,
-    sending::commit,
+    sending::{Occasion, commit},
 };
 use crate::call::{Effects, Executed, execute_as};
 use crate::remark::Spent;
@@ -77,7 +77,12 @@ impl StateModule {
                 note_writer(&kind_of(content, context.version), state);
             }
             let cause = Cause { request: call.id.request, trace, hops: 0 };
-            let (fate, answer) = apply(executed, &cause, books, state);
+            let (fate, answer) = apply(
+                executed,
+                Occasion { rules: context.version, cause: &cause, carrier: None },
+                books,
+                state,
+            );
             let position = books.position.unwrap_or(0) + 1;
             books.position = Some(position);
             let head = Head { position, content: content.digest(), code: release.code };
@@ -211,7 +216,7 @@ pub(super) fn note_writer(kind: &str, state: &mut State) {
 /// Makes the changes of a call that has a result. Returns its fate and its answer.
 pub(super) fn apply(
     executed: Executed,
-    cause: &Cause,
+    occasion: Occasion<'_>,
     books: &mut Books,
     state: &mut State,
 ) -> (Fate, Bytes) {
@@ -222,8 +227,8 @@ pub(super) fn apply(
     if changes.is_empty() {
         return (Fate::Read, answer.to_bytes());
     }
-    match commit(changes, cause, books, state) {
-        Ok(()) => (Fate::Changed, answer.to_bytes()),
-        Err(error) => (Fate::Refused, Answer::Failed(error).to_bytes()),
+    match commit(changes, occasion, books, state) {
+        Ok(_) => (Fate::Changed, answer.to_bytes()),
+        Err(halt) => (Fate::Refused, Answer::Failed(halt.error).to_bytes()),
     }
 }

@@ -3,18 +3,19 @@
 //! * *upon a batch of a recovered sender*: say how far its forgotten messages have got, and execute nothing.
 //! * *upon a batch for another peer*: say who this is, and execute nothing. The sender decides what follows from that.
 //! * *upon a message above its sender's mark*: execute it, raise the mark and keep the reply, also if it is a refusal.
+//! * *upon such a message whose call has no room*: end the batch before it, so that it comes again.
 //! * *upon any other one*: repeat its reply. If that is gone, the sender was restored, and the outcome is unknown.
 
 use super::{
+    budget::Budget,
     mail::Way,
-    round::{Envelope, Round},
+    round::{Envelope, NotCalled, Round},
 };
-use crate::call::{numbers_in, reason};
-use bytes::Bytes;
+use crate::call::numbers_in;
 use quorate_formats::{
     state::{
-        MIGRATE,
-        outbox::{Batch, Message, News, Outcome, Peer, Place, Response},
+        MIGRATE, RULES_OF_OUTCOMES,
+        outbox::{Batch, Message, News, Outcome, Peer, Place, Response, kind},
     },
     target::Target,
 };
@@ -25,9 +26,11 @@ use uuid::Uuid;
 const REPLY_BYTES: usize = 256 << 10;
 
 impl Round<'_> {
+    /// `fill` says how full the batch's lane is.
     pub(super) fn deliver(
         &mut self,
         Batch { sender, epoch, peer, answered, unsure_from, messages }: &Batch,
+        fill: u64,
     ) -> News {
         if let Some(from) = *unsure_from {
             let marks = self.mail.marks(Way::In, self.state).into_iter();
@@ -51,8 +54,13 @@ impl Round<'_> {
                 break;
             }
             if place.number > mark.last {
+                let response = match self.execute(sender, message, fill) {
+                    Ok(response) => response,
+                    Err(why) if responses.is_empty() => return News::Wait(why),
+                    Err(_) => break,
+                };
                 mark.raise(place.number);
-                replies.push((place.number, self.execute(sender, message)));
+                replies.push((place.number, response));
             }
             let response = match replies.binary_search_by_key(&place.number, |(number, _)| *number) {
                 Ok(kept) => replies[kept].1.clone(),
@@ -69,41 +77,53 @@ impl Round<'_> {
         News::Responses(responses)
     }
 
-    fn execute(&mut self, sender: &str, message: &Message) -> Response {
-        let response = match self.output_of(sender, message) {
+    /// The reply to a message, or why it has to wait.
+    fn execute(&mut self, sender: &str, message: &Message, fill: u64) -> Result<Response, String> {
+        let has_kinds = self.rules() >= RULES_OF_OUTCOMES;
+        if has_kinds && message.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= self.books.time_ms) {
+            self.step();
+            let late = Response::new(Outcome::Refused, "the deadline had passed when the message arrived");
+            return Ok(late.of_kind(Some(kind::DEADLINE)));
+        }
+        let response = match self.output_of(sender, message, fill) {
             Ok(Output::Bytes(bytes)) => Response::new(Outcome::Ok, bytes),
             Ok(Output::Number(number)) => Response::new(Outcome::Ok, number.to_string()),
-            Err(error) => {
+            Err(NotCalled::Waits(why)) => return Err(why),
+            Err(NotCalled::Failed(halt)) => {
                 self.step();
-                let ((kind, detail), id) = (reason(&error), Uuid::from_bytes(message.id));
+                let ((kind, detail), id) = (halt.reason(), Uuid::from_bytes(message.id));
                 let line = format!(
                     "refused the message {id} from {sender} to {}: {detail} ({kind})\n",
                     message.target
                 );
                 self.write(&message.cause, line.as_bytes());
-                Response::new(Outcome::Refused, detail)
+                Response::new(Outcome::Refused, detail).of_kind(has_kinds.then_some(&kind))
             }
         };
-        response.within(MESSAGE_BYTES_MAX)
+        Ok(response.within(MESSAGE_BYTES_MAX))
     }
 
-    fn output_of(&mut self, sender: &str, message: &Message) -> Result<Output, Bytes> {
+    fn output_of(&mut self, sender: &str, message: &Message, fill: u64) -> Result<Output, NotCalled> {
+        let failed = |error: CallError| NotCalled::Failed(error.into());
         let (module, target) = (self.module.clone(), Target::parse(&message.target));
         let export = match &target {
             Ok(Target::Function { export, .. }) if export != MIGRATE => module.export(export),
             _ => None,
         };
-        let (export, signature) = export.ok_or_else(|| CallError::UnknownFunction.to_bytes())?;
+        let (export, signature) = export.ok_or_else(|| failed(CallError::UnknownFunction))?;
         let numbers;
         let input = if let Signature::Numbers { operands, .. } = signature {
-            numbers = numbers_in(&message.body, operands.len()).map_err(|error| error.to_bytes())?;
+            numbers = numbers_in(&message.body, operands.len()).map_err(failed)?;
             Input::Numbers(&numbers)
         } else {
             Input::Bytes(&message.body)
         };
         let caller = format!("function:{sender}");
+        // A function knows better than its batch how full its lane to itself is.
+        let fill =
+            if sender == self.lineage.name { Budget::of_others(self.state).fill(sender) } else { fill };
         let envelope =
-            Envelope { cause: &message.cause, caller, request: Some(message.id), reply: Vec::new() };
+            Envelope { message, fill, can_wait: true, caller, request: Some(message.id), reply: Vec::new() };
         self.call(Handler::Export(export, input), envelope)
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! Attempts are not recorded, because each would cost a round of consensus. Instead, one worker at a time has a claim on the
 //! outbox, and knows its own attempts. It *inherits* the messages that waited when it made its claim, and those from before a
-//! restore. One place in each lane marks the last of them.
+//! restore. One place in each lane marks the last of them. A worker that ends in order *leaves*, and says how far it has come.
 //!
 //! A delayed message or a dead letter gets a new place when it is to be sent. If it may have been sent in another place, it is
 //! marked as a *repeat*: by a state that a restore has replaced, by the original of a backup, or before the outcome `unknown`.
 
 use super::{
     books::{Books, CLAIM, CODE, VARIABLES, more_terms, stored},
+    budget::Budget,
     mail::{Mail, Shelved, send_to},
     outbox::take,
     round::Round,
@@ -23,6 +24,9 @@ use quorate_formats::{
 };
 use quorate_pbft::State;
 
+/// The claim after a worker has left. No worker has this number.
+const NOBODY: u64 = 0;
+
 fn has_claim(worker: u64, state: &State) -> bool {
     CODE.get(state, CLAIM).is_some_and(|claim| stored::<u64>(&claim) == worker)
 }
@@ -31,10 +35,21 @@ pub(super) fn claim(worker: u64, state: &mut State) {
     if has_claim(worker, state) {
         return;
     }
+    let (mail, has_left) = (Mail::live(state), has_claim(NOBODY, state));
     CODE.insert(state, CLAIM, &worker.to_bytes());
-    let mail = Mail::live(state);
-    for (name, lane) in mail.lanes(state).into_iter().filter(|(_, lane)| lane.waiting > 0) {
+    for (name, lane) in mail.lanes(state).into_iter().filter(|(_, lane)| lane.waiting > 0 && !has_left) {
         mail.change_departures(&name, state, |departures| departures.inherited = lane.last);
+    }
+}
+
+pub(super) fn leave(worker: u64, reached: &[(String, Place)], state: &mut State) {
+    if !has_claim(worker, state) {
+        return;
+    }
+    CODE.insert(state, CLAIM, &NOBODY.to_bytes());
+    for (name, last) in reached {
+        Mail::live(state)
+            .change_departures(name, state, |known| known.inherited = known.inherited.max(*last));
     }
 }
 
@@ -56,6 +71,7 @@ pub(super) fn fetch(worker: u64, wanted: &Take, books: &Books, state: &State) ->
     Reply::Consignment(Consignment {
         inherited: inherited(&wanted.lane, batch.epoch, state),
         rest_until_ms: Mail::live(state).departures(&wanted.lane, state).rest_until_ms,
+        fill: Budget::of_others(state).fill(&wanted.lane),
         batch,
         sender,
     })

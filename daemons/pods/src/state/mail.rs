@@ -3,12 +3,14 @@
 //! All of it is in one sorted map, so a saved state carries it as plain records. There are two such maps: one is live, and a
 //! restore fills the other one. They are apart from the sides of the entries, because an import of entries keeps the mail.
 
-use super::books::{CODE, MAIL, MAIL_SIDE, SEND_TO, UNREADABLE, bytes_max, stored};
+use super::books::{
+    CODE, FAILED_ALARM, MAIL, MAIL_SIDE, SEND_TO, UNREADABLE, bytes_max, failed_alarm_key, mail_side, stored,
+};
 use bytes::Bytes;
 use quorate_formats::{
     encoded,
     encoding::Encoded,
-    state::outbox::{Death, Lost, Message, Peer, Place, Response, Shelf},
+    state::outbox::{ALARMS, Death, Lost, Message, Peer, Place, Response, Shelf},
 };
 use quorate_pbft::{SortedMap, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +21,11 @@ const REPLIES: u8 = b'a';
 const BIRTH: u8 = b'b';
 const RESTORED: u8 = b'r';
 const DEPARTURES: u8 = b'd';
+/// The key of a reminder by its id, what the reminders of a lane take, and that all delayed messages count as reminders.
+const REMINDER: u8 = b'i';
+const REMINDER_BYTES: u8 = b'w';
+const HAS_REMINDERS: u8 = b'h';
+const FAMILIES: u8 = b'f';
 /// The shelves, in the order in which operators see them.
 const SHELVES: [(u8, Shelf); 3] = [(b'1', Shelf::Dead), (b'2', Shelf::Waiting), (b'3', Shelf::Delayed)];
 
@@ -31,6 +38,11 @@ pub(super) fn is_record(key: &[u8], value: &[u8]) -> bool {
         Some((&LANE, rest)) => are::<String, Lane>(rest, value),
         Some((&DEPARTURES, rest)) => are::<String, Departures>(rest, value),
         Some((&REPLIES, rest)) => are::<(String, u64), Vec<(u64, Response)>>(rest, value),
+        Some((&REMINDER, rest)) => are::<[u8; 16], Bytes>(rest, value),
+        Some((&REMINDER_BYTES, rest)) => are::<String, u64>(rest, value),
+        Some((&HAS_REMINDERS, rest)) => are::<[u8; 0], bool>(rest, value),
+        Some((&FAMILIES, rest)) => are::<[u8; 0], Vec<Family>>(rest, value),
+        Some((&FAILED_ALARM, _)) => Bytes::from_slice(value).is_some(),
         Some((&BIRTH, rest)) => are::<[u8; 0], [u8; 16]>(rest, value),
         Some((&RESTORED, rest)) => are::<[u8; 0], u64>(rest, value),
         Some((&kind, rest)) if kind == Way::In as u8 || kind == Way::Out as u8 => {
@@ -93,6 +105,18 @@ encoded! {
         pub(super) restored: u64,
         /// The end of a pause that the receiver has asked for, in milliseconds since 1970.
         pub(super) rest_until_ms: u64,
+    }
+}
+
+encoded! {
+    /// The forks that have followed from one request (`forks`).
+    #[derive(Default)]
+    pub(super) struct Family {
+        pub(super) request: [u8; 16],
+        /// Their number in each of the latest generations, in order.
+        pub(super) forks: Vec<(u32, u32)>,
+        /// The first generation that is stopped.
+        pub(super) stopped: Option<u32>,
     }
 }
 
@@ -184,6 +208,10 @@ fn key(kind: u8, name: &str, rest: &impl Encoded) -> Vec<u8> {
     key
 }
 
+fn reminder_key(id: [u8; 16]) -> Vec<u8> {
+    [&[REMINDER], &id[..]].concat()
+}
+
 const fn kind_of(shelf: Shelf) -> u8 {
     SHELVES[shelf as usize].0
 }
@@ -209,11 +237,11 @@ pub(super) struct Mail(SortedMap);
 
 impl Mail {
     pub(super) fn live(state: &State) -> Self {
-        Self(MAIL[usize::from(state.page(MAIL_SIDE) == [1])])
+        Self(MAIL[mail_side(state)])
     }
 
     pub(super) fn spare(state: &State) -> Self {
-        Self(MAIL[usize::from(state.page(MAIL_SIDE) != [1])])
+        Self(MAIL[1 - mail_side(state)])
     }
 
     /// Makes the spare map the live one.
@@ -259,9 +287,10 @@ impl Mail {
         self.all(LANE, state)
     }
 
-    /// The names of the lanes that exist or that the current version lists.
+    /// The names of the receivers that have a lane, or that the current version lists.
     pub(super) fn lane_names(self, state: &State) -> BTreeSet<String> {
-        self.lanes(state).into_iter().map(|(name, _)| name).chain(send_to(state)).collect()
+        let names = self.lanes(state).into_iter().map(|(name, _)| name);
+        names.filter(|name| name != ALARMS).chain(send_to(state)).collect()
     }
 
     pub(super) fn change_lane<T>(
@@ -300,10 +329,10 @@ impl Mail {
     pub(super) fn put(
         self,
         (name, shelf): (&str, Shelf),
-        record: &(Message, Option<Death>),
+        record: (Message, Option<Death>),
         epoch: u64,
         state: &mut State,
-    ) {
+    ) -> Shelved {
         let (message, kind) = (&record.0, kind_of(shelf));
         let key = self.change_lane(name, state, |lane| {
             *lane.count(shelf) += 1;
@@ -325,6 +354,10 @@ impl Mail {
             }
         });
         self.0.insert(state, &key, &record.to_bytes());
+        if name == ALARMS {
+            self.0.insert(state, &failed_alarm_key(&message.tag), &Bytes::from(key.clone()).to_bytes());
+        }
+        Shelved { key, shelf, lane: name.to_owned(), message: record.0, death: record.1 }
     }
 
     pub(super) fn remove(self, shelved: &Shelved, state: &mut State) {
@@ -333,6 +366,75 @@ impl Mail {
             *lane.count(shelved.shelf) = lane.count(shelved.shelf).saturating_sub(1);
             lane.bytes = lane.bytes.saturating_sub(shelved.bytes());
         });
+        if shelved.lane == ALARMS {
+            self.0.remove(state, &failed_alarm_key(&shelved.message.tag));
+        } else if self.is_reminder(shelved, state) {
+            self.0.remove(state, &reminder_key(shelved.message.id));
+            self.change_reminder_bytes(&shelved.lane, state, |bytes| bytes.saturating_sub(shelved.bytes()));
+        }
+    }
+
+    pub(super) fn has(self, shelved: &Shelved, state: &State) -> bool {
+        self.0.get(state, &shelved.key).is_some()
+    }
+
+    /// The message whose key is the value of another record.
+    fn pointed_to(self, pointer: &[u8], state: &State) -> Option<Shelved> {
+        let key: Bytes = self.get(pointer, state)?;
+        self.0.get(state, &key).map(|value| Shelved::of(&key, &value).expect(UNREADABLE))
+    }
+
+    /// Removes the dead letter of an alarm, if it has one.
+    pub(super) fn forget_failed_alarm(self, name: &str, state: &mut State) {
+        if let Some(dead) = self.pointed_to(&failed_alarm_key(name), state) {
+            self.remove(&dead, state);
+        }
+    }
+
+    /// Whether a message takes its room from the budget for reminders. It does so until it ends.
+    pub(super) fn is_reminder(self, shelved: &Shelved, state: &State) -> bool {
+        self.get::<Bytes>(&reminder_key(shelved.message.id), state).is_some_and(|key| key == shelved.key)
+    }
+
+    pub(super) fn note_reminder(self, shelved: &Shelved, state: &mut State) {
+        self.0.insert(state, &reminder_key(shelved.message.id), &Bytes::from(shelved.key.clone()).to_bytes());
+        self.change_reminder_bytes(&shelved.lane, state, |bytes| bytes + shelved.bytes());
+    }
+
+    /// Makes reminders of the delayed messages from earlier versions of the service, once.
+    pub(super) fn adopt_reminders(self, state: &mut State) {
+        if self.0.get(state, &[HAS_REMINDERS]).is_none() {
+            let before = state.clone();
+            self.messages(&[kind_of(Shelf::Delayed)], &before)
+                .for_each(|one| self.note_reminder(&one, state));
+            self.0.insert(state, &[HAS_REMINDERS], &true.to_bytes());
+        }
+    }
+
+    /// The reminder with an id, while it is delayed.
+    pub(super) fn delayed(self, id: [u8; 16], state: &State) -> Option<Shelved> {
+        self.pointed_to(&reminder_key(id), state).filter(|reminder| reminder.shelf == Shelf::Delayed)
+    }
+
+    pub(super) fn reminder_bytes(self, state: &State) -> Vec<(String, u64)> {
+        self.all(REMINDER_BYTES, state)
+    }
+
+    fn change_reminder_bytes(self, name: &str, state: &mut State, change: impl FnOnce(u64) -> u64) {
+        let key = key(REMINDER_BYTES, name, &[]);
+        match change(self.get(&key, state).unwrap_or(0)) {
+            0 => _ = self.0.remove(state, &key),
+            bytes => self.0.insert(state, &key, &bytes.to_bytes()),
+        }
+    }
+
+    /// The requests whose messages have forked last, the latest first.
+    pub(super) fn families(self, state: &State) -> Vec<Family> {
+        self.get(&[FAMILIES], state).unwrap_or_default()
+    }
+
+    pub(super) fn set_families(self, families: &Vec<Family>, state: &mut State) {
+        self.0.insert(state, &[FAMILIES], &families.to_bytes());
     }
 
     /// The messages from a key on, shelf after shelf.

@@ -6,17 +6,18 @@ use super::{
     books::Books,
     mail::{Lane, Mail, Reason, Shelved, lane_bytes_max, send_to},
     round::Round,
-    sending::queue,
-    settlement::given_up,
+    settlement::{given_up, is_trap},
 };
+use crate::call::Effects;
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
+    options::FORKS,
     state::{
-        Reply,
+        RULES_OF_OUTCOMES, Reply,
         outbox::{
-            Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Place, Post,
-            Progress, Shelf, Take,
+            ALARMS, Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Place,
+            Post, Progress, Response, Shelf, Take,
         },
     },
 };
@@ -42,7 +43,8 @@ impl StateModule {
             return (Reply::Closed, Bytes::new());
         };
         let reply = match post {
-            Post::Deliver(batch) => Reply::News(round.deliver(&batch)),
+            Post::Deliver(batch) => Reply::News(round.deliver(&batch, 0)),
+            Post::Press((batch, fill)) => Reply::News(round.deliver(&batch, fill)),
             Post::Settle(settlement) => Reply::Progress(round.settle(settlement, None)),
             Post::Move((settlement, reach)) => Reply::Progress(round.settle(settlement, Some(reach))),
             Post::Rest((lane, pause_ms)) => {
@@ -81,7 +83,7 @@ impl StateModule {
             can_send: self.current(books, state).is_some_and(|(_, module)| module.uses_outbox()),
             due_ms: due_ms.map(|due_ms| if due_ms <= books.time_ms { 0 } else { due_ms }),
             lane_bytes_max: lane_bytes_max(state),
-            lanes: mail.lane_names(state).into_iter().filter_map(status).collect(),
+            lanes: mail.lane_names(state).into_iter().chain([ALARMS.into()]).filter_map(status).collect(),
             lost: mail.lost(state),
         }
     }
@@ -110,9 +112,9 @@ pub(super) fn letters(from: &[u8], state: &State) -> (Vec<Letter>, Option<Bytes>
         let bytes = message.body.len() as u64;
         message.body.truncate(EXCERPT_BYTES);
         message.options.clear();
-        let death = death.map(|mut death| {
-            death.response.headers.clear();
-            Death { response: death.response.within(EXCERPT_BYTES), ..death }
+        let death = death.map(|Death { response, error }| {
+            let kind = response.kind().filter(|_| error.is_none()).map(str::to_owned);
+            Death { response: response.within(EXCERPT_BYTES).of_kind(kind.as_deref()), error }
         });
         Letter { shelf, message, bytes, death, problem: None }
     };
@@ -148,6 +150,39 @@ impl Round<'_> {
         Progress { count, next: None }
     }
 
+    /// Whether `_reply` still waits for a message whose receiver has trapped.
+    fn is_unheard(&self, dead: &Shelved, response: &Response) -> bool {
+        self.rules() >= RULES_OF_OUTCOMES
+            && dead.lane != ALARMS
+            && is_trap(response)
+            && self.module.has_reply()
+    }
+
+    /// Lets a dead letter begin with the first generation again, because an operator has overruled the guard against cycles.
+    fn forget_forks(&mut self, dead: &mut Shelved) {
+        if dead.message.forks() > 0 {
+            let before = dead.message.bytes();
+            dead.message.options.retain(|(name, _)| name != FORKS);
+            let freed = before - dead.message.bytes();
+            self.mail
+                .change_lane(&dead.lane, self.state, |lane| lane.bytes = lane.bytes.saturating_sub(freed));
+        }
+    }
+
+    /// Sets the alarm of a dead letter again, and returns whether the state had room.
+    fn ring_again(&mut self, dead: &Shelved) -> bool {
+        let Message { tag: name, due_ms, .. } = &dead.message;
+        // A restore of entries may have set it.
+        let at_ms = self.books.live.alarms().time_of(name, self.state).unwrap_or(*due_ms);
+        let effects = Effects { alarms: [(name.clone(), Some(at_ms))].into(), ..Effects::default() };
+        let has_room = self.books.live.apply(&effects, self.state);
+        if has_room {
+            self.step();
+            self.mail.remove(dead, self.state);
+        }
+        has_room
+    }
+
     fn intervene_in_messages(&mut self, wish: &Intervention) -> Progress {
         let (before, mut count) = (self.state.clone(), 0);
         // A retried message may be a dead letter again by the next order, which must not retry it once more. So the
@@ -156,7 +191,7 @@ impl Round<'_> {
             <((String, u64), Bytes)>::from_slice(&wish.from).unwrap_or_default();
         let all = self.mail.messages(&from, &before);
         let concerned = all.take_while(|one| wish.id.is_some() || one.shelf == Shelf::Dead);
-        for (looks, shelved) in concerned.enumerate() {
+        for (looks, mut shelved) in concerned.enumerate() {
             if self.is_over() || looks >= LOOKS_MAX {
                 return Progress { count, next: Some(((lane, serial), Bytes::from(shelved.key)).to_bytes()) };
             }
@@ -169,8 +204,25 @@ impl Round<'_> {
             {
                 continue;
             }
+            // The call of an earlier one may have ended it.
+            if !self.mail.has(&shelved, self.state) {
+                continue;
+            }
+            if wish.action == Action::Retry && shelved.death.is_some() {
+                self.forget_forks(&mut shelved);
+            }
             match (wish.action, shelved.death.clone()) {
                 (Action::Drop, None) => self.give_up(shelved, Reason::Dropped),
+                (Action::Retry, Some(_)) if shelved.lane == ALARMS => {
+                    if !self.ring_again(&shelved) {
+                        continue;
+                    }
+                }
+                (Action::Discard, Some(Death { response, error: None }))
+                    if self.is_unheard(&shelved, &response) =>
+                {
+                    self.end_message(shelved, response)
+                }
                 (Action::Retry, Some(Death { response, error: Some(_) })) => {
                     self.end_message(shelved, response)
                 }
@@ -178,9 +230,13 @@ impl Round<'_> {
                     self.step();
                     self.mail.remove(&shelved, self.state);
                     if wish.action == Action::Retry {
-                        let now_ms = self.books.time_ms;
-                        let message = Message { due_ms: now_ms, ..self.leaving(&shelved) };
-                        queue(&shelved.lane, message, (self.lineage.epoch, now_ms), self.state);
+                        let message = Message { due_ms: self.books.time_ms, ..self.leaving(&shelved) };
+                        self.mail.put(
+                            (&shelved.lane, Shelf::Waiting),
+                            (message, None),
+                            self.lineage.epoch,
+                            self.state,
+                        );
                     }
                 }
                 // Its worker ends the wait for the next attempt.

@@ -1,7 +1,12 @@
 //! The calls that one order about messages makes. Nobody waits for them, so their failures go into the log.
 
 use super::{
-    StateModule, alarms::ROUND_FUEL, books::Books, events::correspondence, mail::Mail, sending::commit,
+    StateModule,
+    alarms::ROUND_FUEL,
+    books::Books,
+    events::correspondence,
+    mail::Mail,
+    sending::{Carrier, Halt, Occasion, commit},
 };
 use crate::call::{Effects, limits_of};
 use crate::remark::Spent;
@@ -9,8 +14,8 @@ use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
     state::{
-        Lineage, Release,
-        outbox::{Cause, Logged},
+        Lineage, RULES_OF_OUTCOMES, Release,
+        outbox::{Cause, HOPS_MAX, Logged, Message},
     },
 };
 use quorate_pbft::{Context, State, service::REMARK_BYTES_MAX};
@@ -42,11 +47,22 @@ pub(super) struct Round<'a> {
 
 /// What a function learns about a call besides its input.
 pub(super) struct Envelope<'a> {
-    pub(super) cause: &'a Cause,
+    /// The message that makes it, or whose reply does, and how full its lane is.
+    pub(super) message: &'a Message,
+    pub(super) fill: u64,
+    /// Whether it can be made again if it has no room.
+    pub(super) can_wait: bool,
     pub(super) caller: String,
     /// Without one, the call gets an id of its own.
     pub(super) request: Option<[u8; 16]>,
     pub(super) reply: Vec<(String, String)>,
+}
+
+/// Why a call has no output.
+pub(super) enum NotCalled {
+    /// It is to be made again, for this reason.
+    Waits(String),
+    Failed(Halt),
 }
 
 impl<'a> Round<'a> {
@@ -95,8 +111,8 @@ impl<'a> Round<'a> {
         self.books.changed_ms = self.books.time_ms;
     }
 
-    /// Calls the module and commits what it does. Returns its output, or its encoded error.
-    pub(super) fn call(&mut self, handler: Handler<'_>, envelope: Envelope<'_>) -> Result<Output, Bytes> {
+    /// Calls the module and commits what it does. Returns its output.
+    pub(super) fn call(&mut self, handler: Handler<'_>, envelope: Envelope<'_>) -> Result<Output, NotCalled> {
         self.step();
         let (world, own) = self.service.world_at(self.context, self.books);
         let request = envelope.request.map_or(own, Uuid::from_bytes).to_string();
@@ -112,13 +128,32 @@ impl<'a> Round<'a> {
         let (mut called, outgoing) =
             self.module.handle(&world, handler, &limits_of(limits), around, &correspondence);
         self.fuel += called.fuel;
-        self.write(envelope.cause, &called.log);
+        let (rules, Message { cause, due_ms, .. }) = (self.rules(), envelope.message);
+        let carrier = Carrier { fill: envelope.fill, forks: envelope.message.forks() };
+        let occasion =
+            Occasion { rules, cause, carrier: Some(carrier).filter(|_| rules >= RULES_OF_OUTCOMES) };
         let effects = Effects::of(&mut called, outgoing);
-        let output = called.outcome.map_err(|error| Bytes::from(error.to_bytes()));
-        let output = output
-            .and_then(|output| commit(effects, envelope.cause, self.books, self.state).map(|()| output));
-        self.spent = self.spent.and(called.fuel).failed_if(output.is_err());
-        output
+        let committed = called.outcome.map_err(Halt::from);
+        let committed =
+            committed.and_then(|output| Ok((output, commit(effects, occasion, self.books, self.state)?)));
+        self.spent = self.spent.and(called.fuel);
+        if let Err(halt) = &committed
+            && envelope.can_wait
+            && halt.is_passing(rules, self.books.time_ms.saturating_sub(*due_ms))
+        {
+            return Err(NotCalled::Waits(halt.reason().1));
+        }
+        self.write(cause, &called.log);
+        self.spent = self.spent.failed_if(committed.is_err());
+        let (output, is_slowed) = committed.map_err(NotCalled::Failed)?;
+        if is_slowed {
+            let line = format!(
+                "{HOPS_MAX} messages have led to one another, so the next one is slowed down by a second; \
+                 if this is a loop, `quorate outbox` can drop it\n"
+            );
+            self.write(cause, line.as_bytes());
+        }
+        Ok(output)
     }
 
     /// Adds to the log. If the remark has too little room, the end of the text stays.

@@ -1,21 +1,24 @@
 //! Ends each message once: one operation removes it from the outbox and calls `_reply`.
 //!
-//! If `_reply` fails, or nobody hears that the message has, it becomes a dead letter, and its lane goes on.
+//! If the receiver has trapped, if `_reply` fails, or if nobody hears that the message has, it becomes a dead letter, and its lane
+//! goes on. If `_reply` has no room for its own messages, the message stays, and its worker brings the reply again.
 
 use super::{
+    books::more_terms,
+    budget::Budget,
     mail::{Mail, Reason, Shelved, Way, lane_bytes_max},
-    round::{Envelope, Round},
+    round::{Envelope, NotCalled, Round},
 };
-use crate::call::reason;
 use quorate_formats::{
     state::{
         RULES_OF_OUTCOMES,
-        outbox::{Death, Message, News, Outcome, Place, Progress, Reach, Response, Settlement, Shelf},
+        outbox::{Death, Message, News, Outcome, Place, Progress, Reach, Response, Settlement, Shelf, kind},
     },
     target::is_function,
 };
 use quorate_pbft::State;
-use quorate_wasm::Handler;
+use quorate_request::ProblemKind;
+use quorate_wasm::{CallError, Handler};
 use uuid::Uuid;
 
 /// How much of a reply a dead letter keeps if its lane is full, or if there is no `_reply` to try again.
@@ -38,6 +41,11 @@ pub(super) fn given_up(state: &State) -> Option<(Shelved, Reason)> {
         let first = mail.waiting(&name, Place::default(), state).next()?;
         lane.reason_for(first.place()).map(|reason| (first, reason))
     })
+}
+
+/// Whether a function has failed at a message for another reason than its own refusal.
+pub(super) fn is_trap(response: &Response) -> bool {
+    response.kind().is_some_and(|its| !["failed", kind::DEADLINE].contains(&its))
 }
 
 /// What the import `reply` returns.
@@ -65,7 +73,7 @@ impl Round<'_> {
         let is_current = (epoch, peer) == (self.lineage.epoch, lane.peer);
         // A server's response stays true after a restore, and a place still names the same message.
         let is_current = is_current || self.rules() >= RULES_OF_OUTCOMES && !is_function(&name);
-        let mut count = 0;
+        let (mut count, mut next) = (0, None);
         match news {
             News::Moved(new) if is_current => {
                 self.step();
@@ -85,7 +93,7 @@ impl Round<'_> {
                     self.mail.note_reached(Way::Out, &name, last, self.state);
                 }
             }
-            News::Moved(_) | News::Forgotten(_) => {}
+            News::Moved(_) | News::Forgotten(_) | News::Wait(_) => {}
             News::Responses(responses) => {
                 let mut answered = lane.answered;
                 for (place, response) in responses {
@@ -95,9 +103,14 @@ impl Round<'_> {
                     if let Some(shelved) =
                         self.mail.waiting_at(&name, place, self.state).filter(|_| is_current)
                     {
-                        answered = answered.max(place);
                         let response = self.in_truth(&shelved, response);
-                        self.end_message(shelved, response);
+                        if self.keeps(&response) {
+                            self.keep(shelved, response);
+                        } else if let Err(why) = self.try_to_end(shelved, response, true) {
+                            next = Some(why.into());
+                            break;
+                        }
+                        answered = answered.max(place);
                     }
                     count += 1;
                 }
@@ -106,7 +119,7 @@ impl Round<'_> {
                 }
             }
         }
-        Progress { count, next: None }
+        Progress { count, next }
     }
 
     pub(super) fn advance(&mut self) -> Progress {
@@ -123,14 +136,18 @@ impl Round<'_> {
                     self.give_up(due, Reason::Restored);
                 } else {
                     self.step();
-                    let message = self.leaving(&due);
+                    let (message, is_reminder) =
+                        (self.leaving(&due), self.mail.is_reminder(&due, self.state));
                     self.mail.remove(&due, self.state);
-                    self.mail.put(
+                    let waiting = self.mail.put(
                         (&due.lane, Shelf::Waiting),
-                        &(message, None),
+                        (message, None),
                         self.lineage.epoch,
                         self.state,
                     );
+                    if is_reminder {
+                        self.mail.note_reminder(&waiting, self.state);
+                    }
                 }
             } else {
                 break;
@@ -148,30 +165,73 @@ impl Round<'_> {
         self.end_message(shelved, Response::new(Outcome::Unknown, reason.as_str()));
     }
 
-    /// Removes a message or a dead letter, and tells the module about it.
-    pub(super) fn end_message(&mut self, shelved: Shelved, response: Response) {
+    /// Whether a message with this reply becomes a dead letter before `_reply` hears of it.
+    fn keeps(&self, response: &Response) -> bool {
+        // A version from before dead letters for traps has not asked to hear of the platform's own limits.
+        let of_platform =
+            [kind::CYCLE, ProblemKind::OutboxFull.name(), CallError::StateFull { limit: 0 }.as_str()];
+        let is_of_platform = response.kind().is_some_and(|its| of_platform.contains(&its));
+        self.rules() >= RULES_OF_OUTCOMES
+            && is_trap(response)
+            && (is_of_platform || more_terms(self.state).keeps_traps)
+    }
+
+    fn keep(&mut self, shelved: Shelved, response: Response) {
         self.step();
         self.mail.remove(&shelved, self.state);
-        let Shelved { lane, message, .. } = shelved;
-        let (error, why) = if self.module.has_reply() {
-            let reply = reply_fields(&message, &response);
-            let envelope = Envelope { cause: &message.cause, caller: String::new(), request: None, reply };
-            let Err(error) = self.call(Handler::Reply(&response.body), envelope) else { return };
-            let (kind, detail) = reason(&error);
-            (Some(error), format!("`_reply` has failed: {detail} ({kind})"))
-        } else if response.outcome == Outcome::Ok {
-            return;
+        let why = format!("its receiver has failed: {}", String::from_utf8_lossy(&response.body));
+        self.bury(shelved, Death { response, error: None }, &why);
+    }
+
+    /// Removes a message or a dead letter, and tells the module about it.
+    pub(super) fn end_message(&mut self, shelved: Shelved, response: Response) {
+        self.try_to_end(shelved, response, false).expect("it can't wait");
+    }
+
+    /// The same, unless `_reply` has to wait for the returned reason.
+    fn try_to_end(&mut self, shelved: Shelved, response: Response, can_wait: bool) -> Result<(), String> {
+        self.step();
+        let leaves_first = self.rules() < RULES_OF_OUTCOMES;
+        if leaves_first {
+            self.mail.remove(&shelved, self.state);
+        }
+        let failure = if self.module.has_reply() {
+            let (message, fill) = (&shelved.message, Budget::of_others(self.state).fill(&shelved.lane));
+            let reply = reply_fields(message, &response);
+            let envelope = Envelope { message, fill, can_wait, caller: String::new(), request: None, reply };
+            match self.call(Handler::Reply(&response.body), envelope) {
+                Ok(_) => None,
+                Err(NotCalled::Waits(why)) => return Err(why),
+                Err(NotCalled::Failed(halt)) => {
+                    let (kind, detail) = halt.reason();
+                    Some((Some(halt.error), format!("`_reply` has failed: {detail} ({kind})")))
+                }
+            }
         } else {
-            (None, format!("its outcome is `{}`, and the module has no `_reply`", response.outcome.as_str()))
+            let why =
+                format!("its outcome is `{}`, and the module has no `_reply`", response.outcome.as_str());
+            (response.outcome != Outcome::Ok).then_some((None, why))
         };
+        // `_reply` may have cancelled it.
+        if self.mail.has(&shelved, self.state) {
+            self.mail.remove(&shelved, self.state);
+        }
+        if let Some((error, why)) = failure {
+            self.bury(shelved, Death { response, error }, &why);
+        }
+        Ok(())
+    }
+
+    /// Makes a dead letter of a message that was removed.
+    fn bury(&mut self, Shelved { lane, message, .. }: Shelved, mut death: Death, why: &str) {
         let line =
             format!("the message {} to {lane} is a dead letter: {why}\n", Uuid::from_bytes(message.id));
         self.write(&message.cause, line.as_bytes());
-        let mut death = Death { response, error };
-        let bytes = self.mail.lane(&lane, self.state).bytes + message.bytes() + death.bytes();
+        let bytes = Budget::of_others(self.state).bytes(&lane) + message.bytes() + death.bytes();
         if death.error.is_none() || bytes > lane_bytes_max(self.state) {
-            death.response = Response { headers: Vec::new(), ..death.response.within(EXCERPT_BYTES) };
+            let kind = death.response.kind().filter(|_| self.rules() >= RULES_OF_OUTCOMES).map(str::to_owned);
+            death.response = death.response.within(EXCERPT_BYTES).of_kind(kind.as_deref());
         }
-        self.mail.put((&lane, Shelf::Dead), &(message, Some(death)), self.lineage.epoch, self.state);
+        self.mail.put((&lane, Shelf::Dead), (message, Some(death)), self.lineage.epoch, self.state);
     }
 }

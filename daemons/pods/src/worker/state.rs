@@ -2,6 +2,7 @@
 
 mod alarms;
 mod consignments;
+mod drain;
 mod errands;
 mod failed_alarms;
 mod idle;
@@ -11,6 +12,7 @@ mod progress;
 mod requests;
 mod restore;
 mod running;
+mod secrets;
 mod service;
 mod versions;
 
@@ -54,7 +56,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Notify, RwLock, watch},
+    sync::{Notify, OnceCell, RwLock, watch},
     time::{Instant, timeout_at},
 };
 
@@ -111,6 +113,8 @@ pub(super) struct Keepers {
     bell: Bell,
     pub(super) errands: Errands,
     running: Running,
+    /// Set when the worker has sent its last message.
+    drained: OnceCell<()>,
     activity: Activity,
     /// The latest epoch that the replicas have named.
     epoch: AtomicU64,
@@ -151,7 +155,10 @@ impl Keepers {
         Ok(Self {
             replicas,
             send_to: file.send_to.clone(),
-            more_terms: MoreTerms { requests_at_once: settings.requests_at_once.map(u32::from) },
+            more_terms: MoreTerms {
+                requests_at_once: settings.requests_at_once.map(u32::from),
+                keeps_traps: settings.keeps_traps && uses_outbox,
+            },
             key: file.key.as_ref().map(|key| key.cipher()),
             number: uuid::Uuid::now_v7().as_u64_pair().1,
             uses_outbox,
@@ -159,6 +166,7 @@ impl Keepers {
             started_ms,
             errands: Errands::default(),
             running: Running::new(),
+            drained: OnceCell::new(),
             install,
             switches: settings.switch.is_some(),
             runs_own_version: AtomicBool::new(false),

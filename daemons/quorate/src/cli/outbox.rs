@@ -10,7 +10,7 @@ use super::{
 };
 use clap::{Args, ValueEnum};
 use quorate_engines::clock::epoch_ms;
-use quorate_formats::target::Target;
+use quorate_formats::target::{ALARMS, Target};
 use quorate_gateway::{
     api::{Action, LaneStatus, Lost, OutboxChange, OutboxMessage, OutboxStatus, Shelf},
     client::Client,
@@ -27,9 +27,10 @@ Examples:
   quorate outbox shop drop --id 0b6c…          the function's `_reply` hears `unknown`
   quorate outbox shop discard --all
 
-A message becomes a dead letter if `_reply` fails, or if the message does not succeed and the module
-has no `_reply`. A retry calls `_reply` again in the first case, and sends the message again in the
-second. With the outcome `unknown`, it may then take effect twice.";
+A message becomes a dead letter if `_reply` fails; a retry calls `_reply` again. It also becomes one if
+its receiver traps, or if it does not succeed and the module has no `_reply`; a retry sends it again.
+With the outcome `unknown`, it may then take effect twice. A failed alarm is a dead letter for
+`:alarms`, and a retry rings it again.";
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
@@ -39,8 +40,8 @@ pub(crate) struct Outbox {
     /// What to do; without it, the command shows a summary.
     #[arg(value_enum, requires_ifs = [("drop", "which"), ("discard", "which")])]
     action: Option<Verb>,
-    /// Only the messages for this function, origin or queue.
-    #[arg(long, value_name = "RECEIVER", value_parser = Target::listed, group = "which")]
+    /// Only the messages for this function, origin or queue, or the failed alarms (`:alarms`).
+    #[arg(long, value_name = "RECEIVER", value_parser = Target::lane, group = "which")]
     to: Option<String>,
     /// Only the message with this id.
     #[arg(long, group = "which")]
@@ -97,7 +98,7 @@ impl Outbox {
         if global.json {
             return print_json(&outbox);
         }
-        let rows: Vec<_> = outbox.lanes.iter().map(|lane| lane_row(lane, outbox.lane_bytes_max)).collect();
+        let rows: Vec<_> = outbox.lanes.iter().map(|lane| lane_row(lane, &outbox)).collect();
         let lanes = if rows.is_empty() {
             let receiver = if self.to.is_some() { "such receiver" } else { "receiver" };
             format!("{} has no messages, and its version lists no {receiver} in `send_to`\n", self.name)
@@ -110,10 +111,10 @@ impl Outbox {
     async fn list(&self, client: &mut Client, global: &GlobalOptions) -> Result<(), Failure> {
         let is_meant = |message: &OutboxMessage| {
             self.id.is_none_or(|id| id == message.id)
-                && self
-                    .to
-                    .as_ref()
-                    .is_none_or(|to| Target::parse(&message.target).is_ok_and(|its| its.receiver() == *to))
+                && self.to.as_ref().is_none_or(|to| {
+                    *to == message.target
+                        || Target::parse(&message.target).is_ok_and(|its| its.receiver() == *to)
+                })
         };
         let (mut all, mut next) = (Vec::new(), Some(String::new()));
         while let Some(from) = next {
@@ -141,7 +142,13 @@ pub(super) fn since(at_ms: u64) -> String {
     age(epoch_ms().saturating_sub(at_ms) / 1000)
 }
 
-fn lane_row(lane: &LaneStatus, bytes_max: u64) -> [String; 7] {
+fn lane_row(lane: &LaneStatus, outbox: &OutboxStatus) -> [String; 7] {
+    let part = |bytes| format!("{} of {}", size_of(bytes), size_of(outbox.lane_bytes_max));
+    let size = match outbox.reminder_bytes.get(&lane.to) {
+        _ if lane.to == ALARMS => size_of(lane.bytes),
+        Some(delayed) => format!("{}, delayed {}", part(lane.bytes.saturating_sub(*delayed)), part(*delayed)),
+        None => part(lane.bytes),
+    };
     let state = match &lane.problem {
         _ if lane.paused => "paused".into(),
         Some(problem) => format!("retrying: {}", cell(problem)),
@@ -154,7 +161,7 @@ fn lane_row(lane: &LaneStatus, bytes_max: u64) -> [String; 7] {
         lane.oldest_ms.map_or_else(|| "-".into(), since),
         lane.delayed.to_string(),
         lane.dead.to_string(),
-        format!("{} of {}", size_of(lane.bytes), size_of(bytes_max)),
+        size,
         state,
     ]
 }

@@ -129,13 +129,14 @@ fn of_builds(processes: &[ProcessStatus]) -> String {
 /// A line for each function whose messages are stuck.
 fn of_backlogs(processes: &[ProcessStatus]) -> String {
     let line = |process: &ProcessStatus| {
-        let (Backlog { waiting, oldest_ms, dead, paused }, (name, _)) =
+        let (Backlog { waiting, oldest_ms, dead, paused, full_percent }, (name, _)) =
             (process.backlog?, version_in(process.function.as_ref()?)?);
         let parts = [
             oldest_ms
                 .map(|at_ms| format!("{} waiting for up to {}", counted(waiting, "message"), since(at_ms))),
             (dead > 0).then(|| counted(dead, "dead letter")),
             (paused > 0).then(|| counted(paused, "paused receiver")),
+            (full_percent > 0).then(|| format!("a lane that is at least {full_percent} % full")),
         ];
         let parts = Vec::from_iter(parts.into_iter().flatten()).join(", ");
         Some(format!("\nThe outbox of {name} has {parts}; see `quorate outbox {name}`.\n"))

@@ -6,7 +6,7 @@
 mod tests;
 
 use super::{
-    NoResponse, PATIENCE,
+    NoResponse,
     dialer::{Dialer, explained},
 };
 use bytes::{Bytes, BytesMut};
@@ -67,13 +67,14 @@ impl Web {
         origin: &Origin,
         path: &str,
         errand: Errand,
-        deadline: Instant,
+        patience: Duration,
     ) -> Result<ErrandResult, NoResponse> {
+        let deadline = Instant::now() + patience;
         let crowded = |_| NoResponse::unsent("the scheduler has too many requests under way");
         let _place = self.places.try_acquire().map_err(crowded)?;
         let request = request_of(origin, path, errand)
             .map_err(|error| NoResponse::unsent(format!("the request is malformed: {error}")))?;
-        let late = |_| NoResponse::in_doubt(format!("there was no response within {PATIENCE:?}"));
+        let late = |_| NoResponse::in_doubt(format!("there was no response within {patience:?}"));
         let response = timeout_at(deadline, self.client.request(request)).await.map_err(late)?;
         let (head, rest) = response.map_err(|error| failure_of(origin, &error))?.into_parts();
         let mut body = BytesMut::new();

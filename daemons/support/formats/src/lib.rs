@@ -12,6 +12,7 @@ pub mod environment;
 pub mod function;
 pub mod group;
 pub mod hex;
+pub mod options;
 pub mod state;
 pub mod target;
 pub mod text;

@@ -21,7 +21,9 @@ pub use lines::{Line, StateEntry, read_lines};
 
 use crate::{encoded, encoding::Encoded, function::Answer};
 use bytes::Bytes;
-use outbox::{Batch, Consignment, Events, Lanes, Letter, MoreTerms, News, Post, Progress, Take, Terms};
+use outbox::{
+    Batch, Consignment, Events, Lanes, Letter, MoreTerms, News, Place, Post, Progress, Take, Terms,
+};
 use quorate_request::{FunctionLimits, InputKind, Shape};
 use ring::digest::{Context, SHA256};
 
@@ -136,6 +138,11 @@ encoded! {
         Fetch(fetch: (u64, Take)) = 48,
         /// [`Order::InstallWith`] for a version with [`MoreTerms`].
         InstallWithMore(install: (Install, (Terms, MoreTerms))) = 49,
+        /// Asks what the reminders of each lane take.
+        Reminders = 50,
+        /// Ends the [claim](Order::Claim) of a worker that sends nothing more. In each lane, it can have sent the waiting messages
+        /// up to this place.
+        Leave(leave: (u64, Vec<(String, Place)>)) = 51,
     }
 }
 
@@ -474,6 +481,8 @@ encoded! {
         Migrating(progress: Migrating) = 37,
         /// Some messages to send, and how to send them.
         Consignment(consignment: Consignment) = 38,
+        /// The bytes of the messages that were sent with a later time and have not ended, by their lanes.
+        Reminders(bytes: Vec<(String, u64)>) = 39,
     }
 }
 

@@ -16,6 +16,9 @@ pub const GROUP: &str = ":group";
 /// The option with which replicas mark a message that may have been sent in another place of its lane. No call can set it.
 pub const REPEAT: &str = ":repeat";
 
+/// The lane and the target of the dead letters that are failed alarms. No receiver has this name.
+pub const ALARMS: &str = ":alarms";
+
 /// Headers about the connection, which the platform sets.
 const RESERVED: [&str; 9] = [
     "connection",
@@ -189,7 +192,15 @@ impl Target {
         }
     }
 
-    /// Checks what a message has besides its tag and its time.
+    /// The lane of an outbox that an operator names: that of a [listed](Self::listed) receiver, or [`ALARMS`].
+    ///
+    /// # Errors
+    /// When it is neither.
+    pub fn lane(entry: &str) -> Result<String, String> {
+        if entry.trim() == ALARMS { Ok(ALARMS.into()) } else { Self::listed(entry) }
+    }
+
+    /// Checks what a message has besides its tag, its time and its [later options](crate::options).
     ///
     /// # Errors
     /// When the target can't take it. The words never contain a value, which may be a secret.

@@ -230,6 +230,8 @@ pub async fn deploy(
                     && version.environment == environment
             })
             .cloned();
+        let amended = new.amends.and_then(|amended| deployed.version(amended));
+        let keeps_traps = amended.map_or(!new.functions.is_empty(), |amended| amended.keeps_traps);
         let version = same.unwrap_or_else(|| {
             deployed.latest += 1;
             deployed.untried.insert(deployed.latest);
@@ -241,6 +243,7 @@ pub async fn deploy(
                 settings: new.settings.clone(),
                 limits: new.limits,
                 rule: new.rule,
+                keeps_traps,
                 environment: environment.clone(),
                 sha256: sha256.clone(),
                 bytes: new.module.len(),

@@ -15,15 +15,15 @@ use quorate_formats::{
     encoding::Encoded,
     function::Function,
     group::set_number,
-    state::{Order, Reply},
+    state::{Order, Reply, outbox::DRAIN},
 };
 use quorate_process::retry::{AGAIN, until};
 use quorate_transport::{
     network::Network,
     proto::{
-        BackupRequest, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, MESSAGE_BYTES_MAX,
-        ReplicaStatusRequest, ReplicaStatusResponse, StateOrder, StateReply, backups_client::BackupsClient,
-        replica_client::ReplicaClient, states_client::StatesClient,
+        BackupRequest, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, DrainRequest,
+        MESSAGE_BYTES_MAX, ReplicaStatusRequest, ReplicaStatusResponse, StateOrder, StateReply,
+        backups_client::BackupsClient, replica_client::ReplicaClient, states_client::StatesClient,
     },
     tls::Name,
 };
@@ -222,6 +222,14 @@ impl States {
             let _ = tokio::time::timeout(PROOF, join_all(set.replicas.iter().map(reach))).await;
         }
         Ok(response)
+    }
+
+    /// Makes the worker of a set begin no further attempt at a message, and waits until its running ones have ended.
+    ///
+    /// # Errors
+    /// When the worker does not respond in time, or is of an earlier release.
+    pub async fn drain(&self, set: &SetRecord) -> Result<(), Status> {
+        within(DRAIN + CONNECT, self.worker_of(set)?.drain(DrainRequest {})).await.map(drop)
     }
 
     /// The record of a set without the addresses of those replicas that do not respond, so that nobody waits for them.

@@ -165,6 +165,9 @@ pub struct StateSettings {
     /// The most requests that are under way to one receiver, if the version has a limit of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests_at_once: Option<u16>,
+    /// Whether a message whose receiver traps becomes a dead letter.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_traps: bool,
     /// The newest version of the service that the group may use, while some of its members may have an older program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules_max: Option<u32>,

@@ -33,6 +33,10 @@ pub trait Entries: fmt::Debug + Send + Sync {
     fn alarm(&self, _name: &str) -> Option<u64> {
         None
     }
+    /// Whether an alarm has failed, and is kept so that an operator can ring it again.
+    fn has_failed_alarm(&self, _name: &str) -> bool {
+        false
+    }
 }
 
 impl Entries for BTreeMap<Vec<u8>, Vec<u8>> {

@@ -128,11 +128,11 @@ pub(crate) fn delete_alarm(
 ) -> Result<i32, Stop> {
     let name = name_at(memory, name, length)?;
     host.charge(Work::Alarm { name: length })?;
-    if host.state.alarm(&name).is_none() {
-        return Ok(0);
+    let is_set = host.state.alarm(&name).is_some();
+    if is_set || host.state.around.entries.as_ref().is_some_and(|entries| entries.has_failed_alarm(&name)) {
+        host.state.alarms.insert(name, None);
     }
-    host.state.alarms.insert(name, None);
-    Ok(1)
+    Ok(is_set.into())
 }
 
 pub(crate) fn caller(

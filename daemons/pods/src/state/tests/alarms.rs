@@ -1,7 +1,10 @@
 //! Alarms on a real state.
 
 use super::*;
-use quorate_formats::state::{Alarm, Alarms, Rung};
+use quorate_formats::state::{
+    Alarm, Alarms, Rung,
+    outbox::{Action, Intervention},
+};
 
 /// `set` sets the alarms `a` and `b` to 5 and 3 seconds, and `delete` removes `a`. An alarm appends its name to the entry `n`, and
 /// then does `more`.
@@ -157,4 +160,29 @@ fn a_round_ends_with_a_slow_alarm_and_the_latest_failures_are_kept() {
         panic!("it knows alarms")
     };
     assert_eq!((count, latest.len(), &*latest[0].alarm.name), (122, 100, "b"));
+}
+
+#[test]
+fn a_failed_alarm_is_a_dead_letter_until_it_is_retried_or_the_function_changes_it() {
+    let retry = Intervention { action: Action::Retry, lane: None, id: None, from: Bytes::new() };
+    let names = |replica: &Replica| {
+        let Reply::Letters((letters, _)) = replica.read(&Order::Letters(Bytes::new())) else {
+            panic!("it has an outbox")
+        };
+        String::from_iter(letters.into_iter().map(|letter| letter.message.tag))
+    };
+    let mut replica = Replica::with_alarms("unreachable");
+    replica.context.version = RULES;
+    while replica.ring_at(9).is_some() {}
+    assert_eq!(names(&replica), "ba");
+    replica.call(2, "set");
+    assert_eq!(names(&replica), "");
+    while replica.ring_at(9).is_some() {}
+    replica.restore(&replica.save());
+    assert_eq!((replica.call(3, "delete").0, names(&replica)), (Fate::Changed, "b".into()));
+    replica.install(2, &clock("nop"), false);
+    assert_eq!(replica.ring_at(9), None);
+    (0..2).for_each(|_| _ = replica.execute(&Order::Post(Post::Intervene(retry.clone()))));
+    while replica.ring_at(9).is_some() {}
+    assert_eq!((replica.rung(), names(&replica)), ("b".into(), String::new()));
 }

@@ -5,16 +5,17 @@ mod late;
 mod losses;
 mod postman;
 mod requests;
+mod shortages;
 mod simulation;
 
 use super::*;
 use crate::call::reason;
-use postman::{SOURCE as POSTMAN, letter};
+use postman::{SOURCE as POSTMAN, letter, parcel};
 use quorate_formats::state::{
-    RULES_OF_KINDS,
+    RULES_OF_KINDS, RULES_OF_MESSAGES,
     outbox::{
-        Action, BATCH_MAX, Batch, Events, Intervention, Lanes, Letter, Logged, Lost, News, Place, Post,
-        Settlement, Shelf, Take,
+        Action, BATCH_MAX, Batch, Events, Intervention, Lanes, Letter, Logged, Lost, News, Outcome, Place,
+        Post, Response, Settlement, Shelf, Take,
     },
 };
 use std::sync::LazyLock;
@@ -48,7 +49,7 @@ impl Replica {
         let terms = Terms {
             undoes_5xx: false,
             bytes_max: 8 << 20,
-            send_to: ["shop", "stock", HOOK, "sqs:a", "sqs:b"].map(String::from).into(),
+            send_to: ["shop", "stock", "mail", HOOK, "sqs:a", "sqs:b"].map(String::from).into(),
         };
         let install = Install { is_successor, ..replica.installing(1, module, false) };
         assert_eq!(refused(replica.execute(&Order::InstallWith((install, terms)))), None);
@@ -226,8 +227,9 @@ fn a_full_lane_leaves_room_for_others_and_drains() {
 }
 
 #[test]
-fn a_loop_ends_and_its_log_has_the_id_of_its_request() {
+fn under_earlier_rules_a_loop_ends_and_its_log_has_the_id_of_its_request() {
     let mut shop = Replica::postman("shop");
+    shop.context.version = RULES_OF_MESSAGES;
     let first = shop.calling("bounce", b"shop.bounce");
     shop.execute(&Order::Traced((first.clone(), "trace".into())));
     let mut logs = Vec::<Logged>::new();
@@ -247,6 +249,22 @@ fn a_loop_ends_and_its_log_has_the_id_of_its_request() {
     let heard = shop.lines("heard");
     assert!(heard.len() == 64 && heard[63].contains("looks like a loop"), "{heard:?}");
     assert!(logs.len() == 65 && logs.iter().all(|logged| logged.request == first.id.request), "{logs:?}");
+}
+
+#[test]
+fn a_long_chain_is_slowed_down_and_keeps_its_place() {
+    let (mut shop, mut slowed) = (Replica::postman("shop"), Vec::new());
+    shop.ask("bounce", b"shop.bounce").expect("it is sent");
+    while shop.lines("heard").len() < 140 {
+        let batch = shop.take("shop", 1);
+        if batch.messages[0].1.rest_ms(shop.context.time / 1_000_000) == 1000 {
+            slowed.push(shop.lines("heard").len());
+        }
+        let settlement = shop.deliver("shop", batch);
+        shop.post(Post::Settle(settlement));
+    }
+    assert_eq!(slowed, [64, 129]);
+    assert!(shop.lines("heard").iter().all(|line| line.starts_with(" ok ")));
 }
 
 #[test]

@@ -1,16 +1,20 @@
 //! Gets the messages of a lane from the replicas, and brings them the news, under the rules of any release.
 
-use super::{Keepers, post::AGAIN};
+use super::{Keepers, post::AGAIN, running::Lane};
 use quorate_formats::state::{
     Order, RULES_OF_OUTCOMES, Reply,
     outbox::{Consignment, News, Place, Post, Reach, Sender, Settlement, Take},
 };
+use std::time::Duration;
 use tokio::time::sleep;
+
+/// The longest pause before a batch is brought to a function again, or a reply that has had no room.
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 impl Keepers {
     /// Tries once to become the worker that sends the messages. Those that are sent before it has count as inherited.
     pub(super) async fn claim(&self) {
-        if self.rules >= RULES_OF_OUTCOMES {
+        if self.rules >= RULES_OF_OUTCOMES && !self.running.is_closed() {
             // `fetch` notices if this has failed.
             let _ = self.order(&Order::Claim(self.number), false).await;
         }
@@ -56,26 +60,36 @@ impl Keepers {
         let older = batch.messages.iter().filter(|(_, message)| message.due_ms <= self.started_ms);
         let inherited =
             older.map(|(place, _)| *place).fold(Place { epoch: batch.epoch, number: 0 }, Place::max);
-        Some(Consignment { batch, inherited, rest_until_ms: 0, sender })
+        Some(Consignment { batch, inherited, rest_until_ms: 0, fill: 0, sender })
     }
 
     /// Brings news to the replicas until they have dealt with all of them.
-    pub(super) async fn settle(&self, mut settlement: Settlement) {
+    pub(super) async fn settle(&self, lane: &Lane, mut settlement: Settlement) {
+        let mut backoff = AGAIN;
         loop {
             match (self.post(Post::Settle(settlement.clone())).await, &mut settlement.news) {
                 (Ok(Reply::Progress(done)), News::Responses(all)) if done.count < all.len() as u64 => {
                     all.drain(..usize::try_from(done.count).unwrap_or(0));
+                    let why = done.next.filter(|_| done.count == 0);
+                    lane.batches().problem = why
+                        .as_ref()
+                        .map(|why| format!("`_reply` waits for room: {}", String::from_utf8_lossy(why)));
+                    if why.is_some() {
+                        sleep(backoff).await;
+                    }
+                    backoff = if why.is_some() { BACKOFF_MAX.min(2 * backoff) } else { AGAIN };
                 }
-                (Ok(Reply::Progress(_)), _) => return,
+                (Ok(Reply::Progress(_)), _) => return lane.batches().problem = None,
                 _ => sleep(AGAIN).await,
             }
         }
     }
 
-    /// The same for the news that a receiver has moved, after the messages up to a place may have reached it.
-    pub(super) async fn settle_move(&self, settlement: Settlement, last: Place) {
+    /// The same for the news that a receiver has moved, with the last message that may have reached it.
+    pub(super) async fn settle_move(&self, lane: &Lane, settlement: Settlement) {
+        let last = lane.batches().reached;
         if !self.post_if_known(Post::Move((settlement.clone(), Reach { worker: self.number, last }))).await {
-            self.settle(settlement).await;
+            self.settle(lane, settlement).await;
         }
     }
 

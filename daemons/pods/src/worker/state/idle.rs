@@ -95,6 +95,11 @@ impl Activity {
         }
     }
 
+    /// Makes the worker end by itself if nobody ends it soon.
+    pub(super) fn expect_end(&self) {
+        self.closed.notify_one();
+    }
+
     /// Closes the worker unless there have been further visits, and returns whether it has.
     fn close_after(&self, begun: u64) -> bool {
         let mut visits = self.visits();
@@ -158,7 +163,7 @@ impl Keepers {
         Ok(CloseResponse { again_ms: 0, closed: Some(closed) })
     }
 
-    /// Returns when the worker was closed, and nobody has ended it.
+    /// Returns when the worker was closed or drained, and nobody has ended it.
     pub(in crate::worker) async fn abandoned(&self) {
         self.activity.closed.notified().await;
         tokio::time::sleep(CLOSED_MAX).await;

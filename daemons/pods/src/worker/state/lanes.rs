@@ -3,18 +3,20 @@
 use super::{
     Keepers,
     alarms::now_ms,
+    consignments::BACKOFF_MAX,
+    errands::PATIENCE,
     post::AGAIN,
     requests::{Prepared, heard},
     running::Lane,
 };
-use crate::flow::{Attempt, Heard};
+use crate::flow::{Attempt, Heard, SLOWED};
 use futures::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use quorate_formats::{
     encoding::Encoded,
     hex,
     state::{
         Order, Reply,
-        outbox::{BATCH_MAX, Message, News, Place, Post, Sender, Settlement, Take},
+        outbox::{BATCH_MAX, Consignment, Message, News, Place, Post, Sender, Settlement, Take},
     },
 };
 use quorate_transport::proto::Errand;
@@ -22,8 +24,6 @@ use std::time::Duration;
 use tokio::time::{sleep, sleep_until};
 use uuid::Uuid;
 
-/// The longest pause before a batch is brought to a function again.
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// How often a lane to an origin or a queue looks for new messages while it has nothing else to tell the replicas, at most.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -31,16 +31,30 @@ impl Keepers {
     /// This may be dropped at any point, because a function recognises a batch that comes again.
     pub(super) async fn send_to_function(&self, lane: &Lane) {
         let mut take = Take { lane: lane.name.clone(), after: Place::default(), most: BATCH_MAX };
-        let mut backoff = AGAIN;
+        // Only a receiver that has said that it has no room is known to understand the order that presses it.
+        let (mut backoff, mut is_crowded) = (AGAIN, false);
         loop {
-            let batch = self.fetch(&take).await.batch;
+            let Consignment { mut batch, fill, .. } = self.fetch(&take).await;
+            let now_ms = now_ms();
+            if let Some(rest_ms) =
+                batch.messages.first().map(|(_, first)| first.rest_ms(now_ms)).filter(|ms| *ms > 0)
+            {
+                lane.batches().problem = Some(SLOWED.into());
+                sleep(Duration::from_millis(rest_ms)).await;
+            }
+            // Those whose rest would be over now go with the first one.
+            let due_ms = batch.messages.first().map_or(now_ms, |(_, first)| first.due_ms.max(now_ms));
+            let resting = batch.messages.iter().position(|(_, message)| message.rest_ms(due_ms) > 0);
+            batch.messages.truncate(resting.unwrap_or(usize::MAX));
             let Some(&(last, _)) = batch.messages.last() else { return };
             let (epoch, peer, count) = (batch.epoch, batch.peer, batch.messages.len());
             let reached = lane.batches().reached;
             lane.batches().reached = reached.max(last);
-            let body = Order::Post(Post::Deliver(batch)).to_bytes();
-            let result =
-                self.errands.run(Errand { target: lane.name.clone(), body, ..Errand::default() }).await;
+            let body =
+                Order::Post(if is_crowded { Post::Press((batch, fill)) } else { Post::Deliver(batch) })
+                    .to_bytes();
+            let errand = Errand { target: lane.name.clone(), body, ..Errand::default() };
+            let result = self.errands.run(errand, PATIENCE).await;
             let news = match Reply::from_bytes(result.body) {
                 _ if !result.problem.is_empty() => Err(result.problem),
                 Some(Reply::News(news)) => Ok(news),
@@ -49,6 +63,13 @@ impl Keepers {
             if result.is_certain && !matches!(news, Ok(News::Responses(_))) {
                 lane.batches().reached = reached;
             }
+            let was_crowded = is_crowded;
+            is_crowded = news.as_ref().is_ok_and(|news| was_crowded || matches!(news, News::Wait(_)));
+            let news = match news {
+                Ok(News::Wait(_)) if !was_crowded => continue,
+                Ok(News::Wait(why)) => Err(format!("`{}` has no room: {why}", lane.name)),
+                news => news,
+            };
             lane.batches().problem = news.as_ref().err().cloned();
             let Ok(news) = news else {
                 sleep(backoff).await;
@@ -64,10 +85,9 @@ impl Keepers {
             backoff = AGAIN;
             let settlement = Settlement { lane: lane.name.clone(), epoch, peer, news };
             if let News::Moved(_) = settlement.news {
-                let reached = lane.batches().reached;
-                self.settle_move(settlement, reached).await;
+                self.settle_move(lane, settlement).await;
             } else {
-                self.settle(settlement).await;
+                self.settle(lane, settlement).await;
             }
         }
     }
@@ -88,7 +108,8 @@ impl Keepers {
             if let Some(pause_ms) = rest {
                 self.post_if_known(Post::Rest((lane.name.clone(), pause_ms))).await;
             }
-            if changes.borrow_and_update().has_changed() || lane.flow().has_more() {
+            let has_more = changes.borrow_and_update().has_changed() || lane.flow().has_more();
+            if has_more && !self.running.is_closed() {
                 let wanted = lane.flow().wanted();
                 let consignment = self.fetch(&wanted.take).await;
                 lane.flow().list(&wanted, consignment, self.running.now());
@@ -96,13 +117,15 @@ impl Keepers {
             }
             let replies = lane.flow().replies();
             if let Some((settlement, count)) = replies {
-                self.settle(settlement).await;
+                self.settle(lane, settlement).await;
                 lane.flow().settled(count);
             }
+            self.running.note_settled();
             if lane.flow().is_idle() {
                 return;
             }
-            if !lane.flow().has_more() {
+            let may_list = lane.flow().has_more() && !self.running.is_closed();
+            if !may_list && !lane.flow().has_replies() {
                 let changed = async {
                     sleep(LOOK_EVERY).await;
                     // The next turn has to see the change, too.
@@ -126,6 +149,9 @@ impl Keepers {
                 open.extend(
                     std::iter::from_fn(|| flow.start(now)).map(|attempt| self.attempt(lane, attempt)),
                 );
+                if flow.has_replies() {
+                    lane.has_news.notify_one();
+                }
                 flow.next_ms(now)
             };
             tokio::select! {
@@ -137,13 +163,16 @@ impl Keepers {
     }
 
     async fn attempt(&self, lane: &Lane, Attempt { place, message, sender }: Attempt) {
+        let left_ms =
+            message.deadline_ms().map_or(u64::MAX, |deadline_ms| deadline_ms.saturating_sub(now_ms()));
+        let patience = PATIENCE.min(Duration::from_millis(left_ms));
         let result = match self.prepare(&lane.name, &message, &sender) {
-            Ok(Prepared { errand, secrets }) => heard(self.errands.run(errand).await, &secrets),
+            Ok(Prepared { errand, secrets }) => heard(self.errands.run(errand, patience).await, &secrets),
             Err(why) => Heard::Nothing { why, is_certain: true },
         };
         let first_failure = lane.flow().finish(place, result, self.running.now());
         lane.has_news.notify_one();
-        if let Some(why) = first_failure {
+        if let Some(why) = first_failure.filter(|_| !self.running.is_closed()) {
             lane.has_work.notify_one();
             let id = Uuid::from_bytes(message.id);
             let line = format!("the message {id} to {} will be tried again: {why}\n", lane.name);

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
     state::{
-        Order, RULES_OF_MESSAGES, Reply,
-        outbox::{Backlog, Intervention, LaneStatus, Lanes, Logged, Post},
+        Order, RULES_OF_MESSAGES, RULES_OF_OUTCOMES, Reply,
+        outbox::{Backlog, FILL_MAX, Intervention, LaneStatus, Lanes, Logged, Post},
     },
     target::is_function,
 };
@@ -48,6 +48,7 @@ impl Keepers {
         }
         let (mut tasks, mut changes) = (JoinSet::new(), self.changes.subscribe());
         let (mut reported, mut awake) = (None::<(Backlog, Instant)>, None::<Visit<'_>>);
+        let mut failed_ms = self.bell.failed_ms.subscribe();
         loop {
             changes.mark_unchanged();
             while tasks.try_join_next().is_some() {}
@@ -56,7 +57,7 @@ impl Keepers {
                 continue;
             };
             let is_new = self.start_lanes(&lanes, &mut tasks);
-            let backlog = backlog(&lanes);
+            let backlog = Backlog { full_percent: self.full_percent(&lanes).await, ..backlog(&lanes) };
             if reported.is_none_or(|(former, at)| former != backlog && at.elapsed() >= SLOW) {
                 send(&FromPod::Backlog { backlog });
                 reported = Some((backlog, Instant::now()));
@@ -87,9 +88,26 @@ impl Keepers {
             tokio::select! {
                 () = changed => {}
                 Some(_) = tasks.join_next() => {}
+                // A failed alarm is a dead letter.
+                _ = failed_ms.changed() => {}
                 () = sleep(wait.min(if is_busy { SLOW } else { UPKEEP })) => {}
             }
         }
+    }
+
+    /// See [`Backlog::full_percent`].
+    async fn full_percent(&self, lanes: &Lanes) -> u64 {
+        let percent = |reminders: &[_]| {
+            Some(lanes.fill(reminders) * 10 / FILL_MAX * 10).filter(|percent| *percent >= 50)
+        };
+        // Neither budget is fuller than both together.
+        let Some(together) = percent(&[]) else { return 0 };
+        if self.rules >= RULES_OF_OUTCOMES
+            && let Ok(Reply::Reminders(reminders)) = self.order(&Order::Reminders, true).await
+        {
+            return percent(&reminders).unwrap_or(0);
+        }
+        together
     }
 
     /// Returns whether any lane has needed a task.

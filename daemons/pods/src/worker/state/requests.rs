@@ -2,11 +2,13 @@
 //!
 //! Only an attempt has the values of secrets. The outbox has the names of their variables.
 
+use super::secrets::{Secrets, Used};
 use crate::flow::Heard;
 use bytes::Bytes;
 use data_encoding::BASE64;
 use quorate_formats::{
     environment::Environment,
+    options::{DEADLINE, FORKS, INSERT, Insert, TIMEOUT},
     state::outbox::{Message, Outcome, Response},
     target::{GROUP, METHOD, REPEAT, SECRET, SIGN},
 };
@@ -18,41 +20,11 @@ use uuid::Uuid;
 
 /// The most bytes of a response's headers that reach the function.
 const HEADER_BYTES_MAX: usize = 8 << 10;
-/// Shorter values would also be found where they are not meant.
-const SECRET_BYTES_MIN: usize = 8;
-const REDACTED: &[u8] = b"[secret]";
 
 /// An attempt, with the values that it has from variables.
 pub(super) struct Prepared {
     pub(super) errand: Errand,
-    pub(super) secrets: Vec<String>,
-}
-
-fn variable<'a>(variables: Option<&'a Environment>, name: &str) -> Result<&'a str, String> {
-    let mut all = variables.map(Environment::variables).unwrap_or_default().split(|byte| *byte == 0);
-    let value = all.find_map(|variable| variable.strip_prefix(name.as_bytes())?.strip_prefix(b"="));
-    // A value from a file often ends with a line break.
-    let value =
-        value.and_then(|value| str::from_utf8(value).ok()).map(str::trim).filter(|value| !value.is_empty());
-    value.ok_or_else(|| format!("the function has no variable `{name:.80}`"))
-}
-
-/// Replaces each `{NAME}` by the value of that variable.
-fn filled(
-    template: &str,
-    variables: Option<&Environment>,
-    secrets: &mut Vec<String>,
-) -> Result<String, String> {
-    let (mut text, mut rest) = (String::new(), template);
-    while let Some((before, (name, after))) =
-        rest.split_once('{').and_then(|(before, inside)| Some((before, inside.split_once('}')?)))
-    {
-        let value = variable(variables, name)?;
-        text.extend([before, value]);
-        secrets.push(value.to_owned());
-        rest = after;
-    }
-    Ok(text + rest)
+    pub(super) secrets: Used,
 }
 
 /// The value of `webhook-signature` in Standard Webhooks. Several secrets with spaces between them allow a rotation.
@@ -72,17 +44,20 @@ impl Prepared {
         variables: Option<&Environment>,
         now_ms: u64,
     ) -> Result<Self, String> {
-        let (id, mut secrets) = (Uuid::from_bytes(message.id).to_string(), Vec::new());
+        let (id, mut secrets) = (Uuid::from_bytes(message.id).to_string(), Secrets::new(variables));
+        let text = |bytes| String::from_utf8(bytes).map_err(|_| "a secret stands within a letter");
+        let target = text(secrets.completed(message, Insert::URL, message.target.as_bytes())?)?;
+        let body = secrets.completed(message, Insert::BODY, &message.body)?;
         let (mut method, mut group, mut headers) = ("POST".to_owned(), String::new(), Vec::new());
         let mut usual = vec![("Idempotency-Key", id.clone()), ("traceparent", message.cause.trace.clone())];
         for (name, value) in &message.options {
             match (&**name, name.strip_prefix(SECRET)) {
                 (METHOD, _) => method = value.to_ascii_uppercase(),
-                (REPEAT, _) => {}
+                (REPEAT | FORKS | DEADLINE | TIMEOUT | INSERT, _) => {}
                 (GROUP, _) => group.clone_from(value),
                 (SIGN, _) => {
                     let seconds = now_ms / 1000;
-                    let signed = signatures(variable(variables, value)?, &id, seconds, &message.body);
+                    let signed = signatures(secrets.variable(value)?, &id, seconds, &body);
                     let signed = signed.ok_or_else(|| format!("`{value:.80}` is not `whsec_` and base64"))?;
                     usual.extend([
                         ("webhook-id", id.clone()),
@@ -91,10 +66,12 @@ impl Prepared {
                     ]);
                 }
                 (_, Some(name)) => {
-                    headers
-                        .push(Header { name: name.into(), value: filled(value, variables, &mut secrets)? });
+                    headers.push(Header { name: name.into(), value: secrets.filled(value)? });
                 }
-                _ => headers.push(Header { name: name.clone(), value: value.clone() }),
+                _ => {
+                    let value = text(secrets.completed(message, name, value.as_bytes())?)?;
+                    headers.push(Header { name: name.clone(), value });
+                }
             }
         }
         for (name, value) in usual {
@@ -102,30 +79,10 @@ impl Prepared {
                 headers.push(Header { name: name.into(), value });
             }
         }
-        let (target, body) = (message.target.clone(), message.body.clone());
-        Ok(Self { errand: Errand { tag: 0, target, method, headers, body, group, id }, secrets })
+        let timeout_ms = message.option(TIMEOUT).and_then(|ms| ms.parse().ok()).unwrap_or(0);
+        let errand = Errand { tag: 0, target, method, headers, body: body.into(), group, id, timeout_ms };
+        Ok(Self { errand, secrets: secrets.used() })
     }
-}
-
-/// Servers may repeat a key in their response, which goes into the journal.
-fn redacted(text: &[u8], secrets: &[String]) -> Vec<u8> {
-    let (mut clean, mut rest) = (Vec::with_capacity(text.len()), text);
-    while let Some(first) = rest.first() {
-        let found = secrets
-            .iter()
-            .find(|secret| secret.len() >= SECRET_BYTES_MIN && rest.starts_with(secret.as_bytes()));
-        clean.extend_from_slice(found.map_or(std::slice::from_ref(first), |_| REDACTED));
-        rest = &rest[found.map_or(1, String::len)..];
-    }
-    clean
-}
-
-/// A body that was cut, without a beginning of a secret at its end.
-fn without_last_secret<'a>(body: &'a [u8], secrets: &[String]) -> &'a [u8] {
-    let long = secrets.iter().map(String::as_bytes).filter(|secret| secret.len() >= SECRET_BYTES_MIN);
-    let begun =
-        long.filter_map(|secret| (1..secret.len()).rfind(|length| body.ends_with(&secret[..*length])));
-    &body[..body.len() - begun.max().unwrap_or(0)]
 }
 
 /// Seconds or a date (RFC 9110, section 10.2.3).
@@ -136,7 +93,7 @@ fn retry_after(headers: &[Header]) -> Option<Duration> {
 }
 
 /// The result of an attempt, without the secrets that it had.
-pub(super) fn heard(result: ErrandResult, secrets: &[String]) -> Heard {
+pub(super) fn heard(result: ErrandResult, secrets: &Used) -> Heard {
     let ErrandResult { problem, status, headers, body, is_certain, is_cut, .. } = result;
     if !problem.is_empty() {
         return Heard::Nothing { why: problem, is_certain };
@@ -146,14 +103,14 @@ pub(super) fn heard(result: ErrandResult, secrets: &[String]) -> Heard {
     let mut room = HEADER_BYTES_MAX;
     let headers = headers.into_iter().filter(|header| header.name != "set-cookie").filter_map(|header| {
         room = room.checked_sub(header.name.len() + header.value.len())?;
-        Some((header.name, String::from_utf8_lossy(&redacted(header.value.as_bytes(), secrets)).into_owned()))
+        Some((header.name, String::from_utf8_lossy(&secrets.redacted(header.value.as_bytes())).into_owned()))
     });
-    let clean = redacted(&body, secrets);
+    let clean = secrets.redacted(&body);
     let response = Response {
         outcome: Outcome::Unknown,
         status,
         headers: headers.collect(),
-        body: Bytes::copy_from_slice(if is_cut { without_last_secret(&clean, secrets) } else { &clean }),
+        body: Bytes::copy_from_slice(if is_cut { secrets.without_last(&clean) } else { &clean }),
         is_truncated: is_cut || body.len() > MESSAGE_BYTES_MAX,
     };
     Heard::Response { response: response.within(MESSAGE_BYTES_MAX), retry_after_ms }
@@ -179,12 +136,19 @@ mod tests {
         }
     }
 
+    fn with_key(value: &str) -> Environment {
+        let key = EnvironmentKey::new(b"key");
+        let changes = VariableChanges::from([("KEY".to_owned(), Some(value.to_owned()))]);
+        let sealed = key.change("shop", None, &changes).expect("it can be used").expect("there is one");
+        key.open(&sealed.digest, &sealed.bytes).expect("the same key")
+    }
+
     fn result(status: u32, header: (&str, &str), body: &'static str) -> ErrandResult {
         let headers = vec![Header { name: header.0.into(), value: header.1.into() }];
         ErrandResult { status, headers, body: body.into(), ..ErrandResult::default() }
     }
 
-    fn response_of(result: ErrandResult, secrets: &[String]) -> Response {
+    fn response_of(result: ErrandResult, secrets: &Used) -> Response {
         let Heard::Response { response, .. } = heard(result, secrets) else { panic!("it has no problem") };
         response
     }
@@ -202,10 +166,7 @@ mod tests {
 
     #[test]
     fn only_secret_headers_get_variables_and_no_reply_has_them() {
-        let key = EnvironmentKey::new(b"key");
-        let changes = VariableChanges::from([("KEY".to_owned(), Some("sk_12345678\n".to_owned()))]);
-        let sealed = key.change("shop", None, &changes).expect("it can be used").expect("there is one");
-        let variables = key.open(&sealed.digest, &sealed.bytes).expect("the same key");
+        let variables = with_key("sk_12345678\n");
         let message = message(&[
             (":secret:Authorization", "Bearer {KEY}"),
             ("Note", "{KEY}"),
@@ -227,9 +188,33 @@ mod tests {
     }
 
     #[test]
+    fn an_inserted_secret_is_escaped_for_its_place_and_no_text_names_one() {
+        let variables = with_key(r#"T0/B0+"a&b"#);
+        for (content_type, in_body) in [
+            ("application/x-www-form-urlencoded", "T0%2FB0%2B%22a%26b"),
+            ("Application/JSON; charset=utf-8", r#"T0/B0+\"a&b"#),
+            ("text/plain", r#"T0/B0+"a&b"#),
+        ] {
+            let inserts =
+                ["KEY 23 :url", "KEY 20 :url", "KEY 1 :body", "KEY 1 note"].map(|one| (INSERT, one));
+            let options = [&inserts[..], &[("Content-Type", content_type), ("Note", "<{KEY}")]].concat();
+            let (target, body) = ("https://example.com/?a={KEY}".into(), "<{KEY}".into());
+            let Prepared { errand, secrets } =
+                Prepared::of(&Message { target, body, ..message(&options) }, Some(&variables), 0)
+                    .expect("it has it");
+            assert_eq!(errand.target, "https://example.com/T0/B0+%22a%26b?a=T0%2FB0%2B%22a%26b{KEY}");
+            assert_eq!(errand.body, format!("<{in_body}{{KEY}}"));
+            assert_eq!(errand.headers[1].value, r#"<T0/B0+"a&b{KEY}"#);
+            let echo = result(404, ("a", "b"), r#"/T0/B0+%22a%26b, T0\/B0+\"a&b"#);
+            assert_eq!(response_of(echo, &secrets).body, "/[secret], [secret]");
+        }
+    }
+
+    #[test]
     fn a_body_that_was_cut_does_not_end_with_a_part_of_a_secret() {
         let cut = ErrandResult { is_cut: true, ..result(200, ("a", "b"), "sk_12345678, sk_1234567") };
-        let response = response_of(cut, &["sk_12345678".into()]);
+        let prepared = Prepared::of(&message(&[(":secret:A", "{KEY}")]), Some(&with_key("sk_12345678")), 0);
+        let response = response_of(cut, &prepared.expect("it has the variable").secrets);
         assert_eq!((&*response.body, response.is_truncated), (&b"[secret], "[..], true));
     }
 

@@ -20,6 +20,8 @@ use tokio::{
 pub(super) struct Running {
     started: Instant,
     lanes: Mutex<BTreeMap<String, Arc<Lane>>>,
+    /// Whether no task begins any more. It also tells when a flow may have become quiet.
+    is_closed: watch::Sender<bool>,
 }
 
 pub(super) struct Lane {
@@ -39,7 +41,7 @@ pub(super) struct Lane {
 pub(super) struct Batches {
     /// The last message that may have reached it.
     pub(super) reached: Place,
-    /// Why the last batch has not.
+    /// Why the last batch has not, or why a reply has to wait.
     pub(super) problem: Option<String>,
 }
 
@@ -70,7 +72,7 @@ impl Lane {
 
 impl Running {
     pub(super) fn new() -> Self {
-        Self { started: Instant::now(), lanes: Mutex::default() }
+        Self { started: Instant::now(), lanes: Mutex::default(), is_closed: watch::Sender::default() }
     }
 
     pub(super) fn now(&self) -> Time {
@@ -88,7 +90,7 @@ impl Running {
     pub(super) fn begin(&self, name: &str) -> Option<(Arc<Lane>, watch::Receiver<bool>)> {
         let mut lanes = locked(&self.lanes);
         let lane = lanes.entry(name.to_owned()).or_insert_with(|| Lane::new(name).into());
-        lane.ending.is_closed().then(|| {
+        (lane.ending.is_closed() && !self.is_closed()).then(|| {
             lane.ending.send_replace(false);
             lane.flow().restart();
             (Arc::clone(lane), lane.ending.subscribe())
@@ -108,6 +110,42 @@ impl Running {
         }
     }
 
+    pub(super) fn is_closed(&self) -> bool {
+        *self.is_closed.borrow()
+    }
+
+    pub(super) fn is_sending(&self) -> bool {
+        locked(&self.lanes).values().any(|lane| !lane.ending.is_closed())
+    }
+
+    /// Lets no lane begin another attempt.
+    pub(super) fn close(&self) {
+        self.is_closed.send_replace(true);
+        for lane in locked(&self.lanes).values() {
+            lane.ending.send_replace(true);
+            lane.flow().close();
+        }
+    }
+
+    /// Tells that a flow has dealt with its news.
+    pub(super) fn note_settled(&self) {
+        self.is_closed.send_modify(|_| ());
+    }
+
+    /// Returns when all flows are quiet.
+    pub(super) async fn quiet(&self) {
+        let mut settled = self.is_closed.subscribe();
+        while !locked(&self.lanes).values().all(|lane| lane.flow().is_quiet()) {
+            settled.changed().await.expect("this has the sender");
+        }
+    }
+
+    /// The last message of each lane that may have left with an effect.
+    pub(super) fn reach(&self) -> Vec<(String, Place)> {
+        let reach = |lane: &Arc<Lane>| (lane.name.clone(), lane.flow().reach().max(lane.batches().reached));
+        locked(&self.lanes).values().map(reach).collect()
+    }
+
     /// Adds to a list of lanes or of messages why they wait.
     pub(super) fn explain(&self, reply: &mut Reply) {
         let lanes = locked(&self.lanes);
@@ -116,8 +154,11 @@ impl Running {
             Reply::Lanes(all) => {
                 for status in all.lanes.iter_mut().filter(|status| status.has_work()) {
                     let Some(lane) = lanes.get(&status.to) else { continue };
-                    status.problem =
-                        lane.batches().problem.clone().or_else(|| lane.flow().problem(None, now));
+                    let problem = lane.batches().problem.clone();
+                    let closed = self
+                        .is_closed()
+                        .then(|| "its worker is being replaced, and lets running requests end".into());
+                    status.problem = closed.or(problem).or_else(|| lane.flow().problem(None, now));
                 }
             }
             Reply::Letters((letters, _)) => {

@@ -7,8 +7,8 @@ use quorate_formats::{
     state::{Order, Reply, outbox::Post},
 };
 use quorate_transport::proto::{
-    self, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, RestorePart, StateChanges,
-    StateOrder, StateReply, states_server::States,
+    self, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, DrainRequest, DrainResponse,
+    RestorePart, StateChanges, StateOrder, StateReply, states_server::States,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
@@ -39,7 +39,9 @@ impl States for StatesService {
         let _visit = match order {
             // The cluster service and the followers of events ask for these all the time.
             Some(Order::Lineage | Order::Events(_)) => None,
-            Some(Order::Status | Order::Lanes) => Some(self.0.activity.enter(Purpose::Look)?),
+            Some(Order::Status | Order::Lanes | Order::Reminders) => {
+                Some(self.0.activity.enter(Purpose::Look)?)
+            }
             _ => Some(self.0.activity.enter(Purpose::Use)?),
         };
         let mut reply = match order {
@@ -52,6 +54,7 @@ impl States for StatesService {
                 | Order::Alarms(_)
                 | Order::FailedAlarms
                 | Order::Lanes
+                | Order::Reminders
                 | Order::Letters(_)
                 | Order::Events(_)),
             ) => self.0.explained(&order, true).await,
@@ -69,7 +72,9 @@ impl States for StatesService {
         let posted = tokio::spawn(async move {
             let _visit = keepers.activity.enter(Purpose::Use)?;
             let reply = match order {
-                Some(Order::Post(deliver @ Post::Deliver(_))) => keepers.post(deliver).await,
+                Some(Order::Post(deliver @ (Post::Deliver(_) | Post::Press(_)))) => {
+                    keepers.post(deliver).await
+                }
                 Some(Order::Post(Post::Intervene(intervention))) => keepers.intervene(intervention).await,
                 _ => return Err(Status::invalid_argument("this order is the worker's own")),
             };
@@ -121,6 +126,18 @@ impl States for StatesService {
     ) -> Result<Response<StateReply>, Status> {
         let _visit = self.0.activity.enter(Purpose::Use)?;
         self.0.restore(request.into_inner()).await.map(told)
+    }
+
+    async fn drain(&self, _: Request<DrainRequest>) -> Result<Response<DrainResponse>, Status> {
+        let keepers = Arc::clone(&self.0);
+        // A worker that has begun to drain has to end, also if its client leaves.
+        let drained = tokio::spawn(async move {
+            let _visit = keepers.activity.enter(Purpose::Use)?;
+            keepers.drain().await;
+            keepers.activity.expect_end();
+            Ok(Response::new(DrainResponse {}))
+        });
+        drained.await.map_err(|error| Status::internal(error.to_string()))?
     }
 
     async fn close(&self, request: Request<CloseRequest>) -> Result<Response<CloseResponse>, Status> {

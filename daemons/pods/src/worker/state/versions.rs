@@ -100,9 +100,10 @@ impl Keepers {
     /// Asks the replicas to switch to this worker's version, and returns the reason of a refusal.
     async fn install(&self) -> Option<String> {
         let needs_terms = self.uses_outbox || !self.send_to.is_empty() || self.undoes_5xx;
-        let needs_more = self.more_terms != MoreTerms::default();
+        // A version that is deployed during an upgrade treats traps as the earlier ones do.
+        let needs_more = self.more_terms != MoreTerms::default() && self.rules >= RULES_OF_OUTCOMES;
         if needs_terms && self.rules < RULES_OF_MESSAGES
-            || needs_more && self.rules < RULES_OF_OUTCOMES
+            || self.more_terms.requests_at_once.is_some() && !needs_more
             || self.bytes_max.is_some() && self.rules < RULES_OF_LINEAGE
         {
             return Some(UPGRADING.into());

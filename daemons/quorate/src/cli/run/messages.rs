@@ -1,8 +1,8 @@
 //! Shows the messages and events of a call, which `quorate run` does not send, and makes up replies.
 
 use crate::cli::table::cell;
-use quorate_formats::state::outbox::Cause;
-use quorate_pods::state::checked;
+use quorate_formats::state::{RULES, outbox::Cause};
+use quorate_pods::state::{cancelled_by, checked};
 use quorate_wasm::Outgoing;
 use uuid::Uuid;
 
@@ -12,10 +12,10 @@ pub(super) fn field(text: &str) -> Result<(String, String), String> {
     let expected = match name.strip_prefix(':') {
         Some("outcome") if !matches!(value, "ok" | "refused" | "unknown") => "ok, refused or unknown",
         Some("status") if value.parse::<u16>().is_err() => "a status such as 402",
-        None | Some("id" | "target" | "tag" | "outcome" | "status" | "truncated") => {
+        None | Some("id" | "target" | "tag" | "outcome" | "status" | "kind" | "truncated") => {
             return Ok((name.to_owned(), value.to_owned()));
         }
-        Some(_) => ":id, :target, :tag, :outcome, :status, :truncated or the name of a header",
+        Some(_) => ":id, :target, :tag, :outcome, :status, :kind, :truncated or the name of a header",
     };
     Err(format!("expected {expected}"))
 }
@@ -35,7 +35,11 @@ pub(super) fn fields(given: &[(String, String)]) -> Vec<(String, String)> {
 pub(super) fn described(outgoing: Outgoing, now_ms: u64) -> Result<String, String> {
     let mut lines = String::new();
     for sent in outgoing.messages {
-        let (_, message) = checked(sent, &Cause::default(), now_ms)?;
+        if let Some(id) = cancelled_by(&sent) {
+            lines += &format!("would cancel {}\n", Uuid::from_bytes(id?));
+            continue;
+        }
+        let (_, message) = checked(sent, &Cause::default(), now_ms, RULES)?;
         let tag =
             if message.tag.is_empty() { String::new() } else { format!(" with the tag {:?}", message.tag) };
         let delay = Some(message.due_ms - now_ms)

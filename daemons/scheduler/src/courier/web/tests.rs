@@ -1,6 +1,7 @@
 //! Requests to servers on loopback.
 
 use super::*;
+use crate::courier::PATIENCE;
 use futures::{FutureExt, future::BoxFuture};
 use quorate_config::Outbound;
 use quorate_transport::tls::public;
@@ -29,7 +30,7 @@ fn resolver(host: String, port: u16) -> BoxFuture<'static, io::Result<Vec<Socket
 
 async fn post(web: &Web, origin: &Origin) -> Result<ErrandResult, NoResponse> {
     let errand = Errand { method: "POST".into(), ..Errand::default() };
-    web.request(origin, "/hook", errand, Instant::now() + PATIENCE).await
+    web.request(origin, "/hook", errand, PATIENCE).await
 }
 
 /// A server on loopback, and a client that may reach it.
@@ -185,8 +186,7 @@ async fn a_body_that_stalls_is_cut_at_the_deadline() {
         stream
     };
     let errand = Errand { method: "POST".into(), ..Errand::default() };
-    let deadline = Instant::now() + Duration::from_secs(3);
-    let (result, _open) = tokio::join!(web.request(&origin, "/", errand, deadline), serve);
+    let (result, _open) = tokio::join!(web.request(&origin, "/", errand, Duration::from_secs(3)), serve);
     assert_eq!(result.map(|result| (result.status, result.is_cut)), Ok((200, true)));
 }
 

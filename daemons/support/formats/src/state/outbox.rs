@@ -3,9 +3,17 @@
 //! A sender has a *lane* for each receiver. Its worker reads a [`Batch`] from a lane, the receiver executes that and returns
 //! [`News`], and a [`Settlement`] brings those to the sender. Each of these orders may come late or twice.
 
-use crate::{encoded, encoding::Encoded, target::REPEAT};
+pub use crate::target::ALARMS;
+
+use crate::{
+    encoded,
+    encoding::Encoded,
+    options::{DEADLINE, FORKS, time_ms},
+    target::REPEAT,
+};
 use bytes::Bytes;
 use quorate_request::ProblemKind;
+use std::time::Duration;
 
 /// The most messages in a [`Batch`].
 pub const BATCH_MAX: u32 = 256;
@@ -15,6 +23,37 @@ pub const RECEIVERS_MAX: usize = 64;
 
 /// The most requests that are under way to one origin or queue, unless a version has a lower limit.
 pub const REQUESTS_AT_ONCE_MAX: u16 = 512;
+
+/// How long running requests may still take when their worker or their scheduler is to end.
+pub const DRAIN: Duration = Duration::from_secs(10);
+
+/// How many messages may lead to one another before the next one has to rest.
+pub const HOPS_MAX: u8 = 64;
+
+/// How long that rest takes. A message that is delayed for as long begins a new chain, too.
+pub const REST_MS: u64 = 1000;
+
+/// The [fill](fill_of) of a lane that is at its limit.
+pub const FILL_MAX: u64 = 1_000_000;
+
+/// How full a lane or its outbox is, whichever is fuller. An outbox has room for four lanes.
+#[must_use]
+pub fn fill_of(lane_bytes: u64, all_bytes: u64, lane_bytes_max: u64) -> u64 {
+    lane_bytes.max(all_bytes / 4).saturating_mul(FILL_MAX) / lane_bytes_max.max(1)
+}
+
+/// The [kinds](Response::kind) of replies besides those of a call's errors.
+pub mod kind {
+    /// The deadline of the message has passed.
+    pub const DEADLINE: &str = "deadline";
+    /// The receiver has sent a message that is malformed or not allowed.
+    pub const INVALID: &str = "invalid-message";
+    /// The receiver was a part of a cycle that multiplies its messages.
+    pub const CYCLE: &str = "cycle";
+}
+
+/// The field of a reply with its [kind](Response::kind).
+const KIND: &str = ":kind";
 
 /// The number of the error of a call whose messages have no room. Those of `quorate-wasm` end before it.
 const FULL: u8 = 64;
@@ -56,6 +95,8 @@ encoded! {
     pub struct MoreTerms {
         /// The most requests that are under way to one origin or queue, if the version has a limit of its own.
         pub requests_at_once: Option<u32>,
+        /// Whether a message whose receiver traps becomes a dead letter. Otherwise, `_reply` hears that it was refused.
+        pub keeps_traps: bool,
     }
 }
 
@@ -67,7 +108,7 @@ encoded! {
         pub request: [u8; 16],
         /// That request's `traceparent`; empty if it had none.
         pub trace: String,
-        /// How many messages lie between, since the last one that was delayed.
+        /// How many messages lie between, since the last one that was delayed or [slowed down](Message::is_slowed).
         pub hops: u8,
     }
 }
@@ -146,7 +187,7 @@ encoded! {
         pub outcome: Outcome,
         /// The status of an HTTP response; otherwise 0.
         pub status: u32,
-        /// The headers of an HTTP response.
+        /// The headers of an HTTP response, or the [kind](Response::kind).
         pub headers: Vec<(String, String)>,
         /// The output, or the reason of another outcome.
         pub body: Bytes,
@@ -159,6 +200,18 @@ impl Response {
     /// One without status and headers.
     pub fn new(outcome: Outcome, body: impl Into<Bytes>) -> Self {
         Self { outcome, status: 0, headers: Vec::new(), body: body.into(), is_truncated: false }
+    }
+
+    /// Why a message has not succeeded, if a function has failed or a deadline has passed.
+    #[must_use]
+    pub fn kind(&self) -> Option<&str> {
+        self.headers.iter().find(|(name, _)| name == KIND).map(|(_, kind)| &**kind)
+    }
+
+    /// The same with this kind, or none, in place of its headers.
+    #[must_use]
+    pub fn of_kind(self, kind: Option<&str>) -> Self {
+        Self { headers: Vec::from_iter(kind.map(|kind| (KIND.into(), kind.into()))), ..self }
     }
 
     /// The same with at most this much of its body.
@@ -213,6 +266,8 @@ encoded! {
         pub inherited: Place,
         /// The end of a pause that the receiver has asked for, in milliseconds since 1970.
         pub rest_until_ms: u64,
+        /// The [fill](fill_of) of the lane.
+        pub fill: u64,
         /// The version that the replicas run. A worker may have been started with one that they have refused.
         pub sender: Sender,
     }
@@ -242,6 +297,8 @@ encoded! {
         Responses(responses: Vec<(Place, Response)>) = 1,
         /// The last message that it has executed of each epoch that the sender may have forgotten. It has executed none of the batch.
         Forgotten(lasts: Vec<Place>) = 2,
+        /// The first message has to wait for this reason, and nothing was executed.
+        Wait(why: String) = 3,
     }
 }
 
@@ -319,6 +376,8 @@ encoded! {
         Move(news: (Settlement, Reach)) = 4,
         /// Notes that the receiver of a lane has asked for a pause of this many milliseconds.
         Rest(pause: (String, u64)) = 5,
+        /// [`Post::Deliver`] with the [fill](fill_of) of the batch's lane, for a receiver that has said [`News::Wait`].
+        Press(batch: (Batch, u64)) = 6,
     }
 }
 
@@ -328,7 +387,7 @@ encoded! {
     pub struct Progress {
         /// The number of responses, messages or lanes that it has dealt with.
         pub count: u64,
-        /// Where an intervention continues.
+        /// Where an intervention continues, or why the next reply of a settlement has to wait.
         pub next: Option<Bytes>,
     }
 }
@@ -386,6 +445,23 @@ encoded! {
         /// Why the last attempt has failed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub problem: Option<String>,
+    }
+}
+
+impl Lanes {
+    /// The highest [fill](fill_of) of any budget, given what the reminders of each lane take.
+    #[must_use]
+    pub fn fill(&self, reminders: &[(String, u64)]) -> u64 {
+        let budgets = |lane: &LaneStatus| {
+            let delayed = reminders.iter().find(|(to, _)| *to == lane.to).map_or(0, |(_, bytes)| *bytes);
+            [delayed, lane.bytes.saturating_sub(delayed)]
+        };
+        let all: Vec<_> = self.lanes.iter().filter(|lane| lane.to != ALARMS).map(budgets).collect();
+        let fill = |budget: usize| {
+            let bytes = || all.iter().map(|lane| lane[budget]);
+            fill_of(bytes().max().unwrap_or(0), bytes().sum(), self.lane_bytes_max)
+        };
+        fill(0).max(fill(1))
     }
 }
 
@@ -478,13 +554,46 @@ pub struct Backlog {
     pub dead: u64,
     /// The number of paused lanes.
     pub paused: u64,
+    /// How full the fullest lane is, in steps of ten percent; 0 below a half.
+    #[serde(default)]
+    pub full_percent: u64,
 }
 
 impl Message {
+    /// The last value of an option.
+    #[must_use]
+    pub fn option(&self, name: &str) -> Option<&str> {
+        self.options.iter().rfind(|(its, _)| its == name).map(|(_, value)| &**value)
+    }
+
     /// Whether it has the option [`REPEAT`].
     #[must_use]
     pub fn is_repeat(&self) -> bool {
-        self.options.iter().any(|(name, _)| name == REPEAT)
+        self.option(REPEAT).is_some()
+    }
+
+    /// The time in its option [`DEADLINE`].
+    #[must_use]
+    pub fn deadline_ms(&self) -> Option<u64> {
+        self.option(DEADLINE).and_then(time_ms)
+    }
+
+    /// The number in its option [`FORKS`].
+    #[must_use]
+    pub fn forks(&self) -> u32 {
+        self.option(FORKS).and_then(|forks| forks.parse().ok()).unwrap_or(0)
+    }
+
+    /// Whether it ends a long chain, so that it is due only after a rest.
+    #[must_use]
+    pub const fn is_slowed(&self) -> bool {
+        self.cause.hops > HOPS_MAX
+    }
+
+    /// How much of that rest is left at a time. A clock that is behind the agreed time does not lengthen it.
+    #[must_use]
+    pub fn rest_ms(&self, now_ms: u64) -> u64 {
+        if self.is_slowed() { self.due_ms.saturating_sub(now_ms).min(REST_MS) } else { 0 }
     }
 
     /// What it takes in an outbox, with room for the beginning of a reply.

@@ -104,7 +104,7 @@ fn samples() -> (Vec<Order>, Vec<Reply>) {
 fn of_outcomes(install: Install) -> (Vec<Order>, Vec<Reply>) {
     use outbox::*;
     let place = Place { epoch: 90, number: 91 };
-    let terms = MoreTerms { requests_at_once: Some(92) };
+    let terms = MoreTerms { requests_at_once: Some(92), keeps_traps: true };
     let news = News::Moved(Peer { birth: [93; 16], epoch: 94 });
     let settlement = Settlement { lane: "a".into(), epoch: 95, peer: None, news };
     let orders = vec![
@@ -113,10 +113,15 @@ fn of_outcomes(install: Install) -> (Vec<Order>, Vec<Reply>) {
         Order::InstallWithMore((install, (Terms::default(), terms))),
         Order::Post(Post::Move((settlement, Reach { worker: 99, last: place }))),
         Order::Post(Post::Rest(("a".into(), 100))),
+        Order::Post(Post::Press((Batch::default(), 104))),
+        Order::Reminders,
+        Order::Leave((105, vec![("a".into(), place)])),
     ];
     let sender = Sender { version: 101, is_allowed: true, terms, variables: Some(([102; 32], "v".into())) };
-    let consignment = Consignment { batch: Batch::default(), inherited: place, rest_until_ms: 103, sender };
-    (orders, vec![Reply::Consignment(consignment)])
+    let consignment =
+        Consignment { batch: Batch::default(), inherited: place, rest_until_ms: 103, fill: 106, sender };
+    let (wait, reminders) = (News::Wait("w".into()), vec![("a".into(), 107)]);
+    (orders, vec![Reply::Consignment(consignment), Reply::News(wait), Reply::Reminders(reminders)])
 }
 
 fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {

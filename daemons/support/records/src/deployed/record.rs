@@ -118,6 +118,10 @@ pub struct Version {
     /// The number of the rule by which its calls count fuel. Its deployment has chosen that.
     #[serde(default = "first_rule")]
     pub rule: u8,
+    /// Whether a message whose receiver traps becomes a dead letter. The modules that were deployed before that was possible
+    /// hear a refusal instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_traps: bool,
     /// The environment variables that its calls see.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment: Option<StoredEnvironment>,

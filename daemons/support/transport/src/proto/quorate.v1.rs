@@ -106,6 +106,9 @@ pub struct Errand {
     pub group: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub id: ::prost::alloc::string::String,
+    /// How long an HTTP request may take; 0 for the usual time.
+    #[prost(uint32, tag = "8")]
+    pub timeout_ms: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Header {
@@ -305,6 +308,10 @@ pub struct ReplicaStatusResponse {
     #[prost(bool, tag = "14")]
     pub sends_backup: bool,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StateChanges {
     /// A number that is different after each change; 0 in the first request.
@@ -1585,6 +1592,25 @@ pub mod states_client {
                 .insert(GrpcMethod::new("quorate.v1.States", "AwaitChange"));
             self.inner.unary(req, path, codec).await
         }
+        /// Makes the worker begin no further attempt at a message, and waits for a while until the running ones have ended.
+        pub async fn drain(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DrainRequest>,
+        ) -> std::result::Result<tonic::Response<super::DrainResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.States/Drain");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Drain"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1641,6 +1667,11 @@ pub mod states_server {
             &self,
             request: tonic::Request<super::StateChanges>,
         ) -> std::result::Result<tonic::Response<super::StateChanges>, tonic::Status>;
+        /// Makes the worker begin no further attempt at a message, and waits for a while until the running ones have ended.
+        async fn drain(
+            &self,
+            request: tonic::Request<super::DrainRequest>,
+        ) -> std::result::Result<tonic::Response<super::DrainResponse>, tonic::Status>;
     }
     /// The worker of a module that keeps state.
     #[derive(Debug)]
@@ -2010,6 +2041,49 @@ pub mod states_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AwaitChangeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.States/Drain" => {
+                    #[allow(non_camel_case_types)]
+                    struct DrainSvc<T: States>(pub Arc<T>);
+                    impl<T: States> tonic::server::UnaryService<super::DrainRequest>
+                    for DrainSvc<T> {
+                        type Response = super::DrainResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DrainRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as States>::drain(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DrainSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -55,7 +55,7 @@ fn a_refused_version_changes_nothing_that_a_worker_sends_with() {
             send_to: vec![HOOK.into(); usize::from(limit < 9)],
             undoes_5xx: false,
         };
-        let more = MoreTerms { requests_at_once: Some(limit) };
+        let more = MoreTerms { requests_at_once: Some(limit), ..MoreTerms::default() };
         let order = Order::InstallWithMore((shop.installing(version, module, false), (terms, more)));
         (refused(shop.execute(&order)).is_some(), fetch(&shop, WORKER).expect("it has the claim").sender)
     };

@@ -1,9 +1,8 @@
 //! Requests to a provider that loses responses, from workers that are replaced and states that are restored.
 
 use super::*;
-use crate::flow::{Flow, Heard, Time};
+use crate::flow::{Attempt, Flow, Heard, Time};
 use fastrand::Rng;
-use quorate_formats::state::outbox::{Outcome, Response};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SEEDS: u64 = 40;
@@ -15,12 +14,14 @@ enum Accident {
     LoseResponse,
     /// The former worker goes on for a while.
     ReplaceWorker,
+    /// The former worker leaves, at any point of its drain.
+    Deploy,
     Restore,
     /// The original platform goes on sending.
     StartOnBackup,
     Intervene,
 }
-use Accident::{Intervene, LoseResponse, ReplaceWorker, Restore, StartOnBackup};
+use Accident::{Deploy, Intervene, LoseResponse, ReplaceWorker, Restore, StartOnBackup};
 
 struct Worker {
     number: u64,
@@ -73,7 +74,9 @@ impl World {
         let tag = format!("t{step}");
         let at_ms = if self.random.u8(..3) == 0 { self.now().wall_ms + 3000 } else { 0 };
         let url = format!("{HOOK}/{}", self.random.u8(..3));
-        self.shop.send(&[letter(&url, "", &[(":tag", &tag), (":at", &at_ms.to_string())])]);
+        let deadline_ms = self.now().wall_ms + if self.random.u8(..3) == 0 { 2000 } else { WEEK_MS };
+        let options = [(":tag", &*tag), (":at", &at_ms.to_string()), (":deadline", &deadline_ms.to_string())];
+        self.shop.send(&[letter(&url, "", &options)]);
         self.sent.insert(tag);
     }
 
@@ -92,7 +95,10 @@ impl World {
         let now = self.now();
         let worker = &mut self.workers[which];
         let attempts = std::iter::from_fn(|| worker.flow.start(now));
-        worker.open.extend(attempts.map(|attempt| (attempt.place, attempt.message.tag)));
+        for Attempt { place, message, .. } in attempts {
+            assert!(message.deadline_ms() > Some(now.wall_ms), "an attempt begins after its deadline");
+            worker.open.push((place, message.tag));
+        }
     }
 
     fn finish(&mut self, which: usize) {
@@ -136,6 +142,17 @@ impl World {
     fn suffer(&mut self, accident: Accident) {
         match (accident, self.saved.clone()) {
             (ReplaceWorker, _) => self.start_worker(),
+            (Deploy, _) => {
+                let which = self.workers.len() - 1;
+                self.workers[which].flow.close();
+                for _ in 0..self.random.u8(..4) {
+                    self.finish(which);
+                    self.settle(which);
+                }
+                let Worker { number, flow, .. } = &self.workers[which];
+                self.shop.execute(&Order::Leave((*number, vec![(HOOK.into(), flow.reach())])));
+                self.start_worker();
+            }
             (Restore, Some((file, sent))) => {
                 self.shop.restore(&file);
                 self.sent = sent;
@@ -250,6 +267,11 @@ fn no_refused_request_has_an_effect_although_workers_overlap() {
 }
 
 #[test]
+fn no_refused_request_has_an_effect_although_workers_leave() {
+    simulate(&[LoseResponse, Deploy]);
+}
+
+#[test]
 fn no_refused_request_has_an_effect_after_a_restore() {
     simulate(&[Restore]);
 }
@@ -261,5 +283,5 @@ fn no_refused_request_has_an_effect_after_a_start_on_a_backup() {
 
 #[test]
 fn no_refused_request_has_an_effect_after_any_accidents() {
-    simulate(&[LoseResponse, ReplaceWorker, Restore, StartOnBackup, Intervene]);
+    simulate(&[LoseResponse, ReplaceWorker, Deploy, Restore, StartOnBackup, Intervene]);
 }
