@@ -2,11 +2,15 @@
 
 use crate::{CONFIG, cpu, deploy, median, ms};
 use quorate_tests::{PATIENCE, Platform};
-use std::time::{Duration, Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
     sync::watch,
+    task::JoinSet,
     time::{sleep, timeout},
 };
 
@@ -44,30 +48,37 @@ struct Seen {
 
 struct Measured {
     rate: f64,
+    /// That of a client with the same limit that stores nothing.
+    plain_rate: f64,
     connections: u32,
     /// The CPU time of all processes of the platform for one request.
     cpu_ms: f64,
 }
 
 pub(crate) async fn measure(arguments: &Arguments) {
-    println!("| `requests_at_once` | requests | requests/s | connections | CPU ms per request |");
-    println!("| ---: | ---: | ---: | ---: | ---: |");
-    for (limit, bursts) in [("8", 1), ("64", 4), ("512", 20)] {
+    println!(
+        "| `requests_at_once` | requests | requests/s | a plain client, requests/s | ratio | connections | CPU ms per request |"
+    );
+    println!("| ---: | ---: | ---: | ---: | ---: | ---: | ---: |");
+    for (limit, bursts) in [(8, 1), (64, 4), (256, 20)] {
         let mut turns = Vec::new();
         for _ in 0..arguments.turns {
             turns.push(send(limit, bursts, Duration::from_millis(arguments.latency_ms)).await);
         }
         let rate = median(turns.iter().map(|turn| turn.rate), 0);
         let connections = median(turns.iter().map(|turn| turn.connections.into()), 0);
+        let plain = median(turns.iter().map(|turn| turn.plain_rate), 0);
+        let ratio = median(turns.iter().map(|turn| turn.rate / turn.plain_rate), 2);
         let cpu_ms = median(turns.iter().map(|turn| turn.cpu_ms), 2);
-        println!("| {limit} | {} | {rate} | {connections} | {cpu_ms} |", bursts * BURST);
+        println!("| {limit} | {} | {rate} | {plain} | {ratio} | {connections} | {cpu_ms} |", bursts * BURST);
     }
 }
 
 /// Measures from the first call until the outbox is empty.
-async fn send(limit: &str, bursts: u32, latency: Duration) -> Measured {
+async fn send(limit: u32, bursts: u32, latency: Duration) -> Measured {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let origin = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let address = listener.local_addr().expect("it is bound");
+    let origin = format!("http://{address}");
     let (noted, mut seen) = watch::channel(Seen::default());
     let api = tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -75,7 +86,8 @@ async fn send(limit: &str, bursts: u32, latency: Duration) -> Measured {
         }
     });
     let platform = Platform::up(&format!("{CONFIG}[outbound]\nallow = [\"{origin}\"]\n")).await;
-    deploy(&platform, "mailer", MODULE, &["--send-to", &origin, "--requests-at-once", limit]).await;
+    deploy(&platform, "mailer", MODULE, &["--send-to", &origin, "--requests-at-once", &limit.to_string()])
+        .await;
     assert_eq!(platform.post("/v1/functions/mailer.wake?wait=45", "").await.status, 200);
     let pids: Vec<_> = platform.data.processes().iter().map(|process| process.pid).collect();
     let requests = bursts * BURST;
@@ -95,10 +107,31 @@ async fn send(limit: &str, bursts: u32, latency: Duration) -> Measured {
     let cpu_ms = ms(cpu(&pids) - before) / f64::from(requests);
 
     platform.stop().await;
-    api.abort();
     let Seen { connections, answered } = *seen.borrow();
     assert_eq!(answered, requests, "none is sent twice");
-    Measured { rate, connections, cpu_ms }
+    let plain_rate = send_plainly(address, limit, requests).await;
+    api.abort();
+    Measured { rate, plain_rate, connections, cpu_ms }
+}
+
+/// The rate of a client that shares the requests among this many connections.
+async fn send_plainly(address: SocketAddr, connections: u32, requests: u32) -> f64 {
+    let (began, mut senders) = (Instant::now(), JoinSet::new());
+    for first in 0..connections {
+        senders.spawn(async move {
+            let mut lines = BufReader::new(TcpStream::connect(address).await.expect("it listens")).lines();
+            for _ in (first..requests).step_by(connections as usize) {
+                lines
+                    .get_mut()
+                    .write_all(b"POST /mail HTTP/1.1\r\nHost: api\r\n\r\n")
+                    .await
+                    .expect("it reads");
+                while !lines.next_line().await.expect("it answers").expect("it goes on").is_empty() {}
+            }
+        });
+    }
+    senders.join_all().await;
+    f64::from(requests) / began.elapsed().as_secs_f64()
 }
 
 /// Answers the requests of one connection, which have no bodies.
