@@ -56,13 +56,16 @@ await main(async () => {
   if (bundled.uses("alarm.ts") && !names.includes("_alarm")) {
     throw new Failure(`${script} uses alarms, so it has to export a function \`_alarm\``);
   }
-  if (unused.length === OPTIONAL.length && names.includes("default") && names.length > 1) {
+  const isStateless = unused.length === OPTIONAL.length;
+  if (isStateless && names.includes("default") && names.length > 1) {
     const others = names.filter((name) => name !== "default").join(", ");
     console.error(`warning: a program without state has no named functions, so clients can't call ${others}`);
   }
+  // Any module with state can receive messages, and treats its mistakes differently then.
+  const removed = unused.flatMap(({ imports }) => imports).filter((name) => isStateless || name !== "caller");
   const sections = new Sections(engine)
     .setMemory(instance.memory)
-    .removeImports(unused.flatMap(({ imports }) => imports))
+    .removeImports(removed)
     .setExports(names.map((name) => (name === "default" ? "_start" : name)));
   fs.mkdirSync(path.dirname(module), { recursive: true });
   fs.writeFileSync(`${module}.${process.pid}`, sections.toModule());

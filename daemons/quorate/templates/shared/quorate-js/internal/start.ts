@@ -35,9 +35,20 @@ export function start(application: Application): void {
 
   let variables: Variables | undefined;
   const host = { ...platform, variables: () => (variables ??= platform.variables()) };
+  const { crash } = engine;
+  // A mistake must not use up a message, so it becomes a trap, which the platform keeps as a dead letter.
+  const trapOrCrash = (error: unknown) => {
+    if (platform.caller().startsWith("function:")) {
+      platform.log(engine.inspect(error));
+      // Only tests have this import. A build puts a trap in its place.
+      platform.setClock(0);
+    }
+    return crash(error);
+  };
   engine.onCall = (exported) => {
     const name = names[exported];
     engine.host = host;
+    engine.crash = trapOrCrash;
     // A function refuses a call by throwing a plain `Error`. Everything else is a mistake, whose author needs its place.
     const refuse = (error: Error | undefined) => {
       if (error?.constructor === Error && !SPECIAL.has(name) && name !== "migrate")

@@ -110,8 +110,8 @@ export class Sections {
   }
 
   /**
-   * Turns imports of `quorate` into functions that trap. These come right after the other imports, so only the numbers of
-   * imports change.
+   * Turns imports of `quorate` into functions that trap, except that `caller` returns an empty name. These come right after the
+   * other imports, so only the numbers of imports change.
    * @param {string[]} names
    */
   removeImports(names) {
@@ -126,6 +126,7 @@ export class Sections {
       assert.equal(kind, FUNCTION);
       return {
         isRemoved: `${module}` === "quorate" && names.includes(`${field}`),
+        code: `${field}` === "caller" ? [I32_CONST, 0] : [UNREACHABLE],
         type,
         bytes: reader.bytes.subarray(start, reader.at),
       };
@@ -144,7 +145,7 @@ export class Sections {
     this.#contents.delete(SECTION.custom);
     this.#contents.set(SECTION.import, list(kept.map(({ bytes }) => bytes)));
     this.#extend(SECTION.function, { first: removed.map(({ type }) => number(type)) });
-    this.#extend(SECTION.code, { first: removed.map(() => sized([0, UNREACHABLE, END])) });
+    this.#extend(SECTION.code, { first: removed.map(({ code }) => sized([0, ...code, END])) });
     return this;
   }
 

@@ -1,10 +1,14 @@
 """Turns exceptions into the failure of a call or a build."""
 
+import os
 import sys
 import traceback
 from typing import NoReturn
 
 from .. import Failure, _host
+
+can_receive = False
+"""Whether the module is built and keeps state, so that a message may have made the call."""
 
 
 def is_authors(filename: str) -> bool:
@@ -29,6 +33,9 @@ def fail(error: BaseException) -> NoReturn:
         report = traceback.TracebackException.from_exception(error)
         hidden = ("/packages/quorate/_runtime/", "/python/importlib/__init__.py", "<frozen importlib")
         report.stack[:] = [frame for frame in report.stack if not frame.filename.startswith(hidden)]
-        print("".join(report.format()), end="", file=sys.__stderr__)
+        print("".join(report.format()), end="", file=sys.__stderr__, flush=True)
+        if can_receive and _host.caller().startswith(b"function:"):
+            # A mistake must not use up a message. This traps, so the platform keeps it as a dead letter.
+            os.abort()
         message = f"{type(error).__name__}: {message}".removesuffix(": ")
     _host.fail(message.encode(errors="backslashreplace"))

@@ -31,6 +31,8 @@ def prepare(sources: list[str], declared: list[str]) -> None:
             import_module(name)
         with absent.outside_calls(declared):
             warm_up()
+        if STATEFUL & sys.modules.keys():
+            import_module("quorate.context")
         logs.install()
         signatures = [(export.name, export.operands, export.result) for export in exports.table]
         files.ask("describe", signatures, sorted(STATEFUL & sys.modules.keys()))
@@ -38,6 +40,7 @@ def prepare(sources: list[str], declared: list[str]) -> None:
         gc.collect()
         files.seal(dict.fromkeys(STATEFUL - sys.modules.keys(), "needs an import statement in the project's sources"))
         gc.freeze()
+        errors.can_receive = "quorate.context" in sys.modules
     except BaseException as error:
         errors.fail(error)
 
