@@ -1,8 +1,9 @@
 //! Alarms, with which a module asks to be called at a time.
 //!
 //! When an alarm is due, the platform removes it and calls the module's export `_alarm` once, with the alarm's name as input
-//! and an empty [`caller`](crate::caller). The earliest rings first. If that call fails, it changes nothing, is logged, and
-//! is not repeated. Nobody else can call `_alarm`, and a module that sets alarms has to export it.
+//! and an empty [`caller`](crate::caller). The earliest rings first. If that call fails, it changes nothing, and the alarm
+//! becomes a dead letter, which `quorate outbox NAME retry` rings again. Nobody else can call `_alarm`, and a module that
+//! sets alarms has to export it.
 //!
 //! ```
 //! use quorate_function::{alarm, export, now, state, testing};

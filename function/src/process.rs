@@ -20,6 +20,7 @@ pub(crate) const BODY_BYTES_MAX: usize = 1 << 16;
 const TARGET_BYTES_MAX: usize = 2048;
 const OPTIONS_BYTES_MAX: usize = 8192;
 const TAG_BYTES_MAX: usize = 1024;
+const TIMEOUT_MS_MAX: u128 = 900_000;
 const TOPIC_BYTES_MAX: usize = 200;
 const EFFECTS_MAX: usize = 256;
 
@@ -30,6 +31,8 @@ pub(crate) struct World {
     /// The time of each alarm, in milliseconds since 1970.
     pub(crate) alarms: BTreeMap<String, i64>,
     pub(crate) sent: Vec<Sent>,
+    /// The ids of the sent messages that calls have cancelled in time.
+    pub(crate) cancelled: Vec<String>,
     pub(crate) events: Vec<Event>,
     pub(crate) time: Option<Duration>,
     pub(crate) caller: Option<String>,
@@ -224,15 +227,34 @@ pub(crate) fn send(target: &str, body: &[u8], options: &[(String, String)]) -> S
             "the target of a message has at most {TARGET_BYTES_MAX} bytes, and its options at most {OPTIONS_BYTES_MAX}"
         )
     });
+    if let Some(id) = find(options, ":cancel") {
+        count_effect(0, encoded);
+        cancel(id);
+        return String::new();
+    }
     limit(!target.is_empty(), || "a message needs a target".to_owned());
     let id = format!("00000000-0000-8000-8000-{:012x}", with(|world| world.sent.len()) + 1);
     let sent = Sent::new(id.clone(), target, body, options);
     limit(sent.tag.len() <= TAG_BYTES_MAX, || {
         format!("the tag of a message has at most {TAG_BYTES_MAX} bytes, not {}", sent.tag.len())
     });
+    if let Some(ms) = sent.timeout.map(|timeout| timeout.as_millis()) {
+        limit((1..=TIMEOUT_MS_MAX).contains(&ms), || {
+            format!("the timeout of a message is 1 to {TIMEOUT_MS_MAX} milliseconds, not {ms}")
+        });
+    }
     count_effect(body.len(), target.len() + encoded);
     with(|world| world.sent.push(sent));
     id
+}
+
+fn cancel(id: &str) {
+    let now = now();
+    with(|world| {
+        if world.sent.iter().any(|sent| sent.id == id && sent.at > Some(now)) {
+            world.cancelled.push(id.to_owned());
+        }
+    });
 }
 
 pub(crate) fn reply(name: &str) -> Option<Vec<u8>> {

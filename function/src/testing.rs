@@ -89,8 +89,8 @@ pub fn set_time(time: Duration) {
 /// The earliest rings first, with the clock at its time. Alarms that the handler sets ring, too, if they are due.
 ///
 /// # Errors
-/// The message of the first call of `handler` that has failed. As on the platform, that call changes nothing, its alarm is
-/// gone, and the others ring.
+/// The message of the first call of `handler` that has failed. As on the platform, that call changes nothing, its alarm does
+/// not ring again by itself, and the others ring.
 ///
 /// # Panics
 /// If over 10,000 alarms ring at one moment, as they do if the handler always sets one that is already due.
@@ -129,6 +129,7 @@ fn run<P>(function: impl Function<P>, call: Call) -> Result<Vec<u8>, String> {
     stop_clock();
     with(|world| (world.calls, world.call) = (world.calls + 1, Some(call)));
     let (sent, events) = with(|world| (world.sent.len(), world.events.len()));
+    let cancelled = with(|world| world.cancelled.len());
     let outcome = catch_unwind(AssertUnwindSafe(|| function.run().deliver().text()));
     let call = with(|world| world.call.take()).expect("only this function ends calls");
     if outcome.is_err() || is_undone(&call.output) {
@@ -136,6 +137,7 @@ fn run<P>(function: impl Function<P>, call: Call) -> Result<Vec<u8>, String> {
             call.former_entries.into_iter().for_each(|(key, value)| _ = put(&mut world.entries, key, value));
             call.former_alarms.into_iter().for_each(|(name, at)| _ = put(&mut world.alarms, name, at));
             world.sent.truncate(sent);
+            world.cancelled.truncate(cancelled);
             world.events.truncate(events);
         });
     }

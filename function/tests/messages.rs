@@ -5,9 +5,13 @@ use quorate_function::{
     caller,
     event::{cursor, emit},
     export, fail,
-    message::{send, Message, Outcome, Reply},
+    message::{
+        cancel, send, Message, Outcome,
+        Part::{Secret, Text},
+        Reply,
+    },
     state,
-    testing::{call, events, reply, sent, set_caller, Response},
+    testing::{call, events, reply, sent, set_caller, set_time, Response},
 };
 use std::time::Duration;
 
@@ -93,15 +97,96 @@ fn the_response_decides_the_outcome() {
     assert_eq!(outcome(Response::ok("")), (Outcome::Ok, None));
     assert_eq!(outcome(Response::refused("")), (Outcome::Refused, None));
     assert_eq!(outcome(Response::unknown("")), (Outcome::Unknown, None));
+    assert_eq!(outcome(Response::unknown("").status(404)), (Outcome::Unknown, Some(404)));
     let statuses = [
         (204, Outcome::Ok),
-        (302, Outcome::Refused),
+        (301, Outcome::Refused),
+        (302, Outcome::Unknown),
+        (303, Outcome::Unknown),
         (402, Outcome::Refused),
         (429, Outcome::Unknown),
         (503, Outcome::Unknown),
     ];
     for (status, expected) in statuses {
         assert_eq!(outcome(Response::http(status, "")), (expected, Some(status)));
+    }
+}
+
+#[test]
+fn a_redirect_refuses_a_request_that_only_reads() {
+    for (method, expected) in
+        [("get", Outcome::Refused), ("HEAD", Outcome::Refused), ("PUT", Outcome::Unknown)]
+    {
+        Message::to(URL).method(method).send();
+        let check = |reply: Reply| assert_eq!(reply.outcome(), expected);
+        reply(check, &sent().pop().unwrap(), Response::http(303, "")).unwrap();
+    }
+}
+
+#[test]
+fn only_a_deadline_and_the_error_of_a_function_have_a_kind() {
+    let kind = |response| seen(response, |reply| reply.kind().map(str::to_owned));
+    assert_eq!(kind(Response::http(404, "")), None);
+    assert_eq!(kind(Response::refused("").kind("deadline")).unwrap(), "deadline");
+    send("stock.reserve", "");
+    let check = |reply: Reply| assert_eq!(reply.kind(), Some("failed"));
+    reply(check, &sent().pop().unwrap(), Response::refused("")).unwrap();
+}
+
+#[test]
+fn a_deadline_is_rounded_down_and_a_timeout_up() {
+    let time = Duration::from_micros(1500);
+    Message::to(URL).deadline(time).timeout(time).send();
+    assert_eq!([sent()[0].deadline, sent()[0].timeout], [1, 2].map(|ms| Some(Duration::from_millis(ms))));
+    let is_sent = |ms| call(|| Message::to(URL).timeout(Duration::from_millis(ms)).send(), "").is_ok();
+    assert_eq!([0, 1, 900_000, 900_001].map(is_sent), [false, true, true, false]);
+}
+
+#[test]
+fn only_a_message_whose_time_has_not_come_is_cancelled() {
+    set_time(Duration::ZERO);
+    let delayed = |seconds| Message::to(URL).at(Duration::from_secs(seconds)).send();
+    let ids = [send(URL, ""), delayed(1), delayed(2), "no id".to_owned()];
+    set_time(Duration::from_secs(1));
+    let cancelled = || sent().iter().map(|sent| sent.is_cancelled).collect::<Vec<_>>();
+    let overdo = || (0..257).for_each(|_| cancel(&ids[2]));
+    assert_eq!(call(overdo, "").unwrap_err(), "a call sends and emits at most 256 times");
+    assert_eq!(cancelled(), [false; 3]);
+    call(|| ids.iter().for_each(cancel), "").unwrap();
+    assert_eq!(cancelled(), [false, false, true]);
+}
+
+#[test]
+#[should_panic = "a cancelled message gets no reply"]
+fn a_cancelled_message_gets_no_reply() {
+    cancel(Message::to(URL).at(Duration::MAX).send());
+    _ = reply(ignore, &sent()[0], Response::ok(""));
+}
+
+#[test]
+fn a_test_sees_where_each_secret_stands() {
+    let url = [Text("https://example.com/"), Secret("A"), Text("?key="), Secret("B")];
+    let body = [Secret("B"), Secret("A"), Text("Zoë {A}"), Secret("C_1"), Text("!")];
+    Message::to_parts(&url).body_parts(&body).header_parts("Key", &[Secret("A")]).send();
+    let sent = &sent()[0];
+    assert_eq!((sent.target.as_str(), sent.text()), ("https://example.com/?key=", "Zoë {A}!"));
+    assert_eq!((sent.target_parts(), sent.body_parts()), (url.to_vec(), body.to_vec()));
+    assert_eq!([sent.header_parts("KEY"), sent.header_parts("Other")], [Some(vec![Secret("A")]), None]);
+}
+
+#[test]
+fn a_later_value_has_none_of_the_former_secrets() {
+    let message = Message::to(URL).body_parts(&[Secret("A")]).header_parts("key", &[Secret("A")]);
+    message.body("plain").header("Key", "plain").send();
+    assert_eq!(sent()[0].body_parts(), [Text("plain")]);
+    assert_eq!(sent()[0].header_parts("key").unwrap(), [Text("plain")]);
+}
+
+#[test]
+fn a_secret_has_the_name_of_a_variable() {
+    for name in ["", "A 0", "Ä"] {
+        let error = call(|| Message::to(URL).body_parts(&[Secret(name)]).send(), "").unwrap_err();
+        assert_eq!(error, "the name of a secret consists of letters, digits and `_`");
     }
 }
 

@@ -3,11 +3,14 @@
 use super::run;
 use crate::{
     host::{with, Call, BODY_BYTES_MAX},
+    message::{Insert, Part, BODY, URL},
     Function,
 };
 use std::{str::from_utf8, time::Duration};
 
 /// A message that was sent, with the options of [`Message`](crate::message::Message).
+///
+/// Its target, body and headers lack their secrets. Methods such as [`target_parts`](Self::target_parts) show where these stand.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sent {
@@ -31,6 +34,13 @@ pub struct Sent {
     pub signed: Option<String>,
     /// The message group in a FIFO queue.
     pub group: Option<String>,
+    /// The time since 1970 after which it is not delivered.
+    pub deadline: Option<Duration>,
+    /// How long one attempt may take, if that was set.
+    pub timeout: Option<Duration>,
+    /// Whether a call has [cancelled](crate::message::cancel) it in time.
+    pub is_cancelled: bool,
+    inserts: Vec<Insert>,
 }
 
 impl Sent {
@@ -40,6 +50,9 @@ impl Sent {
             match name.as_str() {
                 ":tag" => sent.tag = value,
                 ":at" => sent.at = value.parse().ok().map(Duration::from_millis),
+                ":deadline" => sent.deadline = value.parse().ok().map(Duration::from_millis),
+                ":timeout" => sent.timeout = value.parse().ok().map(Duration::from_millis),
+                ":insert" => sent.inserts.extend(parse_insert(&value)),
                 ":method" => sent.method = Some(value),
                 ":sign" => sent.signed = Some(value),
                 ":group" => sent.group = Some(value),
@@ -73,6 +86,51 @@ impl Sent {
     pub fn secret_header(&self, name: &str) -> Option<&str> {
         find(&self.secret_headers, name)
     }
+
+    /// Returns the secrets of the target, and the texts around them.
+    #[must_use]
+    pub fn target_parts(&self) -> Vec<Part<'_>> {
+        self.parts(URL, &self.target)
+    }
+
+    /// Returns the secrets of the body, and the texts around them.
+    ///
+    /// # Panics
+    /// If it is not UTF-8.
+    #[must_use]
+    #[track_caller]
+    pub fn body_parts(&self) -> Vec<Part<'_>> {
+        self.parts(BODY, self.text())
+    }
+
+    /// Returns the secrets of a header, and the texts around them. The case of the name does not matter.
+    #[must_use]
+    pub fn header_parts(&self, name: &str) -> Option<Vec<Part<'_>>> {
+        Some(self.parts(name, self.header(name)?))
+    }
+
+    fn parts<'a>(&'a self, place: &str, text: &'a str) -> Vec<Part<'a>> {
+        let mut parts = Vec::new();
+        let mut start = 0;
+        for insert in self.inserts.iter().filter(|insert| insert.place.eq_ignore_ascii_case(place)) {
+            parts.extend([Part::Text(&text[start..insert.offset]), Part::Secret(&insert.variable)]);
+            start = insert.offset;
+        }
+        parts.push(Part::Text(&text[start..]));
+        parts.retain(|part| *part != Part::Text(""));
+        parts
+    }
+
+    fn only_reads(&self) -> bool {
+        let method = self.method.as_deref().unwrap_or("POST");
+        ["GET", "HEAD", "OPTIONS"].iter().any(|safe| safe.eq_ignore_ascii_case(method))
+    }
+}
+
+fn parse_insert(option: &str) -> Option<Insert> {
+    let (variable, rest) = option.split_once(' ')?;
+    let (offset, place) = rest.split_once(' ')?;
+    Some(Insert { variable: variable.to_owned(), offset: offset.parse().ok()?, place: place.to_owned() })
 }
 
 pub(crate) fn find<'a>(pairs: &'a [(String, String)], name: &str) -> Option<&'a str> {
@@ -95,63 +153,91 @@ pub struct Event {
 #[derive(Clone, Debug)]
 #[must_use = "a response is only delivered by `reply`"]
 pub struct Response {
-    /// The fields of the reply that don't come from the message.
-    fields: Vec<(String, String)>,
+    /// Without one, the status and the method of the request decide.
+    outcome: Option<&'static str>,
+    status: Option<u16>,
+    kind: Option<String>,
+    headers: Vec<(String, String)>,
     body: Vec<u8>,
 }
 
 impl Response {
     /// The receiver has succeeded with this output.
     pub fn ok(output: impl AsRef<[u8]>) -> Self {
-        Self::new("ok", output.as_ref())
+        Self::new(Some("ok"), output.as_ref())
     }
 
-    /// The receiver has failed with this message.
+    /// The receiver has failed with this message. If it is a function, the kind is `failed`.
     pub fn refused(message: impl AsRef<[u8]>) -> Self {
-        Self::new("refused", message.as_ref())
+        Self::new(Some("refused"), message.as_ref())
     }
 
     /// The platform does not know the outcome, for this reason.
     pub fn unknown(reason: impl AsRef<[u8]>) -> Self {
-        Self::new("unknown", reason.as_ref())
+        Self::new(Some("unknown"), reason.as_ref())
     }
 
-    /// An HTTP server has responded. The status decides the [outcome](crate::message::Outcome). One that the platform
-    /// retries gives an unknown outcome, as it does after the last attempt.
+    /// An HTTP server has responded to the first attempt. The status decides the [outcome](crate::message::Outcome). One
+    /// that the platform retries gives an unknown outcome, as it does after the last attempt. So do 302 and 303, unless the
+    /// method is GET, HEAD or OPTIONS.
     pub fn http(status: u16, body: impl AsRef<[u8]>) -> Self {
-        let outcome = match status {
-            200..=299 => "ok",
-            300..=499 if ![408, 425, 429].contains(&status) => "refused",
-            _ => "unknown",
-        };
-        Self::new(outcome, body.as_ref()).with(":status", &status.to_string())
+        Self::new(None, body.as_ref()).status(status)
+    }
+
+    /// Sets the status of the HTTP response. `Response::unknown("").status(404)` is what a function gets if the server turns
+    /// down a request after an attempt that may have arrived.
+    pub fn status(self, status: u16) -> Self {
+        Self { status: Some(status), ..self }
+    }
+
+    /// Sets the [kind](crate::message::Reply::kind), such as `deadline`.
+    pub fn kind(self, kind: &str) -> Self {
+        Self { kind: Some(kind.to_owned()), ..self }
     }
 
     /// Adds a header of the HTTP response.
-    pub fn header(self, name: &str, value: &str) -> Self {
-        self.with(name, value)
-    }
-
-    fn new(outcome: &str, body: &[u8]) -> Self {
-        let kept = &body[..body.len().min(BODY_BYTES_MAX)];
-        let response = Self { fields: Vec::new(), body: kept.to_vec() }.with(":outcome", outcome);
-        if kept.len() < body.len() {
-            response.with(":truncated", "1")
-        } else {
-            response
-        }
-    }
-
-    fn with(mut self, name: &str, value: &str) -> Self {
-        self.fields.push((name.to_owned(), value.to_owned()));
+    pub fn header(mut self, name: &str, value: &str) -> Self {
+        self.headers.push((name.to_owned(), value.to_owned()));
         self
+    }
+
+    fn new(outcome: Option<&'static str>, body: &[u8]) -> Self {
+        Self { outcome, status: None, kind: None, headers: Vec::new(), body: body.to_vec() }
+    }
+
+    /// Returns the call of `_reply` that brings this response to a message.
+    fn into_call(mut self, to: &Sent) -> Call {
+        let outcome = self.outcome.unwrap_or_else(|| match self.status {
+            Some(200..=299) => "ok",
+            Some(302 | 303) if !to.only_reads() => "unknown",
+            Some(408 | 425 | 429) => "unknown",
+            Some(300..=499) => "refused",
+            _ => "unknown",
+        });
+        let has_function_failed = outcome == "refused" && !to.target.contains(':');
+        let fields = [
+            (":id", Some(to.id.clone())),
+            (":target", Some(to.target.clone())),
+            (":tag", Some(to.tag.clone())),
+            (":outcome", Some(outcome.to_owned())),
+            (":kind", self.kind.or_else(|| has_function_failed.then(|| "failed".to_owned()))),
+            (":status", self.status.map(|status| status.to_string())),
+            (":truncated", (self.body.len() > BODY_BYTES_MAX).then(|| "1".to_owned())),
+        ];
+        let fields = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
+        let reply = fields.chain(self.headers).collect();
+        self.body.truncate(BODY_BYTES_MAX);
+        Call { is_from_platform: true, reply, input: self.body, ..Call::default() }
     }
 }
 
 /// Returns all messages that the test's successful calls have sent, the oldest first. Nothing delivers them.
 #[must_use]
 pub fn sent() -> Vec<Sent> {
-    with(|world| world.sent.clone())
+    with(|world| {
+        let marked = |sent: &Sent| Sent { is_cancelled: world.cancelled.contains(&sent.id), ..sent.clone() };
+        world.sent.iter().map(marked).collect()
+    })
 }
 
 /// Returns all events that the test's successful calls have emitted, the oldest first.
@@ -165,8 +251,11 @@ pub fn events() -> Vec<Event> {
 ///
 /// # Errors
 /// As for [`call`](super::call). On the platform, the message would then become a dead letter.
+///
+/// # Panics
+/// If the message was cancelled.
+#[track_caller]
 pub fn reply<P>(handler: impl Function<P>, to: &Sent, response: Response) -> Result<(), String> {
-    let Response { fields, body } =
-        response.with(":id", &to.id).with(":target", &to.target).with(":tag", &to.tag);
-    run(handler, Call { is_from_platform: true, reply: fields, input: body, ..Call::default() }).map(drop)
+    assert!(!with(|world| world.cancelled.contains(&to.id)), "a cancelled message gets no reply");
+    run(handler, response.into_call(to)).map(drop)
 }
