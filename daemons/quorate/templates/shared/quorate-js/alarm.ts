@@ -1,5 +1,6 @@
 // When an alarm is due, the platform removes it and calls the function `_alarm` of the application once, with its name.
 //
+// If that call fails, the alarm becomes a dead letter, which `quorate outbox NAME retry` rings again.
 // Alarms belong to the state: a call that fails sets and deletes none.
 
 import { engine } from "./internal/engine.js";

@@ -145,28 +145,36 @@ export const sent = (): Sent[] => [...world.sent];
 /** Returns the events of all successful calls, the oldest first. */
 export const events = (): Emitted[] => [...world.events];
 
-/** How a message was answered. Without `outcome`, an HTTP `status` decides it, and without both it is "ok". */
+/**
+ * How a message was answered. Without `outcome`, an HTTP `status` decides it as after a first attempt, and without both it is
+ * "ok". `{ outcome: "unknown", status: 404 }` is what a function gets after an attempt that may have arrived.
+ */
 export interface Answer {
   status?: number;
   outcome?: Outcome;
+  /** Such as "deadline". If a function refuses a message, the default is "failed". */
+  kind?: string;
   headers?: Record<string, string>;
   body?: unknown;
 }
 
-function outcomeOf(status = 200): Outcome {
+function outcomeOf(status = 200, method = "POST"): Outcome {
   if (status >= 200 && status < 300) return "ok";
+  if ([302, 303].includes(status) && !/^(GET|HEAD|OPTIONS)$/i.test(method)) return "unknown";
   return status >= 300 && status < 500 && ![408, 425, 429].includes(status) ? "refused" : "unknown";
 }
 
 /** Calls a handler with the reply to a message of `sent()`, as the platform calls `_reply`. If it throws, it changes nothing. */
 export async function reply(
   handler: (reply: Reply) => unknown,
-  { id, target, tag }: Pick<Sent, "id" | "target" | "tag">,
-  { status, outcome = outcomeOf(status), headers = {}, body = "" }: Answer = {},
+  { id, target, tag, method }: Pick<Sent, "id" | "target" | "tag"> & Partial<Pick<Sent, "method">>,
+  { status, outcome = outcomeOf(status, method), kind, headers = {}, body = "" }: Answer = {},
 ): Promise<void> {
   if (!["ok", "refused", "unknown"].includes(outcome)) throw new TypeError(`no reply has the outcome ${outcome}`);
+  if (world.sent.some((sent) => sent.id === id && sent.cancelled)) throw new Error("a cancelled message gets no reply");
+  if (outcome === "refused" && !target.includes(":")) kind ??= "failed";
   const whole = encode(body);
   const fields = { ":id": id, ":target": target, ":tag": tag, ":outcome": outcome, ":status": status?.toString() };
-  const reply = { ...headers, ...fields, ":truncated": whole.length > BODY_BYTES_MAX ? "1" : undefined };
+  const reply = { ...headers, ...fields, ":kind": kind, ":truncated": whole.length > BODY_BYTES_MAX ? "1" : undefined };
   await attempt(() => receive(handler), { input: whole.subarray(0, BODY_BYTES_MAX), caller: "", reply });
 }

@@ -48,6 +48,7 @@ export async function receive(handler: (reply: Reply) => unknown): Promise<void>
     target: field(":target") ?? "",
     tag: field(":tag") ?? "",
     outcome: field(":outcome") as Outcome,
+    kind: field(":kind"),
     status: status ? Number(status) : undefined,
     header: (name) => (name.startsWith(":") ? undefined : field(name)),
     body,

@@ -1,18 +1,22 @@
 // The stand-in for the platform in tests.
 
 import { bytes, text } from "../call.js";
+import { type Parts, secret } from "../message.js";
 import { joined } from "./bytes.js";
 import { type Data, engine, type Host, type Pair, type Variables } from "./engine.js";
 
 export const BODY_BYTES_MAX = 65_536;
 const WRITTEN_BYTES_MAX = 4 << 20;
+const TIMEOUT_MS_MAX = 900_000;
 
-/** A message with the options of `send`. */
+/** A message with the options of `send`. Its target, body and headers lack their secrets. */
 export interface Sent {
   id: string;
   target: string;
   tag: string;
   at: number | undefined;
+  deadline: number | undefined;
+  timeout: number | undefined;
   method: string | undefined;
   headers: Record<string, string>;
   secretHeaders: Record<string, string>;
@@ -21,6 +25,12 @@ export interface Sent {
   body: Uint8Array;
   text(): string;
   json(): unknown;
+  /** These three return the secrets of the target, the body or a header, and the texts around them. */
+  targetParts(): Parts;
+  bodyParts(): Parts;
+  headerParts(name: string): Parts | undefined;
+  /** Whether a call had cancelled it in time when `sent` listed it. */
+  cancelled: boolean;
 }
 
 export interface Emitted {
@@ -152,10 +162,36 @@ function countEffect({ length }: Uint8Array, rest: number) {
   if (current.written > WRITTEN_BYTES_MAX) violate(`the call writes over ${WRITTEN_BYTES_MAX} bytes to the state`);
 }
 
+function partsOf(content: Data, place: string, options: Pair[]): Parts {
+  const whole = bytes(content);
+  const parts: Parts[number][] = [];
+  let start = 0;
+  for (const [name, value] of options) {
+    const [variable = "", offset, where] = value.split(" ");
+    if (name !== ":insert" || where !== place) continue;
+    parts.push(text(whole.subarray(start, Number(offset))), secret(variable));
+    start = Number(offset);
+  }
+  return [...parts, text(whole.subarray(start))].filter((part) => part !== "");
+}
+
+/** This replaces the message instead of changing it, so that a failed call can return to the former list. */
+function cancel(id: string) {
+  const isInTime = (sent: Sent) => sent.id === id && Date.now() < (sent.at ?? 0);
+  world.sent = world.sent.map((sent) => (isInTime(sent) ? { ...sent, cancelled: true } : sent));
+}
+
 function send(target: string, data: Data, options: Pair[]): string {
   const named: Variables = Object.fromEntries(options);
-  const [tag, at, body] = [named[":tag"] ?? "", named[":at"], bytes(data).slice()];
-  if (!target) violate("a message needs a target");
+  const number = (name: string) => (named[name] === undefined ? undefined : Number(named[name]));
+  const tag = named[":tag"] ?? "";
+  const timeout = number(":timeout");
+  const body = bytes(data).slice();
+  const cancelled = named[":cancel"];
+  if (!target && cancelled === undefined) violate("a message needs a target");
+  if (timeout !== undefined && (timeout < 1 || timeout > TIMEOUT_MS_MAX)) {
+    violate(`the timeout of a message is 1 to ${TIMEOUT_MS_MAX} milliseconds, not ${timeout}`);
+  }
   if (bytes(tag).length > 1024) violate(`the tag of a message has at most 1024 bytes, not ${bytes(tag).length}`);
   // The platform gets four bytes of length before each name and each value.
   const size = options.flat().reduce((sum, part) => sum + 4 + bytes(part).length, 0);
@@ -163,6 +199,10 @@ function send(target: string, data: Data, options: Pair[]): string {
     violate("the target of a message has at most 2048 bytes, and its options at most 8192");
   }
   countEffect(body, bytes(target).length + size);
+  if (cancelled !== undefined) {
+    cancel(cancelled);
+    return "";
+  }
   const id = `00000000-0000-8000-8000-${(world.sent.length + 1).toString(16).padStart(12, "0")}`;
   const after = (prefix: RegExp) =>
     Object.fromEntries(
@@ -172,7 +212,9 @@ function send(target: string, data: Data, options: Pair[]): string {
     id,
     target,
     tag,
-    at: at === undefined ? undefined : Number(at),
+    at: number(":at"),
+    deadline: number(":deadline"),
+    timeout,
     method: named[":method"],
     headers: after(/^(?!:)/),
     secretHeaders: after(/^:secret:/),
@@ -181,6 +223,13 @@ function send(target: string, data: Data, options: Pair[]): string {
     body,
     text: () => text(body),
     json: () => JSON.parse(text(body)),
+    targetParts: () => partsOf(target, ":url", options),
+    bodyParts: () => partsOf(body, ":body", options),
+    headerParts(name) {
+      const header = options.find(([other]) => !other.startsWith(":") && other.toLowerCase() === name.toLowerCase());
+      return header && partsOf(header[1], header[0], options);
+    },
+    cancelled: false,
   });
   return id;
 }
