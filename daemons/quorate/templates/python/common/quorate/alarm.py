@@ -1,7 +1,9 @@
 """Alarms, with which a function asks to be called at a time.
 
-When an alarm is due, the platform removes it and calls the export `_alarm` once, with the alarm's name. Alarms belong
-to the state: a call that fails sets and deletes none.
+When an alarm is due, the platform removes it and calls the export `_alarm` once, with the alarm's name. If that call
+fails, the alarm becomes a dead letter, which `quorate outbox NAME retry` rings again.
+
+Alarms belong to the state: a call that fails sets and deletes none.
 """
 
 from datetime import datetime, timedelta

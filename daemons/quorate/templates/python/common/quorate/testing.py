@@ -14,7 +14,7 @@ import re
 import struct
 import sys
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from urllib.parse import unquote
@@ -24,8 +24,8 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 from . import Failure
 from ._runtime import exports
 from ._runtime.files import ask
-from ._runtime.values import to_bytes, to_datetime, to_milliseconds
-from .message import Outcome
+from ._runtime.values import MILLISECOND, to_bytes, to_datetime, to_milliseconds
+from .message import Outcome, Secret
 
 _RINGS_MAX = 1_000
 _REPLY_BYTES_MAX = 1 << 16
@@ -54,7 +54,7 @@ class Response(_Body):
 
 @dataclass(frozen=True)
 class Sent(_Body):
-    """A message, with the options of `quorate.message.send`."""
+    """A message, with the options of `quorate.message.send`. Its target, body and headers lack their secrets."""
 
     id: str
     target: str
@@ -65,6 +65,35 @@ class Sent(_Body):
     secret_headers: dict[str, str]
     signed: str | None
     group: str | None
+    deadline: datetime | None = None
+    timeout: timedelta | None = None
+    is_cancelled: bool = False
+    """Whether a call had cancelled it in time when `sent` listed it."""
+    _inserts: tuple[str, ...] = field(default=(), repr=False)
+
+    @property
+    def target_parts(self) -> list[str | Secret]:
+        """The secrets of the target, and the texts around them."""
+        return self._parts(":url", self.target.encode())
+
+    @property
+    def body_parts(self) -> list[str | Secret]:
+        """The secrets of the body, and the texts around them."""
+        return self._parts(":body", self.body)
+
+    @property
+    def header_parts(self) -> dict[str, list[str | Secret]]:
+        """The secrets of each header, and the texts around them."""
+        return {name: self._parts(name, value.encode()) for name, value in self.headers.items()}
+
+    def _parts(self, place: str, whole: bytes) -> list[str | Secret]:
+        parts: list[str | Secret] = []
+        start = 0
+        for variable, offset, where in (insert.split(" ", 2) for insert in self._inserts):
+            if where == place:
+                parts += whole[start : int(offset)].decode(), Secret(variable)
+                start = int(offset)
+        return [part for part in (*parts, whole[start:].decode()) if part]
 
 
 @dataclass(frozen=True)
@@ -142,7 +171,7 @@ def set_time(time: datetime) -> None:
 def advance(by: timedelta) -> list[str]:
     """Lets time pass, calls `_alarm` at the time of each alarm that becomes due, and returns their names.
 
-    If one of these calls fails, its alarm is gone and the others ring. The first failure is raised at the end.
+    If one of these calls fails, its alarm does not ring again, but the others do. The first failure is raised last.
     """
     end = datetime.now(UTC) + by
     rung, failures = list[str](), list[Failure]()
@@ -186,17 +215,41 @@ def events() -> list[Event]:
     return [Event(*event) for event in ask("events")]
 
 
-def reply(to: Sent, outcome: Outcome | int, body: str | bytes = b"", headers: Mapping[str, str] | None = None) -> None:
-    """Calls `_reply` with an outcome or an HTTP status. One that the platform retries ends as an unknown outcome."""
-    fields = {name.lower(): value for name, value in (headers or {}).items()}
+def reply(
+    to: Sent,
+    outcome: Outcome | int,
+    body: str | bytes = b"",
+    headers: Mapping[str, str] | None = None,
+    *,
+    status: int | None = None,
+    kind: str | None = None,
+) -> None:
+    """Calls `_reply` with an outcome, or with the HTTP status of a first attempt.
+
+    A status that the platform retries ends as an unknown outcome. So do 302 and 303, unless the request only reads.
+    `reply(to, "unknown", status=404)` is what a function gets after an attempt that may have arrived. `kind` is such as
+    `deadline`. If a function refuses a message, its default is `failed`.
+    """
+    if any(message.id == to.id and message.is_cancelled for message in sent()):
+        raise AssertionError("a cancelled message gets no reply")
     if isinstance(outcome, int):
-        fields[":status"] = str(outcome)
-        is_final = 300 <= outcome < 500 and outcome not in (408, 425, 429)
-        outcome = "ok" if 200 <= outcome < 300 else "refused" if is_final else "unknown"
+        status = outcome
+        outcome = _outcome(status, to.method or "POST")
+    fields = {name.lower(): value for name, value in (headers or {}).items()}
+    if status is not None:
+        fields[":status"] = str(status)
+    if kind or (outcome == "refused" and ":" not in to.target):
+        fields[":kind"] = kind or "failed"
     fields |= {":id": to.id, ":target": to.target, ":tag": to.tag, ":outcome": outcome}
     if len(content := to_bytes(body)) > _REPLY_BYTES_MAX:
         fields[":truncated"] = "1"
     _run(_index("_reply"), input=content[:_REPLY_BYTES_MAX], reply=fields)
+
+
+def _outcome(status: int, method: str) -> Outcome:
+    if status in (408, 425, 429) or (status in (302, 303) and method.upper() not in ("GET", "HEAD", "OPTIONS")):
+        return "unknown"
+    return "ok" if 200 <= status < 300 else "refused" if 300 <= status < 500 else "unknown"
 
 
 def _index(function: Callable[..., object] | str) -> int:
@@ -235,7 +288,8 @@ def _serve(variables: Mapping[str, str], body: bytes) -> tuple[str, Headers, byt
     return status, headers, rest
 
 
-def _sent(id: str, target: str, body: bytes, options: dict[str, str]) -> Sent:
+def _sent(id: str, target: str, body: bytes, pairs: list[tuple[str, str]], is_cancelled: bool) -> Sent:
+    options = dict(pairs)
     secret = ":secret:"
     return Sent(
         body,
@@ -248,4 +302,8 @@ def _sent(id: str, target: str, body: bytes, options: dict[str, str]) -> Sent:
         secret_headers={name.removeprefix(secret): value for name, value in options.items() if name.startswith(secret)},
         signed=options.get(":sign"),
         group=options.get(":group"),
+        deadline=to_datetime(int(options[":deadline"])) if ":deadline" in options else None,
+        timeout=int(options[":timeout"]) * MILLISECOND if ":timeout" in options else None,
+        is_cancelled=is_cancelled,
+        _inserts=tuple(value for name, value in pairs if name == ":insert"),
     )

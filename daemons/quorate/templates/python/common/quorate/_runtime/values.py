@@ -14,13 +14,18 @@ def to_bytes(value: object) -> bytes:
     raise TypeError(f"expected str or bytes, not {type(value).__name__}")
 
 
-def to_milliseconds(at: datetime | timedelta) -> int:
-    """Rounds up, so that nothing happens early. A time without a zone is in UTC, like the function's local time."""
+def since_1970(at: datetime | timedelta) -> timedelta:
+    """A time without a zone is in UTC, like the function's local time."""
     if isinstance(at, timedelta):
         at = datetime.now(UTC) + at
     if not isinstance(at, datetime):
         raise TypeError(f"expected datetime or timedelta, not {type(at).__name__}")
-    return max(0, -((EPOCH - at.astimezone(UTC)) // MILLISECOND))
+    return max(timedelta(), at.astimezone(UTC) - EPOCH)
+
+
+def to_milliseconds(at: datetime | timedelta) -> int:
+    """Rounds up, so that nothing happens early."""
+    return -(-since_1970(at) // MILLISECOND)
 
 
 def to_datetime(milliseconds: int) -> datetime:

@@ -143,7 +143,7 @@ class Tests(Files):
         self.world.caller = name
 
     def sent(self) -> object:
-        return self.world.sent
+        return [(*message, message[0] in self.world.cancelled) for message in self.world.sent]
 
     def events(self) -> object:
         return self.world.events

@@ -16,6 +16,7 @@ BODY_BYTES_MAX = 1 << 16
 TARGET_BYTES_MAX = 2048
 OPTIONS_BYTES_MAX = 8192
 TAG_BYTES_MAX = 1024
+TIMEOUT_MS_MAX = 900_000
 TOPIC_BYTES_MAX = 200
 EFFECTS_MAX = 256
 MONOTONIC = 1
@@ -31,7 +32,9 @@ class World:
     keys: list[bytes] = field(default_factory=list)
     """The keys of the entries, in their order."""
     alarms: dict[bytes, int] = field(default_factory=dict)
-    sent: list[tuple[str, str, bytes, dict[str, str]]] = field(default_factory=list)
+    sent: list[tuple[str, str, bytes, list[tuple[str, str]]]] = field(default_factory=list)
+    cancelled: list[str] = field(default_factory=list)
+    """The ids of the sent messages that calls have cancelled in time."""
     events: list[tuple[str, str, str]] = field(default_factory=list)
     time_ms: int = field(default_factory=lambda: time.time_ns() // 10**6)
     caller: str = ""
@@ -138,19 +141,31 @@ class Call:
             f"the target of a message has at most {TARGET_BYTES_MAX} bytes, "
             f"and its options at most {OPTIONS_BYTES_MAX}",
         )
-        self.limit(bool(target), "a message needs a target")
         self.count_effect(len(body), len(target) + len(encoded))
         texts = []
         while encoded:
             end = 4 + int.from_bytes(encoded[:4], "little")
             texts.append(self.text(encoded[4:end]))
             encoded = encoded[end:]
-        options = dict(zip(texts[::2], texts[1::2], strict=True))
+        pairs = list(zip(texts[::2], texts[1::2], strict=True))
+        options = dict(pairs)
+        if ":cancel" in options:
+            self.cancel(options[":cancel"])
+            return bytes(36)
+        self.limit(bool(target), "a message needs a target")
+        timeout = int(options.get(":timeout", 1))
+        message = f"the timeout of a message is 1 to {TIMEOUT_MS_MAX} milliseconds, not {timeout}"
+        self.limit(1 <= timeout <= TIMEOUT_MS_MAX, message)
         tag = len(options.get(":tag", "").encode())
         self.limit(tag <= TAG_BYTES_MAX, f"the tag of a message has at most {TAG_BYTES_MAX} bytes, not {tag}")
         id = f"00000000-0000-8000-8000-{len(self.world.sent) + 1:012x}"
-        self.world.sent.append((id, self.text(target), body, options))
+        self.world.sent.append((id, self.text(target), body, pairs))
         return id.encode()
+
+    def cancel(self, id: str) -> None:
+        for other, _, _, options in self.world.sent:
+            if other == id and self.world.time_ms < int(dict(options).get(":at", 0)):
+                self.world.cancelled.append(id)
 
     def text(self, content: bytes) -> str:
         text = content.decode(errors="replace")
