@@ -18,12 +18,27 @@ typedef struct {
     size_t length;
 } QuorateBytes;
 
+// A part of the URL, the body or a header of an HTTP request, which has one of these two fields.
+typedef struct {
+    // A text that is sent as it is. It never names a variable, so it can come from a user.
+    const char *text;
+    // The name of a variable, which consists of letters, digits and `_`. In a URL, it has to come after the first `/` of
+    // the path. The platform inserts the value at each attempt, so it is never stored. It percent-encodes the value as a
+    // URL needs it, and escapes it in a body whose Content-Type is that of a form or of JSON.
+    const char *secret;
+} QuoratePart;
+
+// Makes a list of parts, which ends with one that has neither field: `QUORATE_PARTS({"Bearer "}, {.secret = "KEY"})`.
+#define QUORATE_PARTS(...) ((const QuoratePart[]){__VA_ARGS__, {NULL, NULL}})
+
 typedef struct {
     const char *name, *value;
+    // In the `headers` of an HTTP request, these replace the value.
+    const QuoratePart *parts;
 } QuorateHeader;
 
 // Makes a list of headers, which ends with one that has no name: `QUORATE_HEADERS({"Accept", "text/plain"})`.
-#define QUORATE_HEADERS(...) ((const QuorateHeader[]){__VA_ARGS__, {NULL, NULL}})
+#define QUORATE_HEADERS(...) ((const QuorateHeader[]){__VA_ARGS__, {NULL, NULL, NULL}})
 
 // The options of a message, each of which can be left out.
 typedef struct {
@@ -37,12 +52,20 @@ typedef struct {
     // default Idempotency-Key is the id of the message.
     const QuorateHeader *headers;
     // HTTP headers whose values are templates such as `Bearer {PAYMENT_KEY}`. The platform inserts the variable at each
-    // attempt, so its value is never stored.
+    // attempt, so its value is never stored. A user's text in a template could name any variable, so pass such a value
+    // in `headers`, as parts.
     const QuorateHeader *secret_headers;
     // The name of a variable with a Standard Webhooks secret, with which the platform signs each HTTP attempt.
     const char *sign;
     // The message group of an SQS FIFO queue.
     const char *group;
+    // The time after which no attempt begins and no function executes the message. The outcome is then QUORATE_REFUSED,
+    // or QUORATE_UNKNOWN if an attempt may have arrived.
+    int64_t deadline_ms;
+    // How long one attempt at an HTTP request may take, from 1 to 900000. The default is 30000.
+    int64_t timeout_ms;
+    // These replace the target and the body of an HTTP request, for which `quorate_send` then takes NULL.
+    const QuoratePart *target_parts, *body_parts;
 } QuorateOptions;
 
 // What has become of a message.
@@ -67,6 +90,8 @@ typedef struct {
     QuorateBytes body;
     // Whether the body was cut at 64 KiB.
     bool truncated;
+    // `deadline` if that has ended the message, or the kind of the receiving function's error, such as `failed`, or NULL.
+    char *kind;
 } QuorateReply;
 
 #ifdef __wasm__
@@ -217,7 +242,8 @@ static inline char *quorate_next(const char *key) { return quorate_look_up(quora
 static inline char *quorate_previous(const char *key) { return quorate_look_up(quorate_host_previous, key).data; }
 
 // Sets or moves an alarm, whose name has 1 to 1000 bytes. When it is due, the platform removes it and calls the export
-// `_alarm` once, with the name as input. A module that sets alarms needs that export.
+// `_alarm` once, with the name as input. A module that sets alarms needs that export. If that call fails, the alarm
+// becomes a dead letter, which `quorate outbox NAME retry` rings again.
 static inline void quorate_set_alarm(const char *name, int64_t at_ms) {
     quorate_host_set_alarm(name, strlen(name), at_ms);
 }
@@ -246,12 +272,35 @@ static inline void quorate_add_option(QuorateBytes *options, const char *name, c
     quorate_add_text(options, "", value);
 }
 
+static inline void quorate_add_number(QuorateBytes *options, const char *name, int64_t number) {
+    quorate_add_option(options, name, quorate_format("%lld", (long long)number));
+}
+
+// Returns the text of some parts, and adds an option for each of their secrets.
+static inline char *quorate_add_parts(QuorateBytes *options, const char *place, const QuoratePart *parts) {
+    const char *allowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_";
+    size_t length = 0;
+    for (const QuoratePart *part = parts; part->text || part->secret; part++) {
+        if (part->text && part->secret) quorate_fail("a part is either a text or a secret");
+        if (part->text) length += strlen(part->text);
+        else if (*part->secret && !part->secret[strspn(part->secret, allowed)])
+            quorate_add_option(options, ":insert", quorate_format("%s %zu %s", part->secret, length, place));
+        else quorate_fail("the name of a secret consists of letters, digits and `_`");
+    }
+    char *joined = quorate_allocate(length).data;
+    for (; parts->text || parts->secret; parts++)
+        if (parts->text) strcat(joined, parts->text);
+    return joined;
+}
+
 static inline void quorate_add_headers(QuorateBytes *options, const char *prefix, const QuorateHeader *header) {
     for (; header && header->name; header++) {
         if (*header->name == ':') quorate_fail("the name of a header can't begin with `:`");
-        if (!header->value) continue;
+        if (header->parts && *prefix) quorate_fail("a header with parts belongs in `headers`");
+        const char *value = header->parts ? quorate_add_parts(options, header->name, header->parts) : header->value;
+        if (!value) continue;
         quorate_add_text(options, prefix, header->name);
-        quorate_add_text(options, "", header->value);
+        quorate_add_text(options, "", value);
     }
 }
 
@@ -260,21 +309,40 @@ static inline void quorate_add_headers(QuorateBytes *options, const char *prefix
 //
 // The target is an export (`stock.reserve`), a stateful program (`site`), a URL, or a queue (`sqs:shipping`). The
 // setting `send_to` in function.toml has to allow it. `options` is NULL, or such as `&(QuorateOptions){.tag = "pay"}`.
-// A header whose value is NULL is left out.
+// A header without a value or parts is left out.
+//
+// Only a receiver's own error refuses a message. If the receiver traps, exceeds a limit or has no such export, the
+// message becomes a dead letter that an operator can retry, and `_reply` waits for that. A message waits while the
+// receiver's outbox is full, and a chain of more than 64 messages that lead to one another is slowed down.
 static inline char *quorate_send(const char *target, const void *body, size_t length, const QuorateOptions *options) {
     QuorateBytes encoded = {NULL, 0}, id = quorate_allocate(36);
     if (options) {
         quorate_add_option(&encoded, ":tag", options->tag);
-        if (options->at_ms > 0) quorate_add_option(&encoded, ":at", quorate_format("%lld", (long long)options->at_ms));
+        if (options->at_ms > 0) quorate_add_number(&encoded, ":at", options->at_ms);
+        if (options->deadline_ms) quorate_add_number(&encoded, ":deadline", options->deadline_ms > 0 ? options->deadline_ms : 0);
+        if (options->timeout_ms) quorate_add_number(&encoded, ":timeout", options->timeout_ms);
         quorate_add_option(&encoded, ":method", options->method);
         quorate_add_option(&encoded, ":sign", options->sign);
         quorate_add_option(&encoded, ":group", options->group);
         quorate_add_headers(&encoded, "", options->headers);
         quorate_add_headers(&encoded, ":secret:", options->secret_headers);
+        if (options->target_parts) target = quorate_add_parts(&encoded, ":url", options->target_parts);
+        if (options->body_parts) body = quorate_add_parts(&encoded, ":body", options->body_parts), length = strlen(body);
     }
     quorate_host_send(target, strlen(target), body, length, encoded.data, encoded.length, id.data);
     free(encoded.data);
     return id.data;
+}
+
+// Removes a delayed message whose time has not come, so that `_reply` never hears of it. Nothing happens for any other
+// id. A cancellation takes effect when its call succeeds, and counts as one of that call's 256 sends.
+static inline void quorate_cancel(const char *id) {
+    QuorateBytes encoded = {NULL, 0};
+    char unused[37];
+    quorate_add_text(&encoded, "", ":cancel");
+    quorate_add_text(&encoded, "", id);
+    quorate_host_send("", 0, "", 0, encoded.data, encoded.length, unused);
+    free(encoded.data);
 }
 
 static inline char *quorate_reply_field(const char *name) { return quorate_look_up(quorate_host_reply, name).data; }
@@ -294,6 +362,7 @@ static inline QuorateReply quorate_reply(void) {
         .status = status ? atoi(status) : 0,
         .body = quorate_input(),
         .truncated = quorate_reply_field(":truncated") != NULL,
+        .kind = quorate_reply_field(":kind"),
     };
 }
 

@@ -2,7 +2,7 @@
 //
 // Tests use `quorate_reset`, `quorate_call`, `quorate_advance` and `QUORATE_EXPECT`. They can set `quorate_test.caller`
 // and `quorate_test.now_ms`, and variables with `setenv`. For messages and events, they use `quorate_sent`,
-// `quorate_header`, `quorate_answer` and `quorate_event`.
+// `quorate_header`, `quorate_header_parts`, `quorate_answer` and `quorate_event`.
 #pragma once
 
 #include <setjmp.h>
@@ -20,26 +20,34 @@ typedef struct QuorateEntry {
     const struct QuorateEntry *next;
 } QuorateEntry;
 
-// A message that a call has sent. The options that it has left out are NULL or 0.
+// A message that a call has sent. The options that it has left out are NULL or 0. Its target, its body and the values
+// of its headers lack their secrets. Where there are any, the options have parts, in which adjacent texts are joined.
 typedef struct {
     const char *id, *target;
     QuorateBytes body;
     QuorateOptions options;
     bool answered;
+    // Whether a call has cancelled it in time.
+    bool cancelled;
+    unsigned cancelling_call; // The number of that call, whose failure takes the cancellation back.
 } QuorateSent;
 
 typedef struct {
     const char *topic, *data;
 } QuorateEvent;
 
-// What a test lets the receiver of a message answer. The default outcome is QUORATE_OK. The body is a string unless it
-// has a length.
+// What a test lets the receiver of a message answer. The body is a string unless it has a length.
+//
+// With the default outcome, QUORATE_OK, a status decides the outcome as after a first attempt. QUORATE_UNKNOWN with a
+// status such as 404 is what a function gets after an attempt that may have arrived.
 typedef struct {
     QuorateOutcome outcome;
     int status;
     const QuorateHeader *headers;
     const char *body;
     size_t length;
+    // Such as `deadline`. If a function refuses a message, the default is `failed`.
+    const char *kind;
 } QuorateResponse;
 
 // It is weak, so that all source files share it.
@@ -76,6 +84,8 @@ static inline void quorate_reset(void) {
 static inline void quorate_test_undo(const struct QuorateTest *before) {
     quorate_test.entries = before->entries, quorate_test.alarms = before->alarms;
     quorate_test.sent_count = before->sent_count, quorate_test.event_count = before->event_count;
+    for (size_t index = 0; index < quorate_test.sent_count; index++)
+        if (quorate_test.sent[index]->cancelling_call > before->calls) quorate_test.sent[index]->cancelled = false;
 }
 
 // Whether the platform undoes the call that has written this output.
@@ -287,18 +297,38 @@ static inline const char *quorate_header(const QuorateHeader *headers, const cha
     return NULL;
 }
 
+// The parts of a header with secrets in a list, or NULL. Its name can be in any case.
+static inline const QuoratePart *quorate_header_parts(const QuorateHeader *headers, const char *name) {
+    for (; headers && headers->name; headers++)
+        if (!strcasecmp(headers->name, name)) return headers->parts;
+    return NULL;
+}
+
+static inline QuorateOutcome quorate_test_outcome(int status, const char *method) {
+    bool only_reads = method && (!strcasecmp(method, "GET") || !strcasecmp(method, "HEAD") || !strcasecmp(method, "OPTIONS"));
+    if (!status || status / 100 == 2) return QUORATE_OK;
+    if (status == 408 || status == 425 || status == 429) return QUORATE_UNKNOWN;
+    if ((status == 302 || status == 303) && !only_reads) return QUORATE_UNKNOWN;
+    return status / 100 == 3 || status / 100 == 4 ? QUORATE_REFUSED : QUORATE_UNKNOWN;
+}
+
 // Calls a handler as the platform calls `_reply`, with the reply to a message. Returns the error of that call as
-// `quorate_call` does, or an empty string. Once a handler has succeeded, the message gets no other reply.
+// `quorate_call` does, or an empty string. Once a handler has succeeded, the message gets no other reply, and a
+// cancelled message gets none.
 static inline const char *quorate_answer(QuorateSent *message, const QuorateResponse *response, void (*handler)(void)) {
-    if (!message || message->answered) return "error: the message awaits no reply";
+    if (!message || message->answered || message->cancelled) return "error: the message awaits no reply";
     const char *caller = quorate_test.caller, *tag = message->options.tag;
     size_t length = response->length || !response->body ? response->length : strlen(response->body);
+    QuorateOutcome outcome = response->outcome;
+    if (outcome == QUORATE_OK) outcome = quorate_test_outcome(response->status, message->options.method);
+    const char *kind = response->kind;
+    if (!kind && outcome == QUORATE_REFUSED && !strchr(message->target, ':')) kind = "failed";
     char status[12];
     snprintf(status, sizeof status, "%d", response->status);
     quorate_test.reply_fields = QUORATE_HEADERS(
         {":id", message->id}, {":target", message->target}, {":tag", tag ? tag : ""},
-        {":outcome", quorate_outcome_name(response->outcome)}, {":status", response->status ? status : NULL},
-        {":truncated", length > 65536 ? "1" : NULL});
+        {":outcome", quorate_outcome_name(outcome)}, {":status", response->status ? status : NULL},
+        {":kind", kind}, {":truncated", length > 65536 ? "1" : NULL});
     quorate_test.reply_headers = response->headers, quorate_test.caller = "";
     message->answered = quorate_test_run(handler, response->body, length > 65536 ? 65536 : length);
     quorate_test.reply_fields = quorate_test.reply_headers = NULL, quorate_test.caller = caller;
@@ -367,6 +397,38 @@ static inline const char *quorate_test_option_text(const char *options, size_t *
     return quorate_test_message_text(options + *place - length, length);
 }
 
+// Splits the text of a place at its secrets. Returns NULL if it has none.
+static inline const QuoratePart *quorate_test_parts(const char *text, const char *of, const char *encoded, size_t length) {
+    QuoratePart *parts = calloc(length / 8 + 2, sizeof *parts), *part = parts; // A secret takes over 16 bytes.
+    size_t start = 0;
+    for (size_t place = 0; place < length;) {
+        const char *name = quorate_test_option_text(encoded, &place), *value = quorate_test_option_text(encoded, &place);
+        if (strcmp(name, ":insert")) continue;
+        char *rest;
+        size_t name_length = strcspn(value, " "), offset = strtoul(value + name_length, &rest, 10);
+        if (strcmp(rest + 1, of)) continue;
+        if (offset > start) part++->text = quorate_test_bytes(text + start, offset - start).data;
+        part++->secret = quorate_test_bytes(value, name_length).data;
+        start = offset;
+    }
+    if (part == parts) return free(parts), NULL;
+    if (text[start]) part->text = text + start;
+    return parts;
+}
+
+// Returns whether the options are those of a cancellation, which it then carries out.
+static inline bool quorate_test_cancel(const char *encoded, size_t length) {
+    size_t place = 0;
+    if (!length || strcmp(quorate_test_option_text(encoded, &place), ":cancel")) return false;
+    const char *id = quorate_test_option_text(encoded, &place);
+    for (size_t index = 0; index < quorate_test.sent_count; index++) {
+        QuorateSent *sent = quorate_test.sent[index];
+        if (!strcmp(sent->id, id) && !sent->cancelled && quorate_test.now_ms < sent->options.at_ms)
+            sent->cancelled = true, sent->cancelling_call = quorate_test.calls;
+    }
+    return true;
+}
+
 static inline QuorateOptions quorate_test_options(const char *encoded, size_t length) {
     size_t most = length / 8 + 1; // A header takes at least 8 bytes.
     QuorateHeader *header = calloc(most, sizeof *header), *secret = calloc(most, sizeof *secret);
@@ -375,11 +437,13 @@ static inline QuorateOptions quorate_test_options(const char *encoded, size_t le
         const char *name = quorate_test_option_text(encoded, &place), *value = quorate_test_option_text(encoded, &place);
         if (!strcmp(name, ":tag")) options.tag = value;
         else if (!strcmp(name, ":at")) options.at_ms = atoll(value);
+        else if (!strcmp(name, ":deadline")) options.deadline_ms = atoll(value);
+        else if (!strcmp(name, ":timeout")) options.timeout_ms = atoll(value);
         else if (!strcmp(name, ":method")) options.method = value;
         else if (!strcmp(name, ":sign")) options.sign = value;
         else if (!strcmp(name, ":group")) options.group = value;
-        else if (!strncmp(name, ":secret:", 8)) *secret++ = (QuorateHeader){name + 8, value};
-        else *header++ = (QuorateHeader){name, value};
+        else if (!strncmp(name, ":secret:", 8)) *secret++ = (QuorateHeader){name + 8, value, NULL};
+        else if (*name != ':') *header++ = (QuorateHeader){name, value, quorate_test_parts(value, name, encoded, length)};
     }
     return options;
 }
@@ -389,9 +453,18 @@ static inline void quorate_host_send(const char *target, size_t target_length, c
     quorate_test_require(target_length <= 2048 && options_length <= 8192,
                          "the target of a message has at most 2048 bytes, and its options at most 8192");
     quorate_test_count_outgoing(length, target_length + options_length);
+    if (quorate_test_cancel(options, options_length)) return;
     QuorateSent sent = {.target = quorate_test_message_text(target, target_length),
                         .body = quorate_test_bytes(body, length),
                         .options = quorate_test_options(options, options_length)};
+    sent.options.target_parts = quorate_test_parts(sent.target, ":url", options, options_length);
+    sent.options.body_parts = quorate_test_parts(sent.body.data, ":body", options, options_length);
+    long long timeout_ms = sent.options.timeout_ms;
+    if (timeout_ms < 0 || timeout_ms > 900000) {
+        char text[128];
+        const char *format = "the timeout of a message is 1 to 900000 milliseconds, not %lld";
+        quorate_host_fail(text, snprintf(text, sizeof text, format, timeout_ms));
+    }
     size_t tag_length = sent.options.tag ? strlen(sent.options.tag) : 0;
     if (tag_length > 1024) {
         char text[128];

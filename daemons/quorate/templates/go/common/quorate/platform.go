@@ -70,6 +70,7 @@ func send(message Message, options []byte) string {
 	return string(id)
 }
 
+func cancel(_ string, options []byte)       { send(Message{}, options) }
 func replyField(name string) (string, bool) { return text(lookUp(importReply, name)) }
 func cursor() string                        { return string(always(copied(importCursor))) }
 

@@ -67,7 +67,8 @@ func Next(key string) (string, bool) { return next(key) }
 func Previous(key string) (string, bool) { return previous(key) }
 
 // SetAlarm sets or moves an alarm, whose name has 1 to 1000 bytes. When it is due, the platform removes it and calls
-// the export _alarm once, with the name as input. A module that sets alarms needs that export.
+// the export _alarm once, with the name as input. A module that sets alarms needs that export. If that call fails, the
+// alarm becomes a dead letter, which `quorate outbox NAME retry` rings again.
 func SetAlarm(name string, at time.Time) { setAlarm(name, at.Add(time.Millisecond-1).UnixMilli()) }
 
 // GetAlarm returns the time to which an alarm is set.

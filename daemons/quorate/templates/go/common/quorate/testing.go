@@ -47,7 +47,7 @@ func SetTime(time time.Time) { world.time = time }
 // entries and alarms are as they were before, and it has sent and emitted nothing.
 func Call[T any](function func(string) (T, error), input string) (output string, err error) {
 	entries, alarms := maps.Clone(world.entries), maps.Clone(world.alarms)
-	sent, events := world.sent, world.events
+	sent, events := slices.Clone(world.sent), world.events
 	defer func() {
 		world.call = nil
 		if failure := recover(); failure != nil {

@@ -15,21 +15,41 @@ import (
 
 const bodyBytesMax = 65536
 
-// A SentMessage is a message in a test, with the id that Send has returned.
+// A SentMessage is a message in a test, with the id that Send has returned. If it has parts, its Target, Body and
+// Headers have their text without the secrets.
 type SentMessage struct {
 	ID string
 	Message
+	// Cancelled says whether a call had cancelled it in time when Sent listed it.
+	Cancelled bool
 }
 
 // An Event is what Emit has appended in a test.
 type Event struct{ Topic, Data string }
 
-// A Response is what a test lets the receiver of a message answer. The default outcome is OK.
+// A Response is what a test lets the receiver of a message answer. Without an outcome, the status decides it as
+// after a first attempt, and without both it is OK. Response{Outcome: Unknown, Status: 404} is what a function gets
+// after an attempt that may have arrived.
 type Response struct {
 	Outcome Outcome
 	Status  int
 	Headers map[string]string
 	Body    []byte
+	// Kind is such as "deadline". If a function refuses a message, the default is "failed".
+	Kind string
+}
+
+func outcomeOf(status int, method string) Outcome {
+	onlyReads := slices.Contains([]string{"GET", "HEAD", "OPTIONS"}, strings.ToUpper(method))
+	switch {
+	case status == 0, status/100 == 2:
+		return OK
+	case status == 408, status == 425, status == 429, (status == 302 || status == 303) && !onlyReads:
+		return Unknown
+	case status/100 == 3, status/100 == 4:
+		return Refused
+	}
+	return Unknown
 }
 
 // Sent returns the messages that successful calls have sent in a test, the oldest first. Nothing delivers them, and
@@ -40,15 +60,20 @@ func Sent() []SentMessage { return slices.Clone(world.sent) }
 func Events() []Event { return slices.Clone(world.events) }
 
 // Answer calls a handler in a test as RunReply does on the platform, with the reply to the message that has this id.
-// It returns the error of that call. Once a handler has succeeded, the message gets no other reply.
+// It returns the error of that call. Once a handler has succeeded, the message gets no other reply, and a cancelled
+// message gets none.
 func Answer(id string, response Response, handler func(Reply) error) error {
 	index := slices.IndexFunc(world.sent, func(sent SentMessage) bool { return sent.ID == id })
-	if index < 0 || world.answered[id] {
+	if index < 0 || world.answered[id] || world.sent[index].Cancelled {
 		return fmt.Errorf("the message %s awaits no reply", id)
 	}
 	message, body, caller := world.sent[index], response.Body, world.caller
 	fields := map[string]string{":id": id, ":target": message.Target, ":tag": message.Tag}
-	fields[":outcome"] = string(cmp.Or(response.Outcome, OK))
+	outcome := cmp.Or(response.Outcome, outcomeOf(response.Status, message.Method))
+	fields[":outcome"], fields[":kind"] = string(outcome), response.Kind
+	if outcome == Refused && !strings.Contains(message.Target, ":") {
+		fields[":kind"] = cmp.Or(response.Kind, "failed")
+	}
 	if response.Status != 0 {
 		fields[":status"] = strconv.Itoa(response.Status)
 	}
@@ -90,6 +115,9 @@ func send(message Message, options []byte) string {
 	if len(message.Tag) > 1024 {
 		fail(fmt.Sprintf("the tag of a message has at most 1024 bytes, not %d", len(message.Tag)))
 	}
+	if ms := milliseconds(message.Timeout); message.Timeout != 0 && (ms < 1 || ms > 900_000) {
+		fail(fmt.Sprintf("the timeout of a message is 1 to 900000 milliseconds, not %d", ms))
+	}
 	texts := []string{message.Target, message.Tag, message.Method, message.Sign, message.Group}
 	for _, headers := range []map[string]string{message.Headers, message.SecretHeaders} {
 		texts = slices.AppendSeq(slices.AppendSeq(texts, maps.Keys(headers)), maps.Values(headers))
@@ -100,9 +128,23 @@ func send(message Message, options []byte) string {
 	countOutgoing(len(message.Body), len(message.Target)+len(options))
 	message.Body = slices.Clone(message.Body)
 	message.Headers, message.SecretHeaders = maps.Clone(message.Headers), maps.Clone(message.SecretHeaders)
+	message.TargetParts, message.BodyParts = slices.Clone(message.TargetParts), slices.Clone(message.BodyParts)
+	message.HeaderParts = maps.Clone(message.HeaderParts)
+	for name, parts := range message.HeaderParts {
+		message.HeaderParts[name] = slices.Clone(parts)
+	}
 	id := fmt.Sprintf("00000000-0000-8000-8000-%012x", len(world.sent)+1)
-	world.sent = append(world.sent, SentMessage{id, message})
+	world.sent = append(world.sent, SentMessage{ID: id, Message: message})
 	return id
+}
+
+func cancel(id string, options []byte) {
+	countOutgoing(0, len(options))
+	for index, sent := range world.sent {
+		if sent.ID == id && world.time.Before(sent.At) {
+			world.sent[index].Cancelled = true
+		}
+	}
 }
 
 func emit(topic, data string) {
