@@ -1,6 +1,7 @@
 """A stand-in for the HTTP API of a payment provider, which only `quorate dev` deploys.
 
-It accepts the card `good` at once, accepts `slow-N` after N seconds, and declines all others.
+It accepts the card `good` at once, accepts `slow-N` after N seconds, and declines all others. Like a real provider,
+the gateway in front of it repeats its first response to each request with the same `Idempotency-Key`.
 """
 
 import os
@@ -26,14 +27,19 @@ def authenticate() -> None:
 
 @app.post("/charges")
 def charge() -> ResponseReturnValue:
-    """The first request for an order charges the card. Later ones report on that charge."""
+    """Charges the card, unless the order has a payment already."""
     match request.get_json(force=True):
         case {"order": str(order), "card": str(card), "cents": int(cents)}:
-            payment = load(order) or pay(card, cents)
-            store(order, payment)
-        case _:
-            abort(400, "a charge needs an order, a card and cents")
-    match payment:
+            store(order, load(order) or pay(card, cents))
+            return report(order)
+    abort(400, "a charge needs an order, a card and cents")
+
+
+@app.get("/charges/<order>")
+def report(order: str) -> ResponseReturnValue:
+    match load(order):
+        case None:
+            abort(404, "the order has no charge")
         case {"status": "declined"}:
             return {"error": "the card was declined"}, 402
         case {"status": "refunded"}:

@@ -11,6 +11,10 @@ def post(path: str, card: str, key: str = "right") -> int:
     return request("POST", path, to_json({"order": "o1", "card": card, "cents": 100}), {"Api-Key": key}).status
 
 
+def get(path: str) -> int:
+    return request("GET", path, headers={"Api-Key": "right"}).status
+
+
 class Provider(TestCase):
     def test_a_wrong_key_charges_nothing(self) -> None:
         self.assertEqual(post("/charges", "good", key="wrong"), 401)
@@ -19,7 +23,9 @@ class Provider(TestCase):
     def test_an_order_is_charged_once(self) -> None:
         self.assertEqual(post("/charges", "slow-5"), 202)
         payment = load("o1")
+        self.assertEqual([get("/charges/o1"), get("/charges/o2")], [202, 404])
         advance(timedelta(seconds=6))
+        self.assertEqual(get("/charges/o1"), 200)
         self.assertEqual(post("/charges", "slow-5"), 200)
         self.assertEqual(load("o1"), payment)
 

@@ -67,16 +67,15 @@ class Order:
         match self.status, reply.outcome, reply.status:
             case "holding", "ok", _:
                 self.held_until_ms = int(reply.text)
-                self.charge()
-                return "charging"
+                return self.charge()
             case "holding", "refused", _:
                 return self.give_up("The seat is not available.")
             case "holding", "unknown", _:
-                return self.give_up("The seat could not be held.")
+                # A restored shop may have charged the card already.
+                return self.refund("The seat could not be held.")
 
             case "charging" | "pending", "ok", 202 if time.time() * 1000 < self.held_until_ms:
-                self.charge(PAUSE)
-                return "pending"
+                return self.ask_about_charge()
             case "charging" | "pending", "ok", 202:
                 return self.refund("The hold expired during the payment.")
             case "charging" | "pending", "ok", _:
@@ -84,10 +83,10 @@ class Order:
                 return "selling"
             case "charging" | "pending", "refused", 402:
                 return self.give_up("The card was declined.")
-            case "charging", "refused", _:
+            case "charging", "refused", status if status not in (409, 422):
                 return self.give_up("The payment could not be made.")
             case "charging" | "pending", _, _:
-                # The money may have moved, or may still move.
+                # The money may have moved, or may still move. With 409 and 422, the provider has seen the key before.
                 return self.refund("The payment could not be confirmed.")
 
             case "selling", "ok", _:
@@ -106,9 +105,16 @@ class Order:
                 return "review"
         raise Failure("the order has ended")
 
-    def charge(self, delay: timedelta | None = None) -> None:
-        """The provider charges once for each order, so the same request also asks about a pending payment."""
-        self.to_provider("charges", {"order": self.id, "card": self.card, "cents": PRICE_CENTS}, delay)
+    def charge(self) -> Status:
+        """The order's id is the key, so the provider charges once even if a restored shop sends a new message."""
+        body = to_json({"order": self.id, "card": self.card, "cents": PRICE_CENTS})
+        self.to_provider("POST", "charges", body, key=self.id)
+        return "charging"
+
+    def ask_about_charge(self) -> Status:
+        """This request has a key of its own. For the charge's key, the provider would repeat its first response."""
+        self.to_provider("GET", f"charges/{self.id}", delay=PAUSE)
+        return "pending"
 
     def give_up(self, reason: str) -> Status:
         self.release(reason)
@@ -119,7 +125,8 @@ class Order:
         return self.ask_for_refund()
 
     def ask_for_refund(self, delay: timedelta | None = None) -> Status:
-        self.to_provider("refunds", {"order": self.id}, delay)
+        """The provider returns only what it still has, so the same request also asks about a pending refund."""
+        self.to_provider("POST", "refunds", to_json({"order": self.id}), delay=delay)
         return "refunding"
 
     def release(self, reason: str) -> None:
@@ -130,11 +137,14 @@ class Order:
     def to_stock(self, export: str, tag: str | None = None) -> None:
         message.send(f"{STOCK}.{export}", to_json({"seat": self.seat, "order": self.id}), tag=tag)
 
-    def to_provider(self, path: str, body: object, delay: timedelta | None) -> None:
+    def to_provider(
+        self, method: str, path: str, body: str = "", *, key: str | None = None, delay: timedelta | None = None
+    ) -> None:
         message.send(
             f"{os.environ['PAYMENT_URL'].rstrip('/')}/{path}",
-            to_json(body),
-            headers={"Content-Type": "application/json"},
+            body,
+            method=method,
+            headers={"Content-Type": "application/json"} | ({"Idempotency-Key": key} if key else {}),
             secret_headers={"Api-Key": "{PAYMENT_KEY}"},
             tag=self.id,
             at=delay,

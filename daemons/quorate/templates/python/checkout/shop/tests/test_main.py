@@ -13,9 +13,9 @@ PURCHASE = '{"seat":"A1","name":"Ada","card":"good"}'
 START = datetime.fromtimestamp(0, UTC)
 
 
-def answer(outcome: Outcome | int, body: str = "") -> str:
+def answer(outcome: Outcome | int, body: str = "", status: int | None = None) -> str:
     """Replies to the message that the order waits for, and returns the order's new status."""
-    reply([message for message in sent() if message.tag == "o1"][-1], outcome, body)
+    reply([message for message in sent() if message.tag == "o1"][-1], outcome, body, status=status)
     return str(load("order/o1")["status"])
 
 
@@ -36,6 +36,7 @@ class Orders(TestCase):
     def test_an_order_holds_charges_and_buys(self) -> None:
         self.hold_for_a_minute()
         self.assertEqual(sent()[1].secret_headers, {"Api-Key": "{PAYMENT_KEY}"})
+        self.assertEqual(sent()[1].headers["Idempotency-Key"], "o1")
         self.assertEqual(answer(200), "selling")
         self.assertEqual(answer("ok"), "confirmed")
         self.assertEqual(steps(), ["hold", "charges", "sell"])
@@ -61,6 +62,8 @@ class Orders(TestCase):
         self.hold_for_a_minute()
         self.assertEqual(answer(202), "pending")
         self.assertEqual(sent()[2].at, START + timedelta(seconds=2))
+        self.assertEqual((sent()[2].method, sent()[2].target), ("GET", "https://pay.example.com/charges/o1"))
+        self.assertNotIn("Idempotency-Key", sent()[2].headers)
         advance(timedelta(minutes=1))
         self.assertEqual([answer(202), answer(202), answer(200)], ["refunding", "refunding", "refunded"])
 
@@ -72,8 +75,15 @@ class Orders(TestCase):
 
     def test_a_payment_in_doubt_is_refunded_or_left_to_a_person(self) -> None:
         self.hold_for_a_minute()
-        self.assertEqual([answer("unknown"), answer("unknown")], ["refunding", "review"])
+        self.assertEqual([answer("unknown", status=401), answer("unknown")], ["refunding", "review"])
         self.assertIn("review", [event.topic for event in events()])
+
+    def test_a_hold_in_doubt_is_refunded(self) -> None:
+        self.assertEqual(answer("unknown"), "refunding")
+
+    def test_a_charge_whose_key_the_provider_knows_is_refunded(self) -> None:
+        self.hold_for_a_minute()
+        self.assertEqual(answer(422), "refunding")
 
 
 class Seats(TestCase):

@@ -15,9 +15,13 @@ SHOP = "{{name}}"
 def hold(claim: str) -> int:
     """Returns the milliseconds since 1970 at which the hold expires."""
     seat, order = parse(claim)
-    if load(seat) is not None:
+    owner = load(seat)
+    if owner not in (None, order):
         raise Failure(f"{seat} is taken")
     until = datetime.now(UTC) + timedelta(seconds=int(os.environ["HOLD_SECONDS"]))
+    # A restored shop may ask again for an order that it has forgotten. That order keeps what it has.
+    if owner is not None:
+        return int((alarm.get(seat) or until).timestamp() * 1000)
     store(seat, order)
     alarm.set(seat, until)
     announce(seat, "held")

@@ -43,3 +43,11 @@ class Stock(TestCase):
         call(release, ADA)
         advance(MINUTE)
         self.assertEqual(announced(), ["held", "free"])
+
+    def test_an_order_that_asks_again_keeps_what_it_has(self) -> None:
+        set_time(START + MINUTE / 2)
+        self.assertEqual(call(hold, ADA), "60000")
+        call(sell, ADA)
+        call(hold, ADA)
+        advance(2 * MINUTE)
+        self.assertEqual(announced(), ["held", "sold"])

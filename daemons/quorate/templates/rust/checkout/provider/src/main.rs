@@ -1,6 +1,7 @@
 //! A stand-in for the HTTP API of a payment provider, which only `quorate dev` deploys.
 //!
-//! It accepts the card `good` at once, accepts `slow-N` after N seconds, and declines all others.
+//! It accepts the card `good` at once, accepts `slow-N` after N seconds, and declines all others. Like a real provider,
+//! the gateway in front of it repeats its first response to each request with the same `Idempotency-Key`.
 
 use common::{load, refuse, respond, route, store};
 use quorate_function::{input, now, variable};
@@ -34,6 +35,9 @@ fn main() {
         return refuse(401, "the API key is wrong or missing");
     }
     let (method, path) = route().unwrap_or_default();
+    if let ("GET", Some(order)) = (method.as_str(), path.strip_prefix("/charges/")) {
+        return report(order);
+    }
     let handled = match (method.as_str(), path.as_str()) {
         ("POST", "/charges") => serde_json::from_slice(&input()).map(charge),
         ("POST", "/refunds") => serde_json::from_slice(&input()).map(refund),
@@ -42,22 +46,30 @@ fn main() {
     handled.unwrap_or_else(|error| refuse(400, &error.to_string()));
 }
 
-/// The first request for an order charges the card. Later ones report on that charge.
+/// Charges the card, unless the order has a payment already.
 fn charge(Charge { order, card, cents }: Charge) {
-    let now_ms = now().as_millis() as u64;
     let payment = load(&order).unwrap_or_else(|| match delay_seconds(&card) {
-        Some(seconds) => Payment::Accepted { cents, settles_ms: now_ms + 1000 * u64::from(seconds) },
+        Some(seconds) => Payment::Accepted { cents, settles_ms: now_ms() + 1000 * u64::from(seconds) },
         None => Payment::Declined,
     });
     store(&order, &payment);
-    match payment {
-        Payment::Accepted { settles_ms, .. } if now_ms < settles_ms => {
+    report(&order);
+}
+
+fn report(order: &str) {
+    match load(order) {
+        Some(Payment::Accepted { settles_ms, .. }) if now_ms() < settles_ms => {
             respond(202, &json!({ "status": "pending" }));
         }
-        Payment::Accepted { .. } => respond(200, &json!({ "status": "paid" })),
-        Payment::Declined => refuse(402, "the card was declined"),
-        Payment::Refunded => refuse(409, "the order was refunded"),
+        Some(Payment::Accepted { .. }) => respond(200, &json!({ "status": "paid" })),
+        Some(Payment::Declined) => refuse(402, "the card was declined"),
+        Some(Payment::Refunded) => refuse(409, "the order was refunded"),
+        None => refuse(404, "the order has no charge"),
     }
+}
+
+fn now_ms() -> u64 {
+    now().as_millis() as u64
 }
 
 fn delay_seconds(card: &str) -> Option<u16> {

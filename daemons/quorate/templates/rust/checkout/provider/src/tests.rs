@@ -3,13 +3,17 @@ use quorate_function::testing::{call, set_time, set_variable};
 use std::time::Duration;
 
 /// Returns the status of the response.
-fn post(path: &str, key: &str, card: &str) -> u16 {
+fn request(method: &str, path: &str, key: &str, card: &str) -> u16 {
     set_variable("PAYMENT_KEY", "right");
     set_variable("HTTP_API_KEY", key);
-    set_variable("REQUEST_METHOD", "POST");
+    set_variable("REQUEST_METHOD", method);
     set_variable("PATH_INFO", path);
     let response = call(main, json!({ "order": "o1", "card": card, "cents": 100 }).to_string()).unwrap();
     response["Status: ".len()..][..3].parse().unwrap()
+}
+
+fn post(path: &str, key: &str, card: &str) -> u16 {
+    request("POST", path, key, card)
 }
 
 #[test]
@@ -22,7 +26,10 @@ fn a_wrong_key_charges_nothing() {
 fn an_order_is_charged_once() {
     set_time(Duration::ZERO);
     assert_eq!(post("/charges", "right", "slow-5"), 202);
+    assert_eq!(request("GET", "/charges/o1", "right", ""), 202);
+    assert_eq!(request("GET", "/charges/o2", "right", ""), 404);
     set_time(Duration::from_secs(5));
+    assert_eq!(request("GET", "/charges/o1", "right", ""), 200);
     assert_eq!(post("/charges", "right", "slow-5"), 200);
     assert_eq!(load("o1"), Some(Payment::Accepted { cents: 100, settles_ms: 5000 }));
 }

@@ -89,21 +89,22 @@ impl Order {
         self.status = match (self.status, reply.outcome(), reply.status()) {
             (Holding, Outcome::Ok, _) => {
                 self.held_until_ms = reply.text().parse().map_err(|_| "expected the end of the hold")?;
-                self.charge(now(), Charging)
+                self.charge()
             }
             (Holding, Refused, _) => self.give_up("The seat is not available."),
-            (Holding, Unknown, _) => self.give_up("The seat could not be held."),
+            // A restored shop may have charged the card already.
+            (Holding, Unknown, _) => self.refund("The seat could not be held."),
 
-            (Charging | Pending, Outcome::Ok, Some(202)) if self.is_held() => {
-                self.charge(now() + PAUSE, Pending)
-            }
+            (Charging | Pending, Outcome::Ok, Some(202)) if self.is_held() => self.ask_about_charge(),
             (Charging | Pending, Outcome::Ok, Some(202)) => {
                 self.refund("The hold expired during the payment.")
             }
             (Charging | Pending, Outcome::Ok, _) => self.sell(),
             (Charging | Pending, Refused, Some(402)) => self.give_up("The card was declined."),
-            (Charging, Refused, _) => self.give_up("The payment could not be made."),
-            // The money may have moved, or may still move.
+            (Charging, Refused, status) if !matches!(status, Some(409 | 422)) => {
+                self.give_up("The payment could not be made.")
+            }
+            // The money may have moved, or may still move. With 409 and 422, the provider has seen the key before.
             (Charging | Pending, ..) => self.refund("The payment could not be confirmed."),
 
             (Selling, Outcome::Ok, _) => Confirmed,
@@ -122,11 +123,17 @@ impl Order {
         Ok(())
     }
 
-    /// The provider charges once for each order, so the same request also asks about a pending payment.
-    fn charge(&self, at: Duration, status: Status) -> Status {
+    /// The order's id is the key, so the provider charges once even if a restored shop sends a new message.
+    fn charge(&self) -> Status {
         let charge = json!({ "order": self.id, "card": self.purchase.card, "cents": PRICE_CENTS });
-        self.to_provider("charges", &charge).at(at).send();
-        status
+        self.to_provider("charges").header("Idempotency-Key", &self.id).body(charge.to_string()).send();
+        Status::Charging
+    }
+
+    /// This request has a key of its own. For the key of the charge, the provider would repeat its first response.
+    fn ask_about_charge(&self) -> Status {
+        self.to_provider(&format!("charges/{}", self.id)).method("GET").at(now() + PAUSE).send();
+        Status::Pending
     }
 
     fn sell(&self) -> Status {
@@ -144,8 +151,9 @@ impl Order {
         self.ask_for_refund(now())
     }
 
+    /// The provider returns only what it still has, so the same request also asks about a pending refund.
     fn ask_for_refund(&self, at: Duration) -> Status {
-        self.to_provider("refunds", &json!({ "order": self.id })).at(at).send();
+        self.to_provider("refunds").body(json!({ "order": self.id }).to_string()).at(at).send();
         Status::Refunding
     }
 
@@ -164,12 +172,11 @@ impl Order {
         Message::to(format!("{STOCK}.{export}")).body(to_json(&claim))
     }
 
-    fn to_provider(&self, path: &str, body: &Value) -> Message {
+    fn to_provider(&self, path: &str) -> Message {
         let url = variable("PAYMENT_URL").unwrap_or_else(|| fail("the variable PAYMENT_URL is not set"));
         Message::to(format!("{}/{path}", url.trim_end_matches('/')))
             .header("Content-Type", "application/json")
             .secret_header("Api-Key", "{PAYMENT_KEY}")
-            .body(body.to_string())
             .tag(&self.id)
     }
 

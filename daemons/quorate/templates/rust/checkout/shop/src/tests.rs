@@ -34,6 +34,7 @@ fn place_and_hold() {
 fn an_order_holds_charges_and_buys() {
     place_and_hold();
     assert_eq!(sent()[1].secret_header("Api-Key"), Some("{PAYMENT_KEY}"));
+    assert_eq!(sent()[1].header("Idempotency-Key"), Some("o1"));
     assert_eq!(answer(Response::http(200, "")), "selling");
     assert_eq!(answer(Response::ok("")), "confirmed");
     assert_eq!(steps(), ["hold", "charges", "sell"]);
@@ -69,6 +70,8 @@ fn a_pending_payment_is_watched_until_the_hold_expires() {
     place_and_hold();
     assert_eq!(answer(Response::http(202, "")), "pending");
     assert_eq!(sent()[2].at, Some(Duration::from_secs(2)));
+    assert_eq!(sent()[2].target, "https://pay.example.com/charges/o1");
+    assert_eq!([sent()[2].method.as_deref(), sent()[2].header("Idempotency-Key")], [Some("GET"), None]);
     set_time(Duration::from_secs(60));
     assert_eq!(answer(Response::http(202, "")), "refunding");
     assert_eq!(answer(Response::http(202, "")), "refunding");
@@ -86,9 +89,22 @@ fn a_payment_that_comes_too_late_is_refunded() {
 #[test]
 fn a_payment_in_doubt_is_refunded_or_left_to_a_person() {
     place_and_hold();
-    assert_eq!(answer(Response::unknown("no response")), "refunding");
+    assert_eq!(answer(Response::unknown("").status(401)), "refunding");
     assert_eq!(answer(Response::unknown("no response")), "review");
     assert!(events().iter().any(|event| event.topic == "review"));
+}
+
+#[test]
+fn a_hold_in_doubt_is_refunded() {
+    set_variable("PAYMENT_URL", "https://pay.example.com");
+    request("POST", "/orders/o1", PURCHASE);
+    assert_eq!(answer(Response::unknown("restored")), "refunding");
+}
+
+#[test]
+fn a_charge_whose_key_the_provider_knows_is_refunded() {
+    place_and_hold();
+    assert_eq!(answer(Response::http(422, "")), "refunding");
 }
 
 #[test]

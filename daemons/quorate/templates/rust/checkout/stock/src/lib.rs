@@ -11,11 +11,16 @@ const SHOP: &str = "{{name}}";
 /// Returns the milliseconds since 1970 at which the hold expires.
 fn hold(claim: &str) -> Result<u64, String> {
     let Claim { seat, order } = parse(claim)?;
-    if state::get(&seat).is_some() {
+    let owner: Option<String> = load(&seat);
+    if owner.as_ref().is_some_and(|owner| *owner != order) {
         return Err(format!("{seat} is taken"));
     }
     let seconds = variable("HOLD_SECONDS").and_then(|seconds| seconds.parse().ok());
     let until = now() + Duration::from_secs(seconds.ok_or("HOLD_SECONDS is not a number")?);
+    // A restored shop may ask again for an order that it has forgotten. That order keeps what it has.
+    if owner.is_some() {
+        return Ok(alarm::get(&seat).unwrap_or(until).as_millis() as u64);
+    }
     store(&seat, &order);
     alarm::set(&seat, until);
     announce(&seat, SeatStatus::Held);

@@ -46,3 +46,14 @@ fn an_order_releases_only_its_own_seat() {
     advance(MINUTE, free).unwrap();
     assert_eq!(announced(), [Held, Free]);
 }
+
+#[test]
+fn an_order_that_asks_again_keeps_what_it_has() {
+    hold_for_ada();
+    set_time(MINUTE / 2);
+    assert_eq!(call(hold, ADA).unwrap(), "60000");
+    call(sell, ADA).unwrap();
+    call(hold, ADA).unwrap();
+    advance(2 * MINUTE, free).unwrap();
+    assert_eq!(announced(), [Held, Sold]);
+}

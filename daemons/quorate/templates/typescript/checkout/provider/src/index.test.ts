@@ -11,6 +11,8 @@ async function post(path: string, key: string, card: string) {
   return (await request(app, path, { method: "POST", headers: { "Api-Key": key }, body })).status;
 }
 
+const get = async (path: string) => (await request(app, path, { headers: { "Api-Key": "right" } })).status;
+
 beforeEach(reset);
 
 test("a wrong key charges nothing", async () => {
@@ -21,7 +23,9 @@ test("a wrong key charges nothing", async () => {
 test("an order is charged once", async () => {
   setTime(0);
   assert.equal(await post("/charges", "right", "slow-5"), 202);
+  assert.deepEqual([await get("/charges/o1"), await get("/charges/o2")], [202, 404]);
   setTime(5000);
+  assert.equal(await get("/charges/o1"), 200);
   assert.equal(await post("/charges", "right", "slow-5"), 200);
   assert.deepEqual(load("o1"), { status: "accepted", cents: 100, settlesMs: 5000 });
 });

@@ -1,8 +1,9 @@
 // A stand-in for the HTTP API of a payment provider, which only `quorate dev` deploys.
 //
-// It accepts the card `good` at once, accepts `slow-N` after N seconds, and declines all others.
+// It accepts the card `good` at once, accepts `slow-N` after N seconds, and declines all others. Like a real provider,
+// the gateway in front of it repeats its first response to each request with the same `Idempotency-Key`.
 
-import { Hono } from "hono";
+import { type Context, Hono } from "hono";
 import { variable } from "quorate/call";
 import * as z from "zod";
 import { load, parse, store } from "../../common/index.ts";
@@ -21,6 +22,14 @@ function decide(card: string, cents: number): Payment {
     : { status: "declined" };
 }
 
+function report(c: Context, order: string) {
+  const payment = load<Payment>(order);
+  if (!payment) return c.json({ error: "the order has no charge" }, 404);
+  if (payment.status === "declined") return c.json({ error: "the card was declined" }, 402);
+  if (payment.status === "refunded") return c.json({ error: "the order was refunded" }, 409);
+  return Date.now() < payment.settlesMs ? c.json({ status: "pending" }, 202) : c.json({ status: "paid" });
+}
+
 const app = new Hono();
 
 app.use(async (c, next) => {
@@ -28,16 +37,16 @@ app.use(async (c, next) => {
   return key && c.req.header("Api-Key") === key ? next() : c.json({ error: "the API key is wrong or missing" }, 401);
 });
 
-// The first request for an order charges the card. Later ones report on that charge.
+// This charges the card, unless the order has a payment already.
 app.post("/charges", async (c) => {
   const { data, error } = parse(Charge, await c.req.text());
   if (error) return c.json({ error: z.prettifyError(error) }, 400);
   const payment = load<Payment>(data.order) ?? decide(data.card, data.cents);
   store(data.order, payment);
-  if (payment.status === "declined") return c.json({ error: "the card was declined" }, 402);
-  if (payment.status === "refunded") return c.json({ error: "the order was refunded" }, 409);
-  return Date.now() < payment.settlesMs ? c.json({ status: "pending" }, 202) : c.json({ status: "paid" });
+  return report(c, data.order);
 });
+
+app.get("/charges/:order", (c) => report(c, c.req.param("order")));
 
 // This returns whatever was charged for an order, and refuses a charge that is still on its way.
 app.post("/refunds", async (c) => {

@@ -46,6 +46,7 @@ beforeEach(reset);
 test("an order holds, charges and buys", async () => {
   await placeAndHold();
   assert.deepEqual(sent()[1].secretHeaders, { "Api-Key": "{PAYMENT_KEY}" });
+  assert.equal(sent()[1].headers["Idempotency-Key"], "o1");
   assert.equal(await answer({ status: 200 }), "selling");
   assert.equal(await answer({ outcome: "ok" }), "confirmed");
   assert.deepEqual(steps(), ["hold", "charges", "sell"]);
@@ -78,6 +79,8 @@ test("a pending payment is watched until the hold expires", async () => {
   await placeAndHold();
   assert.equal(await answer({ status: 202 }), "pending");
   assert.equal(sent()[2].at, 2000);
+  assert.equal(sent()[2].target, "https://pay.example.com/charges/o1");
+  assert.deepEqual([sent()[2].method, sent()[2].headers["Idempotency-Key"]], ["GET", undefined]);
   setTime(60_000);
   assert.equal(await answer({ status: 202 }), "refunding");
   assert.equal(await answer({ status: 202 }), "refunding");
@@ -93,9 +96,20 @@ test("a payment that comes too late is refunded", async () => {
 
 test("a payment in doubt is refunded or left to a person", async () => {
   await placeAndHold();
-  assert.equal(await answer({ outcome: "unknown" }), "refunding");
+  assert.equal(await answer({ outcome: "unknown", status: 401 }), "refunding");
   assert.equal(await answer({ outcome: "unknown" }), "review");
   assert.ok(events().some(({ topic }) => topic === "review"));
+});
+
+test("a hold in doubt is refunded", async () => {
+  setVariable("PAYMENT_URL", "https://pay.example.com");
+  await order();
+  assert.equal(await answer({ outcome: "unknown" }), "refunding");
+});
+
+test("a charge whose key the provider knows is refunded", async () => {
+  await placeAndHold();
+  assert.equal(await answer({ status: 422 }), "refunding");
 });
 
 test("only the stock changes the seats", async () => {

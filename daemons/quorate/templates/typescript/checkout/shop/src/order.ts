@@ -4,7 +4,7 @@
 
 import { variable } from "quorate/call";
 import { emit } from "quorate/event";
-import { type Reply, send } from "quorate/message";
+import { type Options, type Reply, send } from "quorate/message";
 import * as z from "zod";
 import { type Claim, load, Seat, STOCK, store } from "../../common/index.ts";
 
@@ -62,18 +62,21 @@ function next(order: Order, { outcome, status, json }: Reply): Status {
   switch (order.status) {
     case "holding":
       if (outcome === "refused") return giveUp(order, "The seat is not available.");
-      if (outcome === "unknown") return giveUp(order, "The seat could not be held.");
+      // A restored shop may have charged the card already.
+      if (outcome === "unknown") return refund(order, "The seat could not be held.");
       order.heldUntilMs = Number(json());
-      return charge(order, 0, "charging");
+      return charge(order);
 
     case "charging":
     case "pending":
       if (outcome === "ok" && status !== 202) return sell(order);
-      if (outcome === "ok" && Date.now() < order.heldUntilMs) return charge(order, PAUSE_MS, "pending");
+      if (outcome === "ok" && Date.now() < order.heldUntilMs) return askAboutCharge(order);
       if (outcome === "ok") return refund(order, "The hold expired during the payment.");
       if (outcome === "refused" && status === 402) return giveUp(order, "The card was declined.");
-      if (outcome === "refused" && order.status === "charging") return giveUp(order, "The payment could not be made.");
-      // The money may have moved, or may still move.
+      if (outcome === "refused" && order.status === "charging" && status !== 409 && status !== 422) {
+        return giveUp(order, "The payment could not be made.");
+      }
+      // The money may have moved, or may still move. With 409 and 422, the provider has seen the key before.
       return refund(order, "The payment could not be confirmed.");
 
     case "selling":
@@ -91,10 +94,17 @@ function next(order: Order, { outcome, status, json }: Reply): Status {
   }
 }
 
-/** The provider charges once for each order, so the same request also asks about a pending payment. */
-function charge(order: Order, delayMs: number, status: Status): Status {
-  toProvider(order, "charges", { order: order.id, card: order.purchase.card, cents: PRICE_CENTS }, delayMs);
-  return status;
+/** The order's id is the key, so the provider charges once even if a restored shop sends a new message. */
+function charge(order: Order): Status {
+  const body = { order: order.id, card: order.purchase.card, cents: PRICE_CENTS };
+  toProvider(order, "charges", body, { headers: { "Idempotency-Key": order.id } });
+  return "charging";
+}
+
+/** This request has a key of its own. For the key of the charge, the provider would repeat its first response. */
+function askAboutCharge(order: Order): Status {
+  toProvider(order, `charges/${order.id}`, "", { method: "GET", at: Date.now() + PAUSE_MS });
+  return "pending";
 }
 
 function sell(order: Order): Status {
@@ -112,8 +122,9 @@ function refund(order: Order, reason: string): Status {
   return askForRefund(order, 0);
 }
 
+/** The provider returns only what it still has, so the same request also asks about a pending refund. */
 function askForRefund(order: Order, delayMs: number): Status {
-  toProvider(order, "refunds", { order: order.id }, delayMs);
+  toProvider(order, "refunds", { order: order.id }, { at: Date.now() + delayMs });
   return "refunding";
 }
 
@@ -127,14 +138,14 @@ function toStock(order: Order, exported: string, tag?: string) {
   send(`${STOCK}.${exported}`, { seat: order.purchase.seat, order: order.id } satisfies Claim, { tag });
 }
 
-function toProvider(order: Order, path: string, body: object, delayMs: number) {
+function toProvider(order: Order, path: string, body: unknown, options: Options) {
   const url = variable("PAYMENT_URL");
   if (!url) throw new Error("the variable PAYMENT_URL is not set");
   send(`${url.replace(/\/+$/, "")}/${path}`, body, {
-    headers: { "Content-Type": "application/json" },
+    ...options,
+    headers: { "Content-Type": "application/json", ...options.headers },
     secretHeaders: { "Api-Key": "{PAYMENT_KEY}" },
     tag: order.id,
-    at: Date.now() + delayMs,
   });
 }
 

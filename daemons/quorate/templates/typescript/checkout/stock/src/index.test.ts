@@ -41,3 +41,12 @@ test("an order releases only its own seat", async () => {
   await advance(MINUTE, _alarm);
   assert.deepEqual(announced(), ["held", "free"]);
 });
+
+test("an order that asks again keeps what it has", async () => {
+  setTime(MINUTE / 2);
+  assert.equal(await call(hold, ADA), "60000");
+  await call(sell, ADA);
+  await call(hold, ADA);
+  await advance(2 * MINUTE, _alarm);
+  assert.deepEqual(announced(), ["held", "sold"]);
+});

@@ -9,10 +9,13 @@ import { type Change, Claim, load, parse, SHOP, store } from "../../common/index
 /** Returns the milliseconds since 1970 at which the hold expires. */
 export function hold(claim: string): number {
   const { seat, order } = read(claim);
-  if (load(seat) !== undefined) throw new Error(`${seat} is taken`);
+  const owner = load(seat);
+  if (owner !== undefined && owner !== order) throw new Error(`${seat} is taken`);
   const seconds = variable("HOLD_SECONDS") ?? "";
   if (!/^\d+$/.test(seconds)) throw new Error("HOLD_SECONDS is not a number");
   const until = Date.now() + 1000 * Number(seconds);
+  // A restored shop may ask again for an order that it has forgotten. That order keeps what it has.
+  if (owner !== undefined) return alarm.get(seat) ?? until;
   store(seat, order);
   alarm.set(seat, until);
   announce({ seat, status: "held" });
