@@ -1,5 +1,6 @@
 // Uses the template `checkout` as its README and its tutorial describe: templates-checkout.cjs CHROMIUM
 // It runs in a new project named `shop`, with `quorate` on the PATH. With SCREENSHOTS=FOLDER, it saves the tutorial's picture.
+// SEED=TEXT chooses other orders and other faults of the provider in provider.cjs.
 const assert = require("node:assert/strict");
 const { execFile, spawn } = require("node:child_process");
 const { once } = require("node:events");
@@ -11,8 +12,9 @@ const { after, before, test } = require("node:test");
 const { setTimeout: pause } = require("node:timers/promises");
 const { isDeepStrictEqual, promisify } = require("node:util");
 const { chromium } = require("playwright-core");
+const { FAULTS, Provider } = require("./provider.cjs");
 
-/** @typedef {{ url: string, stop(signal: NodeJS.Signals): Promise<number | null> }} Platform */
+/** @typedef {{ url: string, pid: number, stop(signal: NodeJS.Signals): Promise<number | null> }} Platform */
 /** @typedef {{ id: string, topic: string, data: string }} ShopEvent */
 /** @typedef {{ status: string, reason: string | null }} Order */
 /** @typedef {import("playwright-core").Page} Page */
@@ -60,12 +62,12 @@ async function shell(/** @type {string} */ command, input = "") {
 }
 
 /**
- * Asks until the answer is the expected one.
+ * Asks until the answer is the expected one. Its pauses do not keep this process alive once the platforms have stopped.
  * @param {() => Promise<unknown>} ask
  * @param {unknown} expected
  */
-async function becomes(ask, expected) {
-  for (const end = Date.now() + PATIENCE_MS; ; await pause(100)) {
+async function becomes(ask, expected, patienceMs = PATIENCE_MS) {
+  for (const end = Date.now() + patienceMs; ; await pause(100, undefined, { ref: false })) {
     const found = await ask().catch((error) => error);
     if (isDeepStrictEqual(found, expected) || Date.now() > end) return assert.deepEqual(found, expected);
   }
@@ -99,7 +101,7 @@ async function start(args, ready) {
       });
     }
   });
-  return { url, stop };
+  return { url, pid: Number(child.pid), stop };
 }
 
 /** Runs `quorate dev` until it has deployed all three functions. */
@@ -345,7 +347,11 @@ for (const [signal, row] of /** @type {const} */ ([["SIGKILL", "C"], ["SIGTERM",
     dev = await develop(new URL(dev.url).host);
     await place(dev, `${signal}-next`, `${row}7`, "good");
     for (const id of [followed, `${signal}-good`, `${signal}-next`]) assert.match(await course(dev, cursor, id), /confirmed: sold/);
-    assert.equal(await course(dev, cursor, `${signal}-bad`), "holding charging failed: The card was declined.");
+    // If the charge was under way when the platform stopped, it is in doubt although the provider declines it.
+    assert.match(
+      await course(dev, cursor, `${signal}-bad`),
+      /^holding charging (failed: The card was declined|refunding refunded: The payment could not be confirmed)/,
+    );
     const missed = await recordings[1]();
     await away.context().setOffline(false);
     assert.match(await order(dev, `${signal}-last`, `${row}8`, "good"), /confirmed: sold/);
@@ -388,4 +394,124 @@ test("the documented command deploys the shop to a platform that allows the prov
   assert.equal((await fetch(`${production.url}/v1/functions/shop_provider`)).status, 404);
   await settled(production);
   await settled(dev);
+});
+
+/**
+ * Deploys the shop to a platform of its own, which pays through a provider. Both end with the test.
+ * @param {import("node:test").TestContext} t
+ * @param {string} [seed]
+ */
+async function openShop(t, seed) {
+  const provider = new Provider("live", seed);
+  const url = await provider.listen();
+  t.after(() => provider.close());
+  const folder = fs.mkdtempSync(`${scratch}/shop-`);
+  fs.writeFileSync(`${folder}/quorate.toml`, `[outbound]\nallow = ["${url}"]\n`);
+  const platform = await start(["up", "--listen", "127.0.0.1:0", "--data", `${folder}/data`, "--config", `${folder}/quorate.toml`], /^http/);
+  t.after(() => platform.stop("SIGTERM"));
+  const quorate = (/** @type {string} */ command, input = "") => shell(`quorate ${command} --url ${platform.url}`, input);
+  await quorate(`deploy --env PAYMENT_URL=${url} --secret PAYMENT_KEY`, "live");
+  return { provider, platform, quorate, folder };
+}
+
+/** @type {(pid: number, ancestor: number) => boolean} */
+function descends(pid, ancestor) {
+  const parent = Number(/^PPid:\s*(\d+)/m.exec(fs.readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]);
+  return parent === ancestor || (parent > 1 && descends(parent, ancestor));
+}
+
+/**
+ * Kills a process of a platform as soon as one with this role is ready.
+ * @param {Platform} on
+ * @param {string} role a daemon, and for a worker or a replica its function and state, as the status names them
+ */
+async function kill(on, role) {
+  await becomes(async () => {
+    /** @type {{ daemon: string, function?: string, state: string, pid?: number, primary?: boolean }[]} */
+    const processes = await (await fetch(`${on.url}/v1/status`)).json();
+    const ready = processes.filter((one) => one.state === "ready" && [one.daemon, `${one.daemon} of ${one.function}`].includes(role));
+    const pid = (ready.find((one) => one.primary) ?? ready[0])?.pid;
+    // The status may still list a process that has ended, and whose id another one has.
+    return (pid !== undefined && descends(pid, on.pid) && process.kill(pid, "SIGKILL")) || `no ${role} is ready`;
+  }, true);
+}
+
+test("a restored shop does not charge again for an order that it has forgotten", async (t) => {
+  const { provider, platform, quorate, folder } = await openShop(t);
+  await seats(platform);
+  await quorate(`functions save shop ${folder}/shop.state`);
+  assert.match(await order(platform, "forgotten", "A1", "good"), /confirmed: sold/);
+  await settled(platform);
+
+  await quorate(`functions restore shop ${folder}/shop.state`);
+  await quorate("outbox shop resume");
+  assert.equal(await order(platform, "forgotten", "A1", "good"), "holding charging selling confirmed: sold");
+  assert.equal(provider.money("forgotten"), "paid");
+});
+
+test("each charge ends with a seat, a refund or a review, while the provider fails and processes are killed", async (t) => {
+  const ORDERS = 48;
+  const BUYERS = 8;
+  const ORDER_MS = 600_000;
+  const REQUESTS_PER_KILL = 10;
+  const CARDS = ["good", "good", "good", "good", "slow-3", "slow-3", "slow-3600", "declined", "declined-3"];
+  // The scheduler shares its process with the gateway, and all pods start again with it.
+  const WORKER = "worker of shop-s1";
+  const VICTIMS = [WORKER, "replica of shop-s1", "worker of shop-stock-s1", "scheduler", WORKER, "replica of shop-stock-s1", WORKER];
+  /** @type {Record<string, string[]>} Where the money of an order can be, by its final status. */
+  const MONEY = {
+    confirmed: ["paid"],
+    failed: ["never charged"],
+    refunded: ["never charged", "returned"],
+    review: ["never charged", "pending", "paid", "being returned", "returned"],
+  };
+  const { SEED = "1" } = process.env;
+  const { provider, platform, quorate } = await openShop(t, SEED);
+  await quorate("set shop_stock --env HOLD_SECONDS=30");
+  const before = await seats(platform);
+
+  // The provider's requests set the pace, so that processes die while payments are under way.
+  let requests = 0;
+  let kills = 0;
+  let killing = Promise.resolve();
+  provider.on("request", () => {
+    if (++requests % REQUESTS_PER_KILL || kills === VICTIMS.length) return;
+    const victim = VICTIMS[kills++];
+    killing = killing.then(() => kill(platform, victim));
+  });
+
+  const names = Object.keys(before.seats);
+  const orders = Array.from({ length: ORDERS }, (_, index) => ({ id: `o${index}`, seat: names[index % names.length], status: "" }));
+  const waiting = orders.values();
+  const buy = async () => {
+    for (const order of waiting) {
+      await place(platform, order.id, order.seat, provider.draw(`card ${order.id}`, CARDS));
+      // The stream of events breaks off when the gateway dies.
+      await becomes(() => course(platform, before.cursor, order.id).then(() => order.id), order.id, ORDER_MS);
+      order.status = (await ask(platform, `/orders/${order.id}`)).status;
+    }
+  };
+  await Promise.all(Array.from({ length: BUYERS }, buy));
+  await killing;
+  await settled(platform);
+
+  const books = orders.map((order) => ({ ...order, money: provider.money(order.id) }));
+  const entries = books.map(({ status, money }) => `${status} and ${money}`);
+  const totals = [...new Set(entries)].sort().map((entry) => `${entries.filter((other) => other === entry).length} ${entry}`);
+  t.diagnostic(`SEED=${SEED}: ${requests} requests, ${kills} kills, ${provider.denied.size} charges denied; ${totals.join(", ")}`);
+  assert.deepEqual(books.filter(({ status, money }) => !MONEY[status].includes(money)), []);
+
+  const withStatus = (/** @type {string} */ status) => books.filter((order) => order.status === status);
+  const end = await seats(platform);
+  const taken = Object.entries(end.seats).filter(([, status]) => status !== "free");
+  assert.deepEqual(taken.sort(), withStatus("confirmed").map(({ seat }) => [seat, "sold"]).sort());
+  for (const { id, seat } of withStatus("confirmed")) assert.equal(JSON.parse(await quorate(`state shop_stock --key ${seat}`)), id);
+  const events = await eventsUntil(platform, before.cursor, ({ id }) => id === end.cursor);
+  const reviews = events.filter(({ topic }) => topic === "review").map(({ data }) => data);
+  assert.deepEqual(reviews.sort(), withStatus("review").map(({ id }) => id).sort());
+
+  // Correct books prove little unless all of this has happened.
+  assert.deepEqual(provider.faults, new Set(FAULTS));
+  assert.ok(kills === VICTIMS.length && provider.denied.size > 0);
+  assert.ok(entries.includes("confirmed and paid") && entries.includes("refunded and returned"));
 });
