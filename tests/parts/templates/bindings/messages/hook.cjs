@@ -1,11 +1,13 @@
-// The web server to which `relay` sends: hook.cjs KEY SECRET
+// The web server to which `relay` sends: hook.cjs KEY SECRET ODD
 // It prints its URL, and explains each verdict in the body of its response, which `relay` turns into an event.
 const assert = require("node:assert/strict");
+const { once } = require("node:events");
 const { createServer } = require("node:http");
 const { text } = require("node:stream/consumers");
 const { Webhook, WebhookVerificationError } = require("standardwebhooks");
 
-const [key, secret] = process.argv.slice(2);
+const DEFAULT_TIMEOUT_MS = 30_000;
+const [key, secret, odd] = process.argv.slice(2);
 
 /** @type {Map<string, unknown>} The Idempotency-Key of the first attempt for each word. */
 const firstKeys = new Map();
@@ -30,9 +32,27 @@ function judge({ method, url, headers }, word) {
   return [200, `${word} came again with the same key`];
 }
 
+/** @type {Promise<number> | undefined} How long the platform has waited for a response to the first attempt with parts. */
+let waitedMs;
+
+/**
+ * @param {import("node:http").IncomingMessage} request
+ * @param {string} body
+ * @returns {Promise<[number, string]>} The status and the body of the response.
+ */
+async function judgeParts({ url, headers, socket }, body) {
+  const { word, secret: inBody } = JSON.parse(body);
+  const inQuery = new URL(`http://hook${url}`).searchParams.get("secret");
+  assert.deepEqual([inQuery, inBody, headers["x-secret"]], [odd, odd, `<${key}${odd}>`]);
+  const since = performance.now();
+  waitedMs ??= once(socket, "close").then(() => performance.now() - since);
+  assert.ok((await waitedMs) < DEFAULT_TIMEOUT_MS - 1000, "the platform has waited as long as it does by default");
+  return [200, `${word} came with its secrets after a timeout`];
+}
+
 const server = createServer(async (request, response) => {
   try {
-    const [status, body] = judge(request, await text(request));
+    const [status, body] = await (request.method === "POST" ? judgeParts : judge)(request, await text(request));
     response.writeHead(status).end(body);
   } catch (error) {
     response.writeHead(error instanceof WebhookVerificationError ? 401 : 400).end(String(error).replace(/\s+/g, " "));

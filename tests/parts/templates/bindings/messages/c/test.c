@@ -61,14 +61,18 @@ static void a_reply_describes_its_response(void) {
 // What a call does after `start` and before it fails.
 static struct Attempt {
     int emits;
-    const char *topic, *data, *header, *tag;
+    const char *topic, *data, *header, *tag, *secret;
     size_t body;
+    int cancels, timeout_ms;
 } attempt;
 
 static void start_and_fail(void) {
     start();
     for (int time = 0; time < attempt.emits; time++) quorate_emit(attempt.topic, attempt.data ? attempt.data : "");
     QuorateOptions options = {.tag = attempt.tag, .headers = QUORATE_HEADERS({attempt.header, "KEY"})};
+    options.timeout_ms = attempt.timeout_ms;
+    options.body_parts = attempt.secret ? QUORATE_PARTS({.secret = attempt.secret}) : NULL;
+    for (int time = 0; time < attempt.cancels; time++) quorate_cancel(quorate_sent(1)->id);
     quorate_send(HOOK_URL, calloc(attempt.body, 1), attempt.body, &options);
     quorate_fail("no");
 }
@@ -76,7 +80,7 @@ static void start_and_fail(void) {
 static void fails(const char *message, struct Attempt what) {
     attempt = what;
     QUORATE_EXPECT(quorate_call(start_and_fail, "ho"), quorate_format("error: %s", message));
-    EXPECT_THAT(quorate_sent(1) && !quorate_sent(2) && !quorate_event(0));
+    EXPECT_THAT(quorate_sent(1) && !quorate_sent(1)->cancelled && !quorate_sent(2) && !quorate_event(0));
 }
 
 static void a_failed_call_sends_and_emits_nothing(void) {
@@ -87,6 +91,10 @@ static void a_failed_call_sends_and_emits_nothing(void) {
     fails("the call writes over 4194304 bytes to the state", (struct Attempt){.emits = 64, .topic = "a", .data = letters});
     fails("a message or an event has at most 65536 bytes, not 65537", (struct Attempt){.body = 65537});
     fails("the tag of a message has at most 1024 bytes, not 1025", (struct Attempt){.tag = letters + 65536 - 1025});
+    fails("a call sends and emits at most 256 times", (struct Attempt){.cancels = 254});
+    fails("the timeout of a message is 1 to 900000 milliseconds, not 900001", (struct Attempt){.timeout_ms = 900001});
+    for (const char **name = (const char *[]){"", "A 0", "Ä", NULL}; *name; name++)
+        fails("the name of a secret consists of letters, digits and `_`", (struct Attempt){.secret = *name});
     fails("the name of a header can't begin with `:`", (struct Attempt){.header = ":sign"});
     for (const char **data = (const char *[]){"a\r", "\xff", "\xe2\x82", "\xe0\x80\x80", "\xed\xa0\x80", NULL}; *data; data++)
         fails("the data of an event is UTF-8 without carriage returns",
@@ -97,10 +105,61 @@ static void a_failed_call_sends_and_emits_nothing(void) {
               (struct Attempt){.emits = 1, .topic = *topic});
 }
 
+// Writes each text in brackets, and each secret without them.
+static char *shown(const QuoratePart *parts) {
+    char *all = "";
+    for (; parts && (parts->text || parts->secret); parts++)
+        all = parts->text ? quorate_format("%s[%s]", all, parts->text) : quorate_format("%s %s ", all, parts->secret);
+    return all;
+}
+
+static void a_test_sees_where_each_secret_stands(void) {
+    begin();
+    quorate_call(control, "Zoë");
+    QuorateOptions options = quorate_sent(2)->options;
+    QUORATE_EXPECT(quorate_sent(2)->target, HOOK_URL "&secret=");
+    QUORATE_EXPECT(shown(options.target_parts), "[" HOOK_URL "&secret=] HOOK_ODD ");
+    QUORATE_EXPECT(shown(options.body_parts), "[{\"word\":\"Zoë\",\"secret\":\"] HOOK_ODD [\"}]");
+    QUORATE_EXPECT(shown(quorate_header_parts(options.headers, "x-secret")), "[<] HOOK_KEY  HOOK_ODD [>]");
+    EXPECT_THAT(!quorate_header_parts(options.headers, "Content-Type") && !quorate_header(options.headers, ":insert"));
+    EXPECT_THAT(options.timeout_ms == 1000 && quorate_sent(3)->options.deadline_ms == quorate_now_ms() - 1000);
+}
+
+static void only_a_message_whose_time_has_not_come_is_cancelled(void) {
+    begin();
+    quorate_call(control, "");
+    quorate_test.now_ms += 100;
+    for (size_t index = 0; quorate_sent(index); index++) {
+        quorate_cancel(quorate_sent(index)->id);
+        EXPECT_THAT(quorate_sent(index)->cancelled == (index == 4));
+    }
+    QUORATE_EXPECT(quorate_answer(quorate_sent(4), &(QuorateResponse){0}, report), "error: the message awaits no reply");
+}
+
+static const char *reported(const char *target, const char *method, QuorateResponse response) {
+    quorate_reset();
+    quorate_send(target, "", 0, &(QuorateOptions){.tag = "reply", .method = method});
+    QUORATE_EXPECT(quorate_answer(quorate_sent(0), &response, report), "");
+    return quorate_event(0)->data;
+}
+
+static void a_reply_has_the_outcome_and_the_kind_that_the_platform_would_give_it(void) {
+    QUORATE_EXPECT(reported(HOOK_URL, NULL, (QuorateResponse){.status = 204}), "ok 204 ");
+    QUORATE_EXPECT(reported(HOOK_URL, NULL, (QuorateResponse){.status = 303}), "unknown 303 ");
+    QUORATE_EXPECT(reported(HOOK_URL, NULL, (QuorateResponse){.status = 429}), "unknown 429 ");
+    QUORATE_EXPECT(reported(HOOK_URL, "get", (QuorateResponse){.status = 302}), "refused 302 ");
+    QuorateResponse late = {.outcome = QUORATE_UNKNOWN, .status = 404, .kind = "deadline"};
+    QUORATE_EXPECT(reported(HOOK_URL, NULL, late), "unknown 404  (deadline)");
+    QUORATE_EXPECT(reported("relay.shout", NULL, (QuorateResponse){.outcome = QUORATE_REFUSED}), "refused 0  (failed)");
+}
+
 int main(void) {
     a_word_goes_to_two_targets();
     replies_become_events();
     a_reply_describes_its_response();
     a_failed_call_sends_and_emits_nothing();
+    a_test_sees_where_each_secret_stands();
+    only_a_message_whose_time_has_not_come_is_cancelled();
+    a_reply_has_the_outcome_and_the_kind_that_the_platform_would_give_it();
     puts("ok");
 }

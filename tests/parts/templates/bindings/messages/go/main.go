@@ -11,6 +11,9 @@ import (
 //go:wasmexport start
 func exportStart() { q.Run(start) }
 
+//go:wasmexport control
+func exportControl() { q.Run(control) }
+
 //go:wasmexport shout
 func exportShout() { q.Run(shout) }
 
@@ -34,9 +37,32 @@ func start(word string) (string, error) {
 	return q.Cursor(), nil
 }
 
+func control(word string) (string, error) {
+	odd := q.Secret("HOOK_ODD")
+	q.Send(q.Message{
+		TargetParts: []q.Part{q.Text(os.Getenv("HOOK_URL") + "&secret="), odd},
+		BodyParts:   []q.Part{q.Text(`{"word":"` + word + `","secret":"`), odd, q.Text(`"}`)},
+		Headers:     map[string]string{"Content-Type": "application/json", "x-secret": "replaced"},
+		HeaderParts: map[string][]q.Part{"X-Secret": {q.Text("<"), q.Secret("HOOK_KEY"), odd, q.Text(">")}},
+		Timeout:     time.Second,
+		Tag:         "parts",
+	})
+	q.Send(q.Message{Target: "relay.shout", Deadline: q.Now().Add(-time.Second), Tag: "late"})
+	delayed := func(body string, by time.Duration) string {
+		return q.Send(q.Message{Target: "relay.shout", Body: []byte(body), At: q.Now().Add(by), Tag: "delayed"})
+	}
+	q.Cancel(delayed("cancelled", 50*time.Millisecond))
+	delayed("kept", 100*time.Millisecond)
+	return q.Cursor(), nil
+}
+
 func shout(word string) (string, error) { return word + "!" + q.Caller(), nil }
 
 func report(reply q.Reply) error {
-	q.Emit(reply.Tag, fmt.Sprintf("%s %d %s", reply.Outcome, reply.Status, reply.Body))
+	data := fmt.Sprintf("%s %d %s", reply.Outcome, reply.Status, reply.Body)
+	if reply.Kind != "" {
+		data += " (" + reply.Kind + ")"
+	}
+	q.Emit(reply.Tag, data)
 	return nil
 }

@@ -94,6 +94,16 @@ func TestAFailedCallSendsAndEmitsNothing(t *testing.T) {
 	fails("the call writes over 4194304 bytes to the state", emits(64, "a", strings.Repeat("a", 65536)))
 	fails("a message or an event has at most 65536 bytes, not 65537", sends(q.Message{Body: make([]byte, 65537)}))
 	fails("the tag of a message has at most 1024 bytes, not 1025", sends(q.Message{Tag: strings.Repeat("a", 1025)}))
+	fails("the timeout of a message is 1 to 900000 milliseconds, not 900001", sends(q.Message{Timeout: 15*time.Minute + 1}))
+	for _, name := range []q.Secret{"", "A 0", "Ä"} {
+		fails("the name of a secret consists of letters, digits and `_`", sends(q.Message{BodyParts: []q.Part{name}}))
+	}
+	fails("a call sends and emits at most 256 times", func() {
+		for range 254 {
+			q.Cancel(q.Sent()[1].ID)
+		}
+	})
+	expect(t, q.Sent()[1].Cancelled, false)
 	fails("the name of a header can't begin with `:`", sends(q.Message{Headers: map[string]string{":sign": "KEY"}}))
 	for _, data := range []string{"a\r", "\xff"} {
 		fails("the data of an event is UTF-8 without carriage returns", emits(1, "a", data))
@@ -101,4 +111,43 @@ func TestAFailedCallSendsAndEmitsNothing(t *testing.T) {
 	for _, topic := range []string{"", "*", "reset", "a,b", "a b", "a\u2003b", "\x7f", "\xff", strings.Repeat("a", 201)} {
 		fails("a topic has 1 to 200 bytes without spaces and commas, and is not `*`, `error`, `open` or `reset`", emits(1, topic, ""))
 	}
+}
+
+func TestATestSeesWhereEachSecretStands(t *testing.T) {
+	begin(t)
+	q.Call(control, "Zoë")
+	message := q.Sent()[2]
+	expect(t, message.TargetParts, []q.Part{q.Text(hookURL + "&secret="), q.Secret("HOOK_ODD")})
+	expect(t, []string{message.Target, string(message.Body)}, []string{hookURL + "&secret=", `{"word":"Zoë","secret":""}`})
+	expect(t, message.Headers, map[string]string{"Content-Type": "application/json", "X-Secret": "<>"})
+}
+
+func TestOnlyAMessageWhoseTimeHasNotComeIsCancelled(t *testing.T) {
+	begin(t)
+	q.Call(control, "")
+	q.SetTime(q.Now().Add(100 * time.Millisecond))
+	var cancelled []bool
+	for index, sent := range q.Sent() {
+		q.Cancel(sent.ID)
+		cancelled = append(cancelled, q.Sent()[index].Cancelled)
+	}
+	expect(t, cancelled, []bool{false, false, false, false, true, false})
+	expect(t, q.Answer(q.Sent()[4].ID, q.Response{}, report) != nil, true)
+}
+
+func TestAReplyHasTheOutcomeAndTheKindThatThePlatformWouldGiveIt(t *testing.T) {
+	check := func(message q.Message, response q.Response, expected string) {
+		t.Helper()
+		q.Reset()
+		message.Tag = "reply"
+		expect(t, q.Answer(q.Send(message), response, report), nil)
+		expect(t, q.Events()[0].Data, expected)
+	}
+	hook := q.Message{Target: hookURL}
+	check(hook, q.Response{Status: 204}, "ok 204 ")
+	check(hook, q.Response{Status: 303}, "unknown 303 ")
+	check(hook, q.Response{Status: 429}, "unknown 429 ")
+	check(q.Message{Target: hookURL, Method: "get"}, q.Response{Status: 302}, "refused 302 ")
+	check(hook, q.Response{Outcome: q.Unknown, Status: 404, Kind: "deadline"}, "unknown 404  (deadline)")
+	check(q.Message{Target: "relay.shout"}, q.Response{Outcome: q.Refused}, "refused 0  (failed)")
 }

@@ -1,7 +1,7 @@
 // @ts-check
 import { now, variable } from "../quorate/call.js";
 import { cursor, emit } from "../quorate/event.js";
-import { send } from "../quorate/message.js";
+import { cancel, secret, send } from "../quorate/message.js";
 import { caller } from "../quorate/state.js";
 
 /** @param {string} word */
@@ -19,9 +19,23 @@ export function start(word) {
 }
 
 /** @param {string} word */
+export function control(word) {
+  const odd = secret("HOOK_ODD");
+  send([variable("HOOK_URL") ?? "", "&secret=", odd], [`{"word":"${word}","secret":"`, odd, '"}'], {
+    headers: { "Content-Type": "application/json", "X-Secret": ["<", secret("HOOK_KEY"), odd, ">"] },
+    timeout: 1000,
+    tag: "parts",
+  });
+  send("relay.shout", "", { deadline: now() - 1000, tag: "late" });
+  cancel(send("relay.shout", "cancelled", { at: now() + 50, tag: "delayed" }));
+  send("relay.shout", "kept", { at: now() + 100, tag: "delayed" });
+  return cursor();
+}
+
+/** @param {string} word */
 export const shout = (word) => `${word}!${caller()}`;
 
-/** @param {{ tag: string, outcome: string, status?: number, text(): string }} reply */
+/** @param {{ tag: string, outcome: string, kind?: string, status?: number, text(): string }} reply */
 export function _reply(reply) {
-  emit(reply.tag, `${reply.outcome} ${reply.status ?? 0} ${reply.text()}`);
+  emit(reply.tag, `${reply.outcome} ${reply.status ?? 0} ${reply.text()}${reply.kind ? ` (${reply.kind})` : ""}`);
 }

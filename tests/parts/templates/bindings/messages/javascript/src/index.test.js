@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { cursor, emit } from "../quorate/event.js";
-import { send } from "../quorate/message.js";
+import { cancel, secret, send } from "../quorate/message.js";
 import { call, events, reply, reset, sent, setCaller, setTime, setVariable } from "../quorate/testing.js";
-import { _reply, shout, start } from "./index.js";
+import { _reply, control, shout, start } from "./index.js";
 
 const HOOK_URL = "https://example.com/hook";
 
@@ -67,9 +67,53 @@ test("a failed call sends and emits nothing", async () => {
   await fails("the call writes over 4194304 bytes to the state", emits(64, "a", "a".repeat(65_536)));
   await fails("a message or an event has at most 65536 bytes, not 65537", () => send(HOOK_URL, new Uint8Array(65_537)));
   await fails("the tag of a message has at most 1024 bytes, not 1025", () => send(HOOK_URL, "", { tag: "a".repeat(1025) }));
+  await fails("the timeout of a message is 1 to 900000 milliseconds, not 0", () => send(HOOK_URL, "", { timeout: 0 }));
+  await fails("the name of a secret consists of letters, digits and `_`", () => secret("A 0"));
+  for (const misuse of [() => `${secret("A")}`, () => send(HOOK_URL, { key: secret("A") })]) {
+    await fails('a secret is no text; pass it in an array, such as ["Bearer ", secret("KEY")]', misuse);
+  }
+  await fails("a call sends and emits at most 256 times", () => Array.from({ length: 254 }, () => cancel(sent()[1].id)));
+  assert.equal(sent()[1].cancelled, false);
   await fails("the name of a header can't begin with `:`", () => send(HOOK_URL, "", { headers: { ":sign": "KEY" } }));
   await fails("the data of an event is UTF-8 without carriage returns", emits(1, "a", "a\r"));
   for (const topic of ["", "*", "reset", "a,b", "a b", "a\u2003b", "\x7f", "ä".repeat(101)]) {
     await fails("a topic has 1 to 200 bytes without spaces and commas, and is not `*`, `error`, `open` or `reset`", emits(1, topic));
   }
+});
+
+test("a test sees where each secret stands", async () => {
+  await begin();
+  await call(control, "Zoë {A}");
+  const odd = secret("HOOK_ODD");
+  const message = sent()[2];
+  assert.deepEqual([message.target, message.targetParts()], [`${HOOK_URL}&secret=`, [`${HOOK_URL}&secret=`, odd]]);
+  assert.deepEqual(message.bodyParts(), ['{"word":"Zoë {A}","secret":"', odd, '"}']);
+  assert.deepEqual(message.headerParts("x-secret"), ["<", secret("HOOK_KEY"), odd, ">"]);
+  assert.deepEqual([message.headerParts("Content-Type"), message.headerParts(":tag")], [["application/json"], undefined]);
+  assert.deepEqual([message.timeout, sent()[3].deadline], [1000, 0]);
+});
+
+test("only `secret` makes a secret", async () => {
+  await begin();
+  const forged = ["a", { variable: "HOOK_KEY" }];
+  send(HOOK_URL, forged, { headers: { key: secret("A"), Key: "plain" } });
+  assert.deepEqual([sent()[2].bodyParts(), sent()[2].headerParts("key")], [[JSON.stringify(forged)], ["plain"]]);
+});
+
+test("only a message whose time has not come is cancelled", async () => {
+  await begin();
+  await call(control, "");
+  setTime(1100);
+  await call(() => [...sent().map(({ id }) => id), "no id"].forEach(cancel));
+  assert.deepEqual(sent().map(({ cancelled }) => cancelled), [false, false, false, false, true, false]);
+  await assert.rejects(reply(_reply, sent()[4]), { message: "a cancelled message gets no reply" });
+});
+
+test("a reply has the outcome and the kind that the platform would give it", async () => {
+  const [toShout, toHook] = await begin();
+  await reply(_reply, toHook, { status: 303 });
+  await reply(_reply, { ...toHook, method: "get" }, { status: 302 });
+  await reply(_reply, toHook, { outcome: "unknown", status: 404, kind: "deadline" });
+  await reply(_reply, toShout, { outcome: "refused" });
+  assert.deepEqual(events().map(({ data }) => data), ["unknown 303 ", "refused 302 ", "unknown 404  (deadline)", "refused 0  (failed)"]);
 });

@@ -21,6 +21,22 @@ def start(word: str) -> str:
 
 
 @export
+def control(word: str) -> str:
+    odd = message.Secret("HOOK_ODD")
+    message.send(
+        [os.environ["HOOK_URL"], "&secret=", odd],
+        [f'{{"word":"{word}","secret":"', odd, '"}'],
+        headers={"Content-Type": "application/json", "X-Secret": ["<", message.Secret("HOOK_KEY"), odd, ">"]},
+        timeout=timedelta(seconds=1),
+        tag="parts",
+    )
+    message.send("relay.shout", deadline=timedelta(seconds=-1), tag="late")
+    message.cancel(message.send("relay.shout", "cancelled", at=timedelta(milliseconds=50), tag="delayed"))
+    message.send("relay.shout", "kept", at=timedelta(milliseconds=100), tag="delayed")
+    return event.cursor()
+
+
+@export
 def shout(word: str) -> str:
     return f"{word}!{context.caller()}"
 
@@ -28,4 +44,5 @@ def shout(word: str) -> str:
 @export("_reply")
 def report(reply: message.Reply) -> None:
     print(reply.id, reply.target, reply.header("Retry-After"), reply.is_truncated)
-    event.emit(reply.tag, f"{reply.outcome} {reply.status or 0} {reply.text}")
+    kind = f" ({reply.kind})" if reply.kind else ""
+    event.emit(reply.tag, f"{reply.outcome} {reply.status or 0} {reply.text}{kind}")

@@ -4,7 +4,8 @@ from datetime import UTC, datetime, timedelta
 from unittest import TestCase
 
 from quorate import Failure, message
-from quorate.testing import call, events, last_call, reply, sent
+from quorate.message import Secret
+from quorate.testing import advance, call, events, last_call, reply, sent
 
 
 class Messages(TestCase):
@@ -37,3 +38,41 @@ class Messages(TestCase):
 
     def test_a_header_is_no_option(self) -> None:
         self.assertRaises(ValueError, message.send, "relay.shout", headers={":tag": "other"})
+
+    def test_a_test_sees_where_each_secret_stands(self) -> None:
+        call("control", "Zoë {A}")
+        odd = Secret("HOOK_ODD")
+        parts = sent()[2]
+        self.assertEqual(parts.target_parts, ["https://example.com/hook&secret=", odd])
+        self.assertEqual(parts.body_parts, ['{"word":"Zoë {A}","secret":"', odd, '"}'])
+        self.assertEqual(parts.header_parts["X-Secret"], ["<", Secret("HOOK_KEY"), odd, ">"])
+        message.send(parts.target, headers={"key": odd, "Key": "plain"})
+        self.assertEqual(sent()[-1].header_parts, {"Key": ["plain"]})
+
+    def test_a_secret_is_a_name_and_no_text(self) -> None:
+        for name in "", "A 0", "Ä":
+            self.assertRaises(ValueError, Secret, name)
+        self.assertRaises(TypeError, format, Secret("A"))
+
+    def test_a_deadline_is_rounded_down_and_a_timeout_up(self) -> None:
+        time = timedelta(microseconds=1500)
+        message.send("https://example.com/", deadline=time, timeout=time)
+        self.assertEqual(sent()[2].deadline, datetime.now(UTC) + timedelta(milliseconds=1))
+        self.assertEqual(sent()[2].timeout, timedelta(milliseconds=2))
+
+    def test_only_a_message_whose_time_has_not_come_is_cancelled(self) -> None:
+        call("control", "")
+        advance(timedelta(milliseconds=100))
+        for id in *(each.id for each in sent()), "no id":
+            message.cancel(id)
+        self.assertEqual([each.is_cancelled for each in sent()], [False, False, False, False, True, False])
+        self.assertRaisesRegex(AssertionError, "a cancelled message gets no reply", reply, sent()[4], "ok")
+
+    def test_a_reply_has_the_outcome_and_the_kind_that_the_platform_would_give_it(self) -> None:
+        shout, hook = sent()
+        reply(hook, 303)
+        reply(replace(hook, method="get"), 302)
+        reply(hook, "unknown", status=404, kind="deadline")
+        reply(shout, "refused")
+        expected = ["unknown 303 ", "refused 302 ", "unknown 404  (deadline)", "refused 0  (failed)"]
+        self.assertEqual([event.data for event in events()], expected)

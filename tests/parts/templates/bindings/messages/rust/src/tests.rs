@@ -42,3 +42,16 @@ fn a_failed_call_sends_and_emits_nothing() {
     assert_eq!(call(overdo, "ho").unwrap_err(), "the tag of a message has at most 1024 bytes, not 1025");
     assert_eq!([sent().len(), events().len()], [2, 0]);
 }
+
+#[test]
+fn a_test_sees_secrets_times_and_cancellations() {
+    set_variable("HOOK_URL", HOOK_URL);
+    call(control, "Zoë").unwrap();
+    let [parts, late, cancelled, kept]: [Sent; 4] = sent().try_into().unwrap();
+    assert_eq!(parts.body_parts(), [Text(r#"{"word":"Zoë","secret":""#), Secret("HOOK_ODD"), Text(r#""}"#)]);
+    assert_eq!(parts.timeout, Some(Duration::from_secs(1)));
+    assert_eq!(late.deadline, Some(now() - Duration::from_secs(1)));
+    assert_eq!([cancelled.is_cancelled, kept.is_cancelled], [true, false]);
+    reply(report, &late, Response::refused("late").kind("deadline")).unwrap();
+    assert_eq!(events()[0].data, "refused 0 late (deadline)");
+}
