@@ -240,7 +240,7 @@ pub(crate) fn send(target: &str, body: &[u8], options: &[(String, String)]) -> S
     });
     if let Some(ms) = sent.timeout.map(|timeout| timeout.as_millis()) {
         limit((1..=TIMEOUT_MS_MAX).contains(&ms), || {
-            format!("the timeout of a message is 1 to {TIMEOUT_MS_MAX} milliseconds, not {ms}")
+            format!("only an HTTP request can have a timeout, of 1 to {TIMEOUT_MS_MAX} milliseconds")
         });
     }
     count_effect(body.len(), target.len() + encoded);

@@ -459,12 +459,8 @@ static inline void quorate_host_send(const char *target, size_t target_length, c
                         .options = quorate_test_options(options, options_length)};
     sent.options.target_parts = quorate_test_parts(sent.target, ":url", options, options_length);
     sent.options.body_parts = quorate_test_parts(sent.body.data, ":body", options, options_length);
-    long long timeout_ms = sent.options.timeout_ms;
-    if (timeout_ms < 0 || timeout_ms > 900000) {
-        char text[128];
-        const char *format = "the timeout of a message is 1 to 900000 milliseconds, not %lld";
-        quorate_host_fail(text, snprintf(text, sizeof text, format, timeout_ms));
-    }
+    quorate_test_require(sent.options.timeout_ms >= 0 && sent.options.timeout_ms <= 900000,
+                         "only an HTTP request can have a timeout, of 1 to 900000 milliseconds");
     size_t tag_length = sent.options.tag ? strlen(sent.options.tag) : 0;
     if (tag_length > 1024) {
         char text[128];

@@ -116,7 +116,7 @@ func send(message Message, options []byte) string {
 		fail(fmt.Sprintf("the tag of a message has at most 1024 bytes, not %d", len(message.Tag)))
 	}
 	if ms := milliseconds(message.Timeout); message.Timeout != 0 && (ms < 1 || ms > 900_000) {
-		fail(fmt.Sprintf("the timeout of a message is 1 to 900000 milliseconds, not %d", ms))
+		fail("only an HTTP request can have a timeout, of 1 to 900000 milliseconds")
 	}
 	texts := []string{message.Target, message.Tag, message.Method, message.Sign, message.Group}
 	for _, headers := range []map[string]string{message.Headers, message.SecretHeaders} {

@@ -190,7 +190,7 @@ function send(target: string, data: Data, options: Pair[]): string {
   const cancelled = named[":cancel"];
   if (!target && cancelled === undefined) violate("a message needs a target");
   if (timeout !== undefined && (timeout < 1 || timeout > TIMEOUT_MS_MAX)) {
-    violate(`the timeout of a message is 1 to ${TIMEOUT_MS_MAX} milliseconds, not ${timeout}`);
+    violate(`only an HTTP request can have a timeout, of 1 to ${TIMEOUT_MS_MAX} milliseconds`);
   }
   if (bytes(tag).length > 1024) violate(`the tag of a message has at most 1024 bytes, not ${bytes(tag).length}`);
   // The platform gets four bytes of length before each name and each value.

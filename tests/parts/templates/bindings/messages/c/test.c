@@ -92,7 +92,7 @@ static void a_failed_call_sends_and_emits_nothing(void) {
     fails("a message or an event has at most 65536 bytes, not 65537", (struct Attempt){.body = 65537});
     fails("the tag of a message has at most 1024 bytes, not 1025", (struct Attempt){.tag = letters + 65536 - 1025});
     fails("a call sends and emits at most 256 times", (struct Attempt){.cancels = 254});
-    fails("the timeout of a message is 1 to 900000 milliseconds, not 900001", (struct Attempt){.timeout_ms = 900001});
+    fails("only an HTTP request can have a timeout, of 1 to 900000 milliseconds", (struct Attempt){.timeout_ms = 900001});
     for (const char **name = (const char *[]){"", "A 0", "Ä", NULL}; *name; name++)
         fails("the name of a secret consists of letters, digits and `_`", (struct Attempt){.secret = *name});
     fails("the name of a header can't begin with `:`", (struct Attempt){.header = ":sign"});

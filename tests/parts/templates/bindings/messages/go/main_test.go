@@ -94,7 +94,7 @@ func TestAFailedCallSendsAndEmitsNothing(t *testing.T) {
 	fails("the call writes over 4194304 bytes to the state", emits(64, "a", strings.Repeat("a", 65536)))
 	fails("a message or an event has at most 65536 bytes, not 65537", sends(q.Message{Body: make([]byte, 65537)}))
 	fails("the tag of a message has at most 1024 bytes, not 1025", sends(q.Message{Tag: strings.Repeat("a", 1025)}))
-	fails("the timeout of a message is 1 to 900000 milliseconds, not 900001", sends(q.Message{Timeout: 15*time.Minute + 1}))
+	fails("only an HTTP request can have a timeout, of 1 to 900000 milliseconds", sends(q.Message{Timeout: 15*time.Minute + 1}))
 	for _, name := range []q.Secret{"", "A 0", "Ä"} {
 		fails("the name of a secret consists of letters, digits and `_`", sends(q.Message{BodyParts: []q.Part{name}}))
 	}

@@ -154,7 +154,7 @@ class Call:
             return bytes(36)
         self.limit(bool(target), "a message needs a target")
         timeout = int(options.get(":timeout", 1))
-        message = f"the timeout of a message is 1 to {TIMEOUT_MS_MAX} milliseconds, not {timeout}"
+        message = f"only an HTTP request can have a timeout, of 1 to {TIMEOUT_MS_MAX} milliseconds"
         self.limit(1 <= timeout <= TIMEOUT_MS_MAX, message)
         tag = len(options.get(":tag", "").encode())
         self.limit(tag <= TAG_BYTES_MAX, f"the tag of a message has at most {TAG_BYTES_MAX} bytes, not {tag}")

@@ -67,7 +67,7 @@ test("a failed call sends and emits nothing", async () => {
   await fails("the call writes over 4194304 bytes to the state", emits(64, "a", "a".repeat(65_536)));
   await fails("a message or an event has at most 65536 bytes, not 65537", () => send(HOOK_URL, new Uint8Array(65_537)));
   await fails("the tag of a message has at most 1024 bytes, not 1025", () => send(HOOK_URL, "", { tag: "a".repeat(1025) }));
-  await fails("the timeout of a message is 1 to 900000 milliseconds, not 0", () => send(HOOK_URL, "", { timeout: 0 }));
+  await fails("only an HTTP request can have a timeout, of 1 to 900000 milliseconds", () => send(HOOK_URL, "", { timeout: 0 }));
   await fails("the name of a secret consists of letters, digits and `_`", () => secret("A 0"));
   for (const misuse of [() => `${secret("A")}`, () => send(HOOK_URL, { key: secret("A") })]) {
     await fails('a secret is no text; pass it in an array, such as ["Bearer ", secret("KEY")]', misuse);
