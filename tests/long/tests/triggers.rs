@@ -309,6 +309,23 @@ async fn a_message_runs_again_only_if_the_restored_state_has_none_of_its_runs() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs moto or etcd: tests/all aws"]
+async fn a_message_that_an_export_may_contain_does_not_run_again() {
+    let shop = Shop::open("work", 1, "function = \"account.deposit\"").await;
+    let data = &shop.platform.data;
+    data.answer(&["functions", "save", "account", "without"]).await;
+    shop.ask("ada 5", Some("a")).await;
+    data.file("with", &data.answer(&["state", "account", "--json"]).await);
+    for file in ["without", "with"] {
+        data.answer(&["functions", "restore", "account", file]).await;
+    }
+    let reply = shop.ask("ada 5", Some("a")).await;
+    assert_eq!(reply["error"]["kind"], "outcome-unknown", "{reply}");
+    assert_eq!(shop.balance("ada").await, "5");
+    shop.platform.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
 async fn messages_that_arrive_while_a_restore_brings_their_effects_back_do_not_run_again() {
     let shop = Shop::open("work", 3, "function = \"account.deposit\"").await;
     let data = &shop.platform.data;

@@ -212,6 +212,41 @@ async fn an_undone_request_fails_until_its_state_is_back() {
 
 #[tokio::test]
 #[ignore = "slow: tests/all slow"]
+async fn a_request_has_an_unknown_outcome_in_a_state_of_unknown_ancestry() {
+    let platform = counter::up(NONE, &["bank", "shop"]).await;
+    let data = &platform.data;
+    let send = async |expression: &str| {
+        let body = json!({ "expression": expression }).to_string();
+        platform.post_with("/v1/expressions?wait=60", &[("idempotency-key", expression)], &body).await.json()
+    };
+    data.answer(&["functions", "save", "bank", "early.state"]).await;
+    let (alone, both) = (send("bank.add(0)").await, send("shop.add(bank.add(0))").await);
+    data.answer(&["functions", "save", "bank", "late.state"]).await;
+    data.answer(&["functions", "save", "shop", "shop.state"]).await;
+    data.file("bank.jsonl", &data.answer(&["state", "bank", "--json"]).await);
+    for file in ["bank.jsonl", "shop.state"] {
+        data.answer(&["functions", "restore", "bank", "early.state"]).await;
+        data.answer(&["functions", "restore", "bank", file]).await;
+        let repeated = send("bank.add(0)").await;
+        assert!(repeated["kind"] == "outcome-unknown" && repeated["effects"].is_null(), "{repeated}");
+        let repeated = send("shop.add(bank.add(0))").await;
+        assert_eq!(
+            (&repeated["kind"], &repeated["effects"]),
+            (&json!("outcome-unknown"), &json!([{ "function": "shop.add", "at": 0 }]))
+        );
+        assert_eq!(data.answer(&["functions", "undone", "bank", "--json"]).await.trim(), "[]");
+    }
+    assert_eq!(
+        [send("bank.add(1)").await, send("bank.add(1)").await].map(|it| it["result"] == "3"),
+        [true; 2]
+    );
+    data.answer(&["functions", "restore", "bank", "late.state"]).await;
+    assert_eq!((send("bank.add(0)").await, send("shop.add(bank.add(0))").await), (alone, both));
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_write_that_was_tried_as_a_read_can_be_undone() {
     // Probes would have the stopped replicas restarted.
     let config = format!("{NONE}[timeouts]\nprobe_every = \"60s\"\n");

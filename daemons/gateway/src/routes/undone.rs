@@ -1,7 +1,7 @@
-//! Requests whose calls a restore or a recovery has undone.
+//! Requests whose calls a restore or a recovery has undone, or left in doubt.
 //!
-//! A record never changes. It has the point of each call in its state's history, and the state knows which points it lacks.
-//! So a request counts as done again if a later restore brings its calls back.
+//! A record never changes. It has the point of each call in its state's history, and the state knows which points it lacks,
+//! and about which it can't tell. So a request counts as done again if a later restore brings its calls back.
 
 use crate::{
     api::{Problem, UndoneCall, UndonePart},
@@ -39,6 +39,15 @@ pub(super) struct Listing {
 
 fn lacks(state: &StateRecord, &Change { epoch, position, .. }: &Change) -> bool {
     state.lineage.as_ref().is_some_and(|lineage| lineage.lacks(Point { epoch, position }))
+}
+
+fn doubts(state: &StateRecord, &Change { epoch, position, .. }: &Change) -> bool {
+    state.lineage.as_ref().is_some_and(|lineage| lineage.doubts(Point { epoch, position }))
+}
+
+/// The names of the functions that were called, each once.
+fn functions(calls: &[&Change]) -> String {
+    Vec::from_iter(BTreeSet::from_iter(calls.iter().map(|call| &*call.effect.function))).join(", ")
 }
 
 /// Lists the answered calls of a function that its state does not contain, because of a restore or a recovery.
@@ -100,7 +109,7 @@ impl Gateway {
         }))
     }
 
-    /// Lets a stored request fail if one of its changes was undone.
+    /// Lets a stored request fail if one of its changes was undone, or is in doubt.
     pub(crate) async fn as_of_now(&self, record: Record) -> Result<Record, Problem> {
         self.as_of_epochs(record, &mut BTreeMap::new()).await
     }
@@ -127,32 +136,40 @@ impl Gateway {
             }
             states.insert(name, state);
         }
+        let state_of = |call: &Change| &states[module_of(&call.effect.function)];
+        let (doubted, known): (Vec<_>, Vec<_>) =
+            outcome.changes.iter().partition(|call| doubts(state_of(call), call));
         let (undone, kept): (Vec<_>, Vec<_>) =
-            outcome.changes.iter().partition(|call| lacks(&states[module_of(&call.effect.function)], call));
+            known.into_iter().partition(|call| lacks(state_of(call), call));
         for name in undone.iter().map(|call| module_of(&call.effect.function)) {
             epochs
                 .entry(name.into())
                 .or_insert(states[name].lineage.as_ref().map_or(0, |lineage| lineage.epoch));
         }
-        if !undone.is_empty() {
-            let functions =
-                Vec::from_iter(BTreeSet::from_iter(undone.iter().map(|call| &*call.effect.function)))
-                    .join(", ");
+        let effects = Vec::from_iter(kept.iter().map(|call| call.effect.clone()));
+        let unknown =
+            outcome.result.as_ref().err().filter(|failure| failure.kind == ProblemKind::OutcomeUnknown);
+        let (kind, detail, effects) = if !doubted.is_empty() {
+            let before = unknown.map(|failure| format!("; besides, {}", failure.detail)).unwrap_or_default();
             let detail = format!(
-                "{functions}: this call was executed, but an operator has since replaced the state by one without it; to make it again, use a \
-                 new Idempotency-Key"
+                "{}: this call was executed, but an operator has since replaced the state by one that may or may not contain it; \
+                 look at the state before you make it again{before}",
+                functions(&doubted)
             );
-            let is_certain = outcome.changes.len() < CHANGES_MAX
-                && !outcome.result.as_ref().is_err_and(|failure| failure.kind == ProblemKind::OutcomeUnknown);
-            let effects = is_certain.then(|| kept.iter().map(|call| call.effect.clone()).collect());
-            outcome.result = Err(Failure {
-                kind: ProblemKind::Undone.name().into(),
-                detail,
-                span: None,
-                log: None,
-                effects,
-            });
-        }
+            // An empty list would say that the request has no effect, and a trigger would run it again.
+            (ProblemKind::OutcomeUnknown, detail, Some(effects).filter(|effects| !effects.is_empty()))
+        } else if !undone.is_empty() {
+            let detail = format!(
+                "{}: this call was executed, but an operator has since replaced the state by one without it; to make it again, use a \
+                 new Idempotency-Key",
+                functions(&undone)
+            );
+            let is_certain = outcome.changes.len() < CHANGES_MAX && unknown.is_none();
+            (ProblemKind::Undone, detail, is_certain.then_some(effects))
+        } else {
+            return Ok(record);
+        };
+        outcome.result = Err(Failure { kind: kind.name().into(), detail, span: None, log: None, effects });
         Ok(record)
     }
 }

@@ -12,7 +12,8 @@ use quorate_formats::{
     encoding::Encoded,
     function::version_in,
     state::{
-        Adoption, Code, Heritage, Lineage, Origin, Point, RULES_OF_MESSAGES, Refusal, Release, Reply, Rung,
+        Adoption, Code, Heritage, Lineage, Origin, Point, RULES_OF_MESSAGES, RULES_OF_OUTCOMES, Refusal,
+        Release, Reply, Rung,
     },
 };
 use quorate_pbft::{Context, State};
@@ -50,6 +51,18 @@ pub(super) fn heritage(books: &Books, state: &State) -> Option<Heritage> {
         codes: PAST.range(state, ..).filter_map(|past| Code::from_slice(&past.value())).collect(),
         failed: failed.collect(),
     })
+}
+
+/// Bare entries and the state of another function may contain the effect of any call so far, or lack it. So such a call is neither
+/// confirmed nor reported as undone, and its retry is not executed.
+fn note_doubt(adoption: &Adoption, lineage: &mut Lineage, books: &mut Books) {
+    // The time of the newest call outlasts each restore, because the next one may bring back what this one undoes.
+    let newest_ms = if books.is_waiting { books.time_ms } else { books.live.newest_ms };
+    books.spare.newest_ms = books.spare.newest_ms.max(newest_ms);
+    if !adoption.heritage.as_ref().is_some_and(|heritage| heritage.is_of(&lineage.name)) {
+        lineage.doubt_earlier_calls();
+        books.spare.forgotten_ms = books.spare.forgotten_ms.max(newest_ms);
+    }
 }
 
 impl StateModule {
@@ -103,7 +116,10 @@ impl StateModule {
                 books.time_ms = books.time_ms.max(heritage.time_ms.saturating_add(1));
             }
         }
-        let lineage = self.next_lineage(context, adoption, books, state);
+        let mut lineage = self.next_lineage(context, adoption, books, state);
+        if context.version >= RULES_OF_OUTCOMES {
+            note_doubt(adoption, &mut lineage, books);
+        }
         state.write(LINEAGE, &lineage.to_bytes());
         if context.version >= RULES_OF_MESSAGES {
             mail_restore::adopt(adoption, &lineage, books, context.version, state);
@@ -121,7 +137,7 @@ impl StateModule {
         let saved = adoption.heritage.as_ref().and_then(|heritage| heritage.lineage.as_ref());
         next.epoch =
             next.epoch.max(saved.map_or(0, |saved| saved.epoch)).saturating_add(1).max(books.time_ms);
-        // Bare entries may contain the effect of any call, so they add no gap.
+        // Bare entries add no gap.
         let Some(heritage) = &adoption.heritage else { return next };
         let own = saved.filter(|saved| saved.name == next.name);
         (next.id, next.gaps) = own.map_or((next.id, Vec::new()), |saved| (saved.id, saved.gaps.clone()));

@@ -53,7 +53,8 @@ pub const RULES_OF_EDITS: u32 = 5;
 /// The first version of the service whose replicas take early checkpoints, which earlier releases cannot follow.
 pub const RULES_OF_CHECKPOINTS: u32 = 6;
 
-/// The first version of the service that knows which messages a former worker may have sent.
+/// The first version of the service that knows which messages a former worker may have sent, and which calls a restore has
+/// left in doubt.
 pub const RULES_OF_OUTCOMES: u32 = 6;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.
@@ -405,6 +406,13 @@ encoded! {
 }
 
 impl Heritage {
+    /// Whether it is the state of the function with this name. One without a lineage counts as that: it is older than any
+    /// call with an epoch, and than any message.
+    #[must_use]
+    pub fn is_of(&self, name: &str) -> bool {
+        self.lineage.as_ref().is_none_or(|lineage| lineage.name == name)
+    }
+
     /// How far the state has come. This orders the copies of one state, whatever the clocks have shown.
     #[must_use]
     pub fn point(&self) -> Point {

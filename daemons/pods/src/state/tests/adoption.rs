@@ -4,6 +4,7 @@ use super::*;
 use quorate_formats::state::{Lineage, Point};
 
 const MIGRATE: &str = "(call $add (i32.const 10))";
+const LINES: &[u8] = br#"{"key":"n","value":"7"}"#;
 
 impl Replica {
     /// One with the newest rules, which has run these modules as its versions, and has counted under each.
@@ -25,6 +26,26 @@ impl Replica {
             ..replica.installing(version, module, false)
         }));
         replica
+    }
+
+    /// One of a function with another name.
+    fn other() -> Self {
+        let mut other = Self::after(&[]);
+        other.module.set = "other-s1-0".into();
+        other.install(1, &counter(""), false);
+        other.count(1);
+        other
+    }
+
+    /// What the lineage says about some calls.
+    fn verdicts<const N: usize>(&mut self, calls: [Point; N]) -> [&'static str; N] {
+        let lineage = self.lineage();
+        calls.map(|call| match (lineage.lacks(call), lineage.doubts(call)) {
+            (false, false) => "kept",
+            (true, false) => "undone",
+            (false, true) => "unknown",
+            (true, true) => panic!("{call:?} is both undone and in doubt"),
+        })
     }
 
     fn lineage(&mut self) -> Lineage {
@@ -60,8 +81,6 @@ fn a_state_lacks_exactly_the_calls_that_restores_have_left_behind() {
     let third = replica.count(12);
     let lacks = |replica: &mut Replica| [first, second, third].map(|call| replica.lineage().lacks(call));
     assert_eq!(lacks(&mut replica), [false, true, false]);
-    replica.restore(br#"{"key":"n","value":"7"}"#);
-    assert_eq!(lacks(&mut replica), [false, true, false]);
     replica.restore(&late);
     assert_eq!(lacks(&mut replica), [false, false, true]);
 
@@ -78,12 +97,49 @@ fn a_state_lacks_exactly_the_calls_that_restores_have_left_behind() {
 
 #[test]
 fn a_function_keeps_its_id_when_it_gets_the_state_of_another_one() {
-    let mut other = Replica::after(&[]);
-    other.module.set = "other-s1-0".into();
-    other.install(1, &counter(""), false);
-    let (call, id) = (other.count(1), other.lineage().id);
+    let mut other = Replica::other();
+    let id = other.lineage().id;
     other.restore(&Replica::after(&[&counter("")]).save());
-    assert!(other.lineage().id == id && other.lineage().lacks(call));
+    assert_eq!(other.lineage().id, id);
+}
+
+#[test]
+fn a_state_of_unknown_ancestry_leaves_all_earlier_calls_in_doubt() {
+    for file in [LINES, &Replica::other().save()] {
+        let mut replica = Replica::after(&[&counter("")]);
+        let (first, early) = (replica.count(10), replica.save());
+        let second = replica.count(11);
+        replica.restore(&early);
+        replica.restore(file);
+        for node in [10, 11] {
+            assert_eq!(replica.attempt(Attempt::Again, node, "count"), Reply::Forgotten);
+        }
+        let (third, late) = (replica.count(12), replica.save());
+        let fourth = replica.count(13);
+        let calls = [first, second, third, fourth];
+        assert_eq!(replica.verdicts(calls), ["unknown", "unknown", "kept", "kept"]);
+        replica.restore(&late);
+        assert_eq!(replica.verdicts(calls), ["unknown", "unknown", "kept", "undone"]);
+        replica.restore(&early);
+        assert_eq!(replica.verdicts(calls), ["kept", "undone", "undone", "undone"]);
+
+        let mut successor = Replica::successor(1, &counter(""));
+        successor.adopt(file, Adoption { known: Some(replica.lineage()), ..Adoption::default() });
+        let fifth = successor.count(14);
+        assert_eq!(successor.verdicts([first, fourth, fifth]), ["unknown", "unknown", "kept"]);
+    }
+}
+
+#[test]
+fn earlier_rules_leave_no_call_in_doubt() {
+    for (file, verdict) in [(LINES, "kept"), (&Replica::other().save(), "undone")] {
+        let mut replica = Replica::empty();
+        replica.context.version = RULES_OF_OUTCOMES - 1;
+        replica.install(1, &counter(""), false);
+        let call = replica.count(10);
+        replica.restore(file);
+        assert_eq!(replica.verdicts([call]), [verdict]);
+    }
 }
 
 #[test]

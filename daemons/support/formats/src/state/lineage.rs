@@ -1,4 +1,4 @@
-//! The identity of a state, and which calls its restores have undone.
+//! The identity of a state, and which calls its restores have undone or left in doubt.
 
 use crate::encoded;
 
@@ -16,7 +16,8 @@ encoded! {
         /// Each restore and recovery raises it, at least to the agreed time in milliseconds. So epochs are in order, and differ
         /// between platforms that began with the same backup.
         pub epoch: u64,
-        /// The calls that the state lacks: those after the first point, up to and including the second.
+        /// The calls that the state lacks: those after the first point, up to and including the second. A pair with the later
+        /// point first has the calls that are [in doubt](Lineage::doubts). Releases that know no doubt read it as an empty range.
         pub gaps: Vec<(Point, Point)>,
     }
 }
@@ -37,6 +38,18 @@ impl Lineage {
     #[must_use]
     pub fn lacks(&self, call: Point) -> bool {
         call.epoch > 0 && self.gaps.iter().any(|(after, until)| *after < call && call <= *until)
+    }
+
+    /// Whether nobody can tell if the state contains the call at this point, because it has been replaced since by one of
+    /// unknown ancestry.
+    #[must_use]
+    pub fn doubts(&self, call: Point) -> bool {
+        call.epoch > 0 && self.gaps.iter().any(|(until, after)| *after < call && call <= *until)
+    }
+
+    /// Notes that the state may or may not contain any call before its present epoch, also one that it has lacked so far.
+    pub fn doubt_earlier_calls(&mut self) {
+        self.gaps = vec![(Point { epoch: self.epoch, position: 0 }, Point::default())];
     }
 
     /// Notes that the state went back from one point to another.
