@@ -582,6 +582,13 @@ pub struct Restored {
     /// The outbox, if the function sends messages or the restore has lost some.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outbox: Option<OutboxStatus>,
+    /// Whether the file has JSON Lines outside the marks of an export, so that the platform can't check whether it is whole.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchecked: bool,
+    /// Whether the file does not say which calls it contains, so that earlier requests that had changed the state are
+    /// `outcome-unknown` now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub calls_in_doubt: bool,
 }
 
 /// How a module is deployed.

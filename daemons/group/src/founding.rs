@@ -6,7 +6,7 @@ use crate::{
     text::sha256,
 };
 use bytes::Bytes;
-use quorate_formats::state::{Line, read_lines};
+use quorate_formats::state::{Line, read_export};
 use quorate_pods::state::{check_alarm, check_entry};
 use quorate_wasm::{Module, Rule};
 use sha2::{Digest as _, Sha256};
@@ -85,7 +85,7 @@ pub(crate) fn import(path: &Path, mut each: impl FnMut(Bytes)) -> Result<[u8; 32
         digest.update(&*part);
         each(std::mem::take(part).into());
     };
-    let read = read_lines(BufReader::new(File::open(path).map_err(Error::at(path))?), |line| {
+    let read = read_export(BufReader::new(File::open(path).map_err(Error::at(path))?), |line| {
         match &line {
             Line::Entry(key, value) => check_entry(key, value)?,
             Line::Alarm(alarm) => check_alarm(alarm)?,

@@ -47,7 +47,7 @@ pub(crate) use calls::kind_of;
 pub use quorate_formats::state::Failure;
 pub use replay::{JournalFolder, replay};
 pub use sending::{cancelled_by, checked};
-pub use snapshot::{Saved, check_alarm, check_entry, inspect};
+pub use snapshot::{Saved, check_alarm, check_entry, export, inspect};
 
 use crate::room::Room;
 use books::Books;

@@ -3,7 +3,7 @@
 
 use quorate_formats::{
     encoding::Encoded,
-    state::{Heritage, Line, Order, Reply, read_lines},
+    state::{Heritage, Line, Order, Reply, read_export},
 };
 use std::{fmt::Debug, io};
 
@@ -15,7 +15,7 @@ fn decode<T: Encoded + PartialEq + Debug>(bytes: &[u8]) {
 
 fn lines(text: &[u8]) -> io::Result<Vec<Line>> {
     let mut lines = Vec::new();
-    read_lines(text, |line| {
+    read_export(text, |line| {
         lines.push(line);
         Ok(())
     })?;

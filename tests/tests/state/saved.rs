@@ -67,8 +67,37 @@ async fn listed_entries_can_be_imported() {
     assert_eq!(listed, "{\"key\":\"n\",\"value\":\"1\"}\n");
     let file = platform.data.file("counter.jsonl", &listed).to_str().expect("is UTF-8").to_owned();
     assert_eq!(deploy(&platform, "copy", None, &[]).await.code, Some(0));
-    platform.data.answer(&["functions", "restore", "copy", &file]).await;
+    let said = platform.data.answer(&["functions", "restore", "copy", &file]).await;
+    assert!(
+        said.contains("can't check whether the file is whole") && said.contains("outcome-unknown"),
+        "{said}"
+    );
     assert_eq!(platform.result("copy.add(0)").await, "2");
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn an_export_can_be_edited_but_not_cut_off() {
+    let platform = counter::up(NONE, &["counter"]).await;
+    let data = &platform.data;
+    data.answer(&["functions", "save", "counter", "export", "--lines"]).await;
+    let export = fs::read_to_string(data.place("export")).expect("was written");
+    assert_eq!(export, "{\"export\":\"begin\"}\n{\"key\":\"n\",\"value\":\"1\"}\n{\"export\":\"end\"}\n");
+    let edited = export.replace("\"1\"}", "\"5\"}\n{\"key\":\"more\",\"value\":\"\"}").replace('\n', "\r\n");
+    data.file("cut", &String::from_iter(edited.split_inclusive('\n').take(3)));
+    let refused = data.run(&["functions", "restore", "counter", "cut"]).await;
+    assert!(refused.code == Some(2) && refused.stderr.contains("the export is cut off"), "{refused:?}");
+    assert_eq!(platform.result("counter.value(0)").await, "1");
+
+    data.file("edited", &format!("\u{feff}{edited}"));
+    data.answer(&["run", &counter::module(data, None), "add", "0", "--state", "edited"]).await;
+    let said = data.answer(&["functions", "restore", "counter", "edited"]).await;
+    assert!(
+        said.contains("2 entries") && said.contains("outcome-unknown") && !said.contains("whole"),
+        "{said}"
+    );
+    assert_eq!(platform.result("counter.value(0)").await, "6");
     platform.stop().await;
 }
 

@@ -19,7 +19,7 @@ use quorate_formats::{
     encoding::Encoded,
     function::Function,
     group::set_number,
-    state::{Order, Reply, Status},
+    state::{Order, Reply, RestoreReport, Status},
 };
 use quorate_lifecycle::Stop;
 use quorate_process::retry::until;
@@ -228,8 +228,8 @@ pub(super) async fn restore(
     // A deployment may have restarted the worker meanwhile.
     let is_same = |now: &SetRecord, _: &Status| now.name == set.name;
     let set = gateway.once_started(function, is_same, gateway.patience(), async |set| Ok(set)).await?;
-    let status = match send(&gateway, &set, first, body).await? {
-        Ok(status) => status,
+    let (status, report) = match send(&gateway, &set, first, body).await? {
+        Ok(restored) => restored,
         Err(reason) if how.new_group && set.is_waiting => {
             // Another recovery may have given it one.
             if matches!(gateway.states.ask(&set, &Order::Status).await, Ok((Reply::Done(now), _)) if !now.is_waiting)
@@ -270,16 +270,18 @@ pub(super) async fn restore(
             .await
             .ok()
             .filter(|outbox| !(outbox.lanes.is_empty() && outbox.lost.is_empty())),
+        unchecked: report.is_unchecked,
+        calls_in_doubt: report.has_doubt,
     }))
 }
 
-/// Passes a file on to a worker. Returns the new status of its replicas, or why they have not taken the file.
+/// Passes a file on to a worker. Returns the new status of its replicas with its report, or why they have not taken the file.
 async fn send(
     gateway: &Gateway,
     set: &SetRecord,
     first: RestorePart,
     body: Body,
-) -> Result<Result<Status, String>, Problem> {
+) -> Result<Result<(Status, RestoreReport), String>, Problem> {
     let (failed, function, upload) = (|status| of_replicas(&status), set.function, first.upload);
     let part = |bytes, last| RestorePart { bytes, last, ..RestorePart::default() };
     // Without its last part, the worker knows that the file was cut off.
@@ -290,6 +292,7 @@ async fn send(
             None => (part(Default::default(), true), None),
         })
     });
+    let mut report = RestoreReport::default();
     let (reply, reason) = match gateway
         .states
         .worker_of(set)
@@ -297,7 +300,11 @@ async fn send(
         .restore(stream::iter([first]).chain(parts))
         .await
     {
-        Ok(reply) => decoded(reply.into_inner()).map_err(failed)?,
+        Ok(reply) => {
+            // A worker of an earlier release sends none.
+            report = RestoreReport::from_slice(&reply.get_ref().report).unwrap_or_default();
+            decoded(reply.into_inner()).map_err(failed)?
+        }
         Err(status) if status.code() == Code::InvalidArgument => return Ok(Err(status.message().into())),
         // The worker may have ended after the switch. The replicas know.
         Err(broken) => {
@@ -315,5 +322,5 @@ async fn send(
             }
         }
     };
-    Ok(if let Reply::Done(status) = reply { Ok(status) } else { Err(reason) })
+    Ok(if let Reply::Done(status) = reply { Ok((status, report)) } else { Err(reason) })
 }

@@ -17,8 +17,8 @@ use quorate_formats::{
     backup,
     encoding::Encoded,
     state::{
-        Adoption, Alarm, Heritage, Line, MODULE_PART_BYTES_MAX, Order, Origin, RULES, STATE_BYTES_MAX,
-        Staged, read_lines,
+        Adoption, Alarm, EXPORT_BEGIN, EXPORT_END, Heritage, Line, MODULE_PART_BYTES_MAX, Order, Origin,
+        RULES, STATE_BYTES_MAX, Staged, read_export,
     },
 };
 use quorate_pbft::State;
@@ -158,24 +158,53 @@ pub fn check_alarm(alarm: &Alarm) -> io::Result<()> {
 /// # Errors
 /// When the file can't be read, is damaged, or has no state that this build knows.
 pub fn inspect(file: impl Read) -> io::Result<Option<Heritage>> {
-    read(file, None)
+    read(file, None).map(|found| found.heritage)
 }
 
-/// The same, which can also pass on the content.
-pub(crate) fn read(mut file: impl Read, stage: Option<Stage<'_>>) -> io::Result<Option<Heritage>> {
+/// Writes the entries and alarms of a saved state as JSON Lines, between the marks of an export.
+///
+/// # Errors
+/// As [`inspect`], and when writing fails.
+pub fn export(file: impl Read, mut to: impl Write) -> io::Result<()> {
+    to.write_all(EXPORT_BEGIN.as_bytes())?;
+    let mut write = |line: Line| to.write_all(line.into_json().as_bytes());
+    let mut stage = |part| match part {
+        Order::Stage(Staged { entries, .. }) => {
+            entries.into_iter().try_for_each(|(key, value)| write(Line::Entry(key.into(), value.into())))
+        }
+        Order::StageAlarms((_, alarms)) => alarms.into_iter().map(Line::Alarm).try_for_each(&mut write),
+        _ => Ok(()),
+    };
+    read(file, Some(&mut stage))?;
+    to.write_all(EXPORT_END.as_bytes())?;
+    to.flush()
+}
+
+/// What a file says about itself.
+pub(crate) struct Found {
+    /// `None` for JSON Lines.
+    pub(crate) heritage: Option<Heritage>,
+    /// Whether it is known to be whole.
+    pub(crate) is_whole: bool,
+}
+
+/// Checks a file as far as its form allows, and can also pass on its content.
+pub(crate) fn read(mut file: impl Read, stage: Option<Stage<'_>>) -> io::Result<Found> {
+    let snapshot = |heritage| Found { heritage: Some(heritage), is_whole: true };
     let mut start = Vec::new();
     file.by_ref().take(MAGIC.len() as u64).read_to_end(&mut start)?;
     let ignore: Stage<'_> = &mut |_| Ok(());
     if start == MAGIC {
-        return read_orders(BufReader::new(file), stage.map_or(ignore, |stage| stage)).map(Some);
+        return read_orders(BufReader::new(file), stage.map_or(ignore, |stage| stage)).map(snapshot);
     }
     let mut file = BufReader::new(start.chain(file));
     if !backup::is_saved_state(&mut file)? {
-        return read_entries(file, Parts::new(stage.map_or(ignore, |stage| stage))).map(|()| None);
+        let is_whole = read_entries(file, Parts::new(stage.map_or(ignore, |stage| stage)))?;
+        return Ok(Found { heritage: None, is_whole });
     }
     let saved = Saved::read(file)?;
     stage.map_or(Ok(()), |stage| saved.stage(stage))?;
-    Ok(Some(saved.heritage))
+    Ok(snapshot(saved.heritage))
 }
 
 fn read_orders(mut file: impl Read, stage: Stage<'_>) -> io::Result<Heritage> {
@@ -208,9 +237,10 @@ fn read_orders(mut file: impl Read, stage: Stage<'_>) -> io::Result<Heritage> {
     }
 }
 
-fn read_entries(file: impl BufRead, mut parts: Parts<'_>) -> io::Result<()> {
+/// Returns whether the file is known to be whole.
+fn read_entries(file: impl BufRead, mut parts: Parts<'_>) -> io::Result<bool> {
     let mut is_empty = true;
-    read_lines(file, |line| {
+    let is_whole = read_export(file, |line| {
         is_empty = false;
         match line {
             Line::Entry(key, value) => parts.entry(key.into(), value.into()),
@@ -222,7 +252,7 @@ fn read_entries(file: impl BufRead, mut parts: Parts<'_>) -> io::Result<()> {
             "the file has no entries; `functions remove --delete-state` deletes a state",
         ));
     }
-    parts.send()
+    parts.send().map(|()| is_whole)
 }
 
 /// The next part for the replicas.

@@ -150,7 +150,7 @@ impl Replica {
             assert_eq!(refused(self.execute(&part)), None);
             Ok(())
         };
-        let heritage = snapshot::read(file, Some(&mut stage)).expect("it is intact");
+        let heritage = snapshot::read(file, Some(&mut stage)).expect("it is intact").heritage;
         refused(self.insist(&Order::Adopt(Box::new(Adoption { upload, heritage, ..how }))))
     }
 

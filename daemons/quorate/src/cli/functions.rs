@@ -27,7 +27,7 @@ pub(crate) enum Functions {
     Remove(Remove),
     /// Saves the state of a function in a file, with the proof that its replicas held it.
     Save(Save),
-    /// Replaces the state of a function by a saved one, or by the entries that `quorate state --json` has printed.
+    /// Replaces the state of a function by a saved one, or by entries in JSON Lines.
     Restore(Restore),
     /// Gives the state of a stopped function to a new group of replicas, from its journals or from a file.
     Recover(Recover),

@@ -14,11 +14,11 @@ use quorate_gateway::{
     api::{DeployedFunction, Restoration, Restored, StateStatus},
     client::{Client, ClientError},
 };
-use quorate_pods::state::inspect;
+use quorate_pods::state::{export, inspect};
 use quorate_request::ProblemKind;
 use serde_json::json;
 use std::{
-    io,
+    io::{self, BufWriter},
     path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
 };
@@ -28,6 +28,7 @@ const SAVE_HELP: &str = "\
 Examples:
   quorate functions save bank bank.state
   quorate functions restore bank bank.state --url https://elsewhere.example.com
+  quorate functions save bank bank.jsonl --lines      an export that you can read and edit
 
 The file has the state of one moment, with every call that was answered before, and no secrets of
 the deployment. Calls go on meanwhile. This works in the same way on one machine and on a cluster.";
@@ -35,12 +36,15 @@ the deployment. Calls go on meanwhile. This works in the same way on one machine
 const RESTORE_HELP: &str = "\
 Examples:
   quorate functions restore bank bank.state
-  quorate state bank --json > bank.jsonl && quorate functions restore copy bank.jsonl
+  quorate functions save bank bank.jsonl --lines && quorate functions restore copy bank.jsonl
 
 Deploy the function first. Calls see the former state until the new one is complete, and if the
 command fails, the former one stays, unless the error says otherwise. If another module has written
 a saved state, the `migrate` of the current version runs on it. On one machine, the former state is
-set aside first; `quorate functions states` lists it.";
+set aside first; `quorate functions states` lists it.
+
+Only the function's own snapshot says which calls it contains. After any other file, the outcome of
+earlier calls that changed the state is unknown.";
 
 const RECOVER_HELP: &str = "\
 Examples:
@@ -61,6 +65,9 @@ pub(crate) struct Save {
     /// Saves the state in this copy, which `quorate functions states` lists, and not the running one.
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     copy: Option<String>,
+    /// Exports only the entries and alarms, as JSON Lines between two marks, by which a restore knows that they are whole.
+    #[arg(long)]
+    lines: bool,
     #[command(flatten)]
     at: PlatformOptions,
 }
@@ -108,6 +115,7 @@ impl Save {
         let (draft, heritage) = download(platform.client(), &self.name, source, folder).await?;
         let changed_ms = heritage.origin.changed_ms;
         let write = |source| Failure::Write { path: self.file.clone(), source };
+        let draft = if self.lines { exported(&draft, folder).map_err(write)? } else { draft };
         draft.as_file().sync_all().map_err(write)?;
         let file = draft.persist(&self.file).map_err(|error| write(error.error))?;
         let bytes = file.metadata().map_err(write)?.len();
@@ -194,6 +202,13 @@ impl Recover {
         let how = Restoration { use_file: theirs.is_some(), ..how };
         tell(&self.name, &source, &upload(client, &self.name, how, path).await?, global)
     }
+}
+
+/// A new file in the folder, with the entries and alarms of a snapshot.
+fn exported(snapshot: &NamedTempFile, folder: &Path) -> io::Result<NamedTempFile> {
+    let draft = NamedTempFile::new_in(folder)?;
+    export(snapshot.reopen()?, BufWriter::new(draft.as_file()))?;
+    Ok(draft)
 }
 
 /// The name of a backup's snapshot on the platform, if it has this state.
@@ -315,7 +330,23 @@ fn tell(name: &str, source: &str, restored: &Restored, global: &GlobalOptions) -
     }
     let lost = restored.changed_ms.map(|changed_ms| {
         let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(changed_ms));
-        format!("\nIts last change was at {time}. If there was a later change, it is lost. With the embedded database, `quorate functions undone {name}` lists the answered calls.")
+        let undone = (!restored.calls_in_doubt).then(|| {
+            format!(
+                " With the embedded database, `quorate functions undone {name}` lists the answered calls."
+            )
+        });
+        format!(
+            "\nIts last change was at {time}. If there was a later change, it is lost.{}",
+            undone.unwrap_or_default()
+        )
+    });
+    let unchecked = restored.unchecked.then(|| {
+        "\nThe platform can't check whether the file is whole, because it has lines outside the marks that `quorate functions save \
+         --lines` writes. If it was cut off, entries are missing."
+            .to_owned()
+    });
+    let doubt = restored.calls_in_doubt.then(|| {
+        format!("\nThe file does not say which calls of {name} it contains. So earlier calls that changed the state are `outcome-unknown` now, and no retry executes them again.")
     });
     let aside = restored.set_aside.as_ref().map(|copy| {
         format!(
@@ -329,10 +360,6 @@ fn tell(name: &str, source: &str, restored: &Restored, global: &GlobalOptions) -
         super::outbox::losses(outbox) + &paused.unwrap_or_default()
     });
     let (count, bytes) = (entries(restored.size.count), size_of(restored.size.bytes));
-    print(&format!(
-        "{name} has the state from {source}: {count}, {bytes}{}{}{}",
-        lost.unwrap_or_default(),
-        aside.unwrap_or_default(),
-        messages.unwrap_or_default()
-    ))
+    let notes = String::from_iter([lost, unchecked, doubt, aside, messages].into_iter().flatten());
+    print(&format!("{name} has the state from {source}: {count}, {bytes}{notes}"))
 }

@@ -24,13 +24,12 @@ Examples:
   quorate state account
   quorate state account ad                       the entries whose keys begin with `ad`
   quorate state account --key ada                the value alone, byte for byte
-  quorate state account --json > account.jsonl   all entries and alarms, a line for each
-  quorate run account.wasm balance --state account.jsonl
+  quorate state account --json                   all entries and alarms, a line for each
   quorate state account --key ada --old 100 --value 70 --receipt r.json
   quorate state account --key ada --old 70 --delete
 
-Entries change while they are read, so a long list does not show a single moment. For that, use
-`quorate functions save`.";
+Entries change while they are read, so a long list does not show a single moment, and nothing
+marks its end. To export a state, use `quorate functions save --lines`.";
 
 /// Longer values are cut in tables.
 const SHOWN: usize = 60;

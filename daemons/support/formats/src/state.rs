@@ -10,6 +10,7 @@ mod lineage;
 mod lines;
 mod mistake;
 pub mod outbox;
+mod report;
 #[cfg(test)]
 mod tests;
 
@@ -17,7 +18,8 @@ pub use crate::function::state::{CALLER_BYTES_MAX, CallId, MIGRATE, StateEntries
 pub use edit::Edit;
 pub use failure::Failure;
 pub use lineage::{Lineage, Point};
-pub use lines::{Line, StateEntry, read_lines};
+pub use lines::{EXPORT_BEGIN, EXPORT_END, Line, StateEntry, read_export, read_lines};
+pub use report::RestoreReport;
 
 use crate::{encoded, encoding::Encoded, function::Answer};
 use bytes::Bytes;

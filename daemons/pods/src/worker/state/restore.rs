@@ -1,11 +1,14 @@
 //! Reads a saved state or lines of entries, and stages them at the replicas.
 
 use super::{Keepers, UPGRADING, progress::Progress};
-use crate::state::snapshot;
+use crate::state::snapshot::{self, Found};
 use bytes::Buf;
 use quorate_formats::{
     encoding::Encoded,
-    state::{Adoption, Lineage, Order, RULES_OF_LINEAGE, Reply, Status as StateStatus},
+    state::{
+        Adoption, Lineage, Order, RULES_OF_LINEAGE, RULES_OF_OUTCOMES, Reply, RestoreReport,
+        Status as StateStatus,
+    },
 };
 use quorate_transport::proto::RestorePart;
 use std::io::{self, Read};
@@ -14,7 +17,10 @@ use tonic::{Status, Streaming};
 
 impl Keepers {
     /// The reply has the time of the saved state's last change, or comes with the reason of a refusal.
-    pub(super) async fn restore(&self, mut file: Streaming<RestorePart>) -> Result<(Reply, String), Status> {
+    pub(super) async fn restore(
+        &self,
+        mut file: Streaming<RestorePart>,
+    ) -> Result<((Reply, String), RestoreReport), Status> {
         let first = file.message().await?.ok_or_else(|| Status::cancelled("the file was cut off"))?;
         if self.rules < RULES_OF_LINEAGE {
             return Err(Status::unavailable(UPGRADING));
@@ -44,11 +50,12 @@ impl Keepers {
             match order(part).await? {
                 (Reply::Done(_), _) => {}
                 (Reply::Invalid, _) => return Err(Status::unavailable(UPGRADING)),
-                refused => return Ok(refused),
+                refused => return Ok((refused, RestoreReport::default())),
             }
         }
-        let heritage = reading.await.map_err(|error| Status::internal(error.to_string()))?;
-        let heritage = heritage.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let found = reading.await.map_err(|error| Status::internal(error.to_string()))?;
+        let Found { heritage, is_whole } =
+            found.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let known = Lineage::from_bytes(known);
         if let Some(saved) =
             heritage.as_ref().and_then(|heritage| heritage.lineage.as_ref()).filter(|_| !function.is_empty())
@@ -59,6 +66,11 @@ impl Keepers {
             )));
         }
         let changed_ms = heritage.as_ref().map_or(0, |heritage| heritage.origin.changed_ms);
+        let live = if let Reply::Lineage(live) = order(Order::Lineage).await?.0 { live } else { None };
+        let name = live.as_ref().or(known.as_ref()).map(|lineage| &lineage.name);
+        let is_own = heritage.as_ref().is_some_and(|heritage| name.is_none_or(|name| heritage.is_of(name)));
+        let report =
+            RestoreReport { is_unchecked: !is_whole, has_doubt: !is_own && self.rules >= RULES_OF_OUTCOMES };
         let adopt = Order::Adopt(Box::new(Adoption { upload, heritage, is_forced, known, keeps_time }));
         let mut progress =
             Progress::new(&self.bell, "the migration of a restore", runs.map_or(0, |runs| runs.version));
@@ -83,9 +95,9 @@ impl Keepers {
                 // If too many replicas are lost now, the others must not offer the former state.
                 self.tidy().await;
                 let _ = self.checkpoint().await;
-                (Reply::Done(StateStatus { changed_ms, ..status }), reason)
+                ((Reply::Done(StateStatus { changed_ms, ..status }), reason), report)
             }
-            refused => refused,
+            refused => (refused, RestoreReport::default()),
         })
     }
 }

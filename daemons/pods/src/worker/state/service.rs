@@ -21,7 +21,7 @@ const HOLD: Duration = Duration::from_secs(40);
 pub(in crate::worker) struct StatesService(pub(in crate::worker) Arc<Keepers>);
 
 fn told((reply, reason): (Reply, String)) -> Response<StateReply> {
-    Response::new(StateReply { bytes: reply.to_bytes(), reason })
+    Response::new(StateReply { bytes: reply.to_bytes(), reason, ..StateReply::default() })
 }
 
 #[tonic::async_trait]
@@ -125,7 +125,8 @@ impl States for StatesService {
         request: Request<Streaming<RestorePart>>,
     ) -> Result<Response<StateReply>, Status> {
         let _visit = self.0.activity.enter(Purpose::Use)?;
-        self.0.restore(request.into_inner()).await.map(told)
+        let ((reply, reason), report) = self.0.restore(request.into_inner()).await?;
+        Ok(Response::new(StateReply { bytes: reply.to_bytes(), reason, report: report.to_bytes() }))
     }
 
     async fn drain(&self, _: Request<DrainRequest>) -> Result<Response<DrainResponse>, Status> {

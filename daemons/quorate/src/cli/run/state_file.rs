@@ -1,7 +1,7 @@
 //! The file in which `quorate run` keeps a state, in the form that `quorate state --json` prints.
 
 use crate::cli::failure::Failure;
-use quorate_formats::state::{Alarm, Line, read_lines};
+use quorate_formats::state::{Alarm, EXPORT_BEGIN, EXPORT_END, Line, read_export};
 use quorate_wasm::{AlarmChanges, Changes, Entries};
 use std::{
     borrow::Cow,
@@ -17,6 +17,8 @@ pub(super) struct StateFile {
     path: PathBuf,
     locked: File,
     content: Content,
+    /// Whether the file has the marks of an export, which it keeps.
+    is_export: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -63,14 +65,19 @@ impl StateFile {
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let read = || {
             let (locked, mut content) = (lock(path)?, Content::default());
-            read_lines(BufReader::new(&locked), |line| {
+            let is_export = read_export(BufReader::new(&locked), |line| {
                 match line {
                     Line::Entry(key, value) => _ = content.entries.insert(key, value),
                     Line::Alarm(Alarm { name, at_ms }) => _ = content.alarms.insert(name, at_ms),
                 }
                 Ok(())
             })?;
-            Ok(Self { path: path.canonicalize().unwrap_or_else(|_| path.to_owned()), locked, content })
+            Ok(Self {
+                path: path.canonicalize().unwrap_or_else(|_| path.to_owned()),
+                locked,
+                content,
+                is_export,
+            })
         };
         read().map_err(|source| Failure::Read { path: path.to_owned(), source })
     }
@@ -90,6 +97,7 @@ impl StateFile {
         let alarms = changed(self.content.alarms, alarm_changes)
             .map(|(name, at_ms)| Line::Alarm(Alarm { name, at_ms }));
         let text: String = entries.chain(alarms).map(Line::into_json).collect();
+        let text = if self.is_export { [EXPORT_BEGIN, &text, EXPORT_END].concat() } else { text };
         let write = || {
             let mut draft = tempfile::NamedTempFile::new_in(self.path.parent().unwrap_or(".".as_ref()))?;
             draft.as_file().set_permissions(self.locked.metadata()?.permissions())?;

@@ -1,4 +1,7 @@
 //! The entries and alarms of a state as lines of JSON.
+//!
+//! An export has them between two marks, so that a reader notices if it has broken off. The marks have no count and no digest,
+//! because people edit the lines between them.
 
 use super::{Alarm, mistake};
 use crate::{hex, text::utf8};
@@ -10,6 +13,12 @@ const LINE_BYTES_MAX: u64 = 7 << 20;
 
 /// The largest file in UTF-16, which is converted as a whole.
 const WIDE_BYTES_MAX: u64 = 1 << 30;
+
+/// The first line of an export.
+pub const EXPORT_BEGIN: &str = "{\"export\":\"begin\"}\n";
+
+/// The last line of an export.
+pub const EXPORT_END: &str = "{\"export\":\"end\"}\n";
 
 /// An entry of a module's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +74,13 @@ struct AlarmLine {
     at_ms: u64,
 }
 
+#[derive(Deserialize)]
+#[serde(tag = "export", rename_all = "kebab-case")]
+enum Mark {
+    Begin,
+    End,
+}
+
 impl Line {
     fn parse(text: &[u8]) -> Option<Self> {
         if let Some((key, value)) = serde_json::from_slice(text).ok().and_then(StateEntry::bytes) {
@@ -86,38 +102,77 @@ impl Line {
     }
 }
 
-/// Passes on each line that is not empty.
+fn invalid(why: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.into())
+}
+
+/// Passes on each line that is not empty. The replicas of a group execute this, so it must not begin to accept other lines.
 ///
 /// # Errors
 /// When reading fails, a line is neither an entry nor an alarm, or `each` fails.
-pub fn read_lines(mut input: impl BufRead, mut each: impl FnMut(Line) -> io::Result<()>) -> io::Result<()> {
+pub fn read_lines(input: impl BufRead, mut each: impl FnMut(Line) -> io::Result<()>) -> io::Result<()> {
+    read_texts(input, |text, is_cut| each(Line::parse(text).ok_or_else(|| wrong(text, is_cut))?)).map(drop)
+}
+
+/// The same for a file that may have the marks of exports. Returns whether it is known to be whole, because it has all its
+/// entries and alarms between such marks.
+///
+/// # Errors
+/// As [`read_lines`], and when an export lacks its beginning or its end. The lines before that have been passed on.
+pub fn read_export(input: impl BufRead, mut each: impl FnMut(Line) -> io::Result<()>) -> io::Result<bool> {
+    let lacks = |part: &str, mark: &str| {
+        format!("the export is cut off: its {part}, the line {}, is missing", mark.trim_end())
+    };
+    let (mut is_inside, mut has_marks, mut has_others) = (false, false, false);
+    let last = read_texts(input, |text, is_cut| {
+        if let Some(line) = Line::parse(text) {
+            has_others |= !is_inside;
+            return each(line);
+        }
+        is_inside = match (serde_json::from_slice(text).map_err(|_| wrong(text, is_cut))?, is_inside) {
+            (Mark::Begin, false) => true,
+            (Mark::End, true) => false,
+            (Mark::Begin, true) => return Err(invalid(lacks("end", EXPORT_END))),
+            (Mark::End, false) => return Err(invalid(lacks("beginning", EXPORT_BEGIN))),
+        };
+        has_marks = true;
+        Ok(())
+    })?;
+    if is_inside {
+        return Err(invalid(format!("line {last}: {}", lacks("end", EXPORT_END))));
+    }
+    Ok(has_marks && !has_others)
+}
+
+/// Why a line is neither an entry nor an alarm.
+fn wrong(text: &[u8], is_cut: bool) -> io::Error {
+    invalid(match is_cut {
+        true => format!("it has over {} MiB, more than any entry", LINE_BYTES_MAX >> 20),
+        false => mistake::of(text),
+    })
+}
+
+/// Passes on each line that is not empty in UTF-8, and whether it was cut for its length. Returns the number of lines.
+fn read_texts(
+    mut input: impl BufRead,
+    mut each: impl FnMut(&[u8], bool) -> io::Result<()>,
+) -> io::Result<u64> {
     let mut wide = Vec::new();
     let is_wide = matches!(input.fill_buf()?, [0xff | 0xfe, ..]);
     if is_wide && input.by_ref().take(WIDE_BYTES_MAX).read_to_end(&mut wide)? as u64 == WIDE_BYTES_MAX {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "the file is too large for UTF-16; save it in UTF-8",
-        ));
+        return Err(invalid("the file is too large for UTF-16; save it in UTF-8"));
     }
     let converted = utf8(&wide);
     let (mut input, mut line) = (converted.chain(input), Vec::new());
-    for number in 1u64.. {
-        line.clear();
-        if input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
-            break;
-        }
+    let mut number = 0;
+    while input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? > 0 {
+        number += 1;
         let text = utf8(&line);
-        if text.trim_ascii().is_empty() {
-            continue;
+        if !text.trim_ascii().is_empty() {
+            each(&text, line.len() as u64 == LINE_BYTES_MAX)
+                .map_err(|error| io::Error::new(error.kind(), format!("line {number}: {error}")))?;
         }
-        let wrong = || match line.len() as u64 {
-            LINE_BYTES_MAX => {
-                format!("line {number}: it has over {} MiB, more than any entry", LINE_BYTES_MAX >> 20)
-            }
-            _ => format!("line {number}: {}", mistake::of(&text)),
-        };
-        let parsed = Line::parse(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, wrong()))?;
-        each(parsed).map_err(|error| io::Error::new(error.kind(), format!("line {number}: {error}")))?;
+        line.clear();
     }
-    Ok(())
+    Ok(number)
 }

@@ -236,3 +236,24 @@ fn lines_of_entries_can_be_saved_by_any_editor() {
     }
     assert!(read(b"\n{\"key\":\"a\"}").is_err_and(|error| error.starts_with("line 2: it has no `value`")));
 }
+
+#[test]
+fn an_export_is_whole_only_between_its_marks() {
+    let read = |file: &str| read_export(file.as_bytes(), |_| Ok(())).map_err(|error| error.to_string());
+    let entry = "{\"key\":\"a\",\"value\":\"1\"}\n";
+    let export = [EXPORT_BEGIN, entry, entry, EXPORT_END].concat();
+    let edited = format!("\u{feff}{}\r\n", export.replacen(entry, "", 1).replace('\n', " \r\n"));
+    for whole in [&export, export.trim_end(), &edited, &export.repeat(2)] {
+        assert_eq!(read(whole), Ok(true), "{whole}");
+    }
+    for unchecked in [entry, &(export.clone() + entry), ""] {
+        assert_eq!(read(unchecked), Ok(false), "{unchecked}");
+    }
+    for length in 1..export.trim_end().len() {
+        assert!(read(&export[..length]).is_err_and(|error| error.contains("cut off")), "{length}");
+    }
+    for cut in [&export[EXPORT_BEGIN.len()..], &[EXPORT_BEGIN, entry, &export].concat()] {
+        assert!(read(cut).is_err_and(|error| error.contains("cut off")), "{cut}");
+    }
+    assert!(read_lines(export.as_bytes(), |_| Ok(())).is_err());
+}

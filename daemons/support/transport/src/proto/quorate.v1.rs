@@ -367,6 +367,9 @@ pub struct StateReply {
     /// The reason of a refusal, for people.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
+    /// After a restore, an encoded `quorate_formats::state::RestoreReport`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub report: ::prost::bytes::Bytes,
 }
 /// A part of a file with a state and its proof, or with lines of entries.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
