@@ -13,7 +13,7 @@ pub use outbox::{
 };
 pub use quorate_formats::{
     alarms::FailedAlarms,
-    state::{Alarm, StateEntry},
+    state::{Alarm, MessageCounts, StateEntry},
 };
 pub use quorate_process::build_info::BuildInfo;
 pub use quorate_records::{
@@ -589,6 +589,21 @@ pub struct Restored {
     /// `outcome-unknown` now.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub calls_in_doubt: bool,
+    /// The messages of the former outbox that the restored one lacks; absent if there are none, and in a new group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped_messages: Option<MessageCounts>,
+    /// The messages in the snapshot of another function, which this one does not take over; absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unmoved_messages: Option<MessageCounts>,
+}
+
+/// What was deleted with a function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[non_exhaustive]
+pub struct Removed {
+    /// The messages that were in its outbox; absent if its replicas could not count them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped_messages: Option<MessageCounts>,
 }
 
 /// How a module is deployed.

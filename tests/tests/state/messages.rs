@@ -118,6 +118,36 @@ async fn a_backup_is_one_moment_for_messages_that_are_under_way() {
 
 #[tokio::test]
 #[ignore = "slow: tests/all slow"]
+async fn restores_and_removals_count_the_messages_that_they_drop() {
+    let platform = Platform::up(NONE).await;
+    let (data, shop) = (&platform.data, deploy(&platform, "shop", &["--send-to", "stock"]).await);
+    deploy(&platform, "store", &["--send-to", "stock"]).await;
+    let delayed = letter("stock.note", "late", &[(":at", "4000000000000")]);
+    shop.call("send", [notes(0..2), delayed.clone()].concat()).await;
+    data.answer(&["functions", "save", "shop", "saved"]).await;
+    let saved = "3 messages (2 waiting, 1 delayed, 0 dead letters)";
+    let said = data.answer(&["functions", "restore", "store", "saved"]).await;
+    assert!(said.contains(saved) && said.contains("do not move") && !said.contains("dropped"), "{said}");
+    let refused = data.run(&["functions", "remove", "shop"]).await;
+    assert!(refused.code == Some(2) && refused.stderr.contains(saved), "{refused:?}");
+
+    shop.call("send", [notes(2..152), delayed.repeat(2)].concat()).await;
+    let said = data.answer(&["functions", "restore", "shop", "saved"]).await;
+    assert!(said.contains("dropped 152 messages (150 waiting, 2 delayed, 0 dead letters)"), "{said}");
+    // The restored messages that were waiting end as unknown.
+    shows(&platform, "outbox shop --json", r#""waiting": 0"#).await;
+    let removed = data.run(&["functions", "remove", "shop", "--delete-state"]).await;
+    assert!(
+        removed.code == Some(0) && removed.stderr.contains("1 message (0 waiting, 1 delayed"),
+        "{removed:?}"
+    );
+    let removed = data.run(&["functions", "remove", "store", "--delete-state"]).await;
+    assert!(removed.code == Some(0) && !removed.stderr.contains("message"), "{removed:?}");
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
 async fn a_restore_of_one_side_says_what_it_loses() {
     let platform = Platform::up(NONE).await;
     let (data, shop) = (&platform.data, deploy(&platform, "shop", &["--send-to", "stock"]).await);

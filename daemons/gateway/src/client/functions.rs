@@ -3,10 +3,10 @@
 use super::{AWAY, Client, ClientError, GRACE, RETRY_EVERY, WAIT, escaped, query};
 use crate::api::{
     AlarmPart, Amendment, Answer, Chosen, DRY_RUN, DeployedFunction, Deployment, EntryChange, LogPart,
-    StatePart,
+    Removed, StatePart,
 };
 use bytes::Bytes;
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use quorate_formats::environment::VariableChanges;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -14,6 +14,9 @@ use uuid::Uuid;
 
 /// A connection over which a module is uploaded may be this slow, in bytes per second.
 const UPLOAD_RATE: u32 = 64 << 10;
+
+/// How long a deletion may take. The gateway deletes up to 128 MiB of modules in parts.
+const DELETION: Duration = WAIT.saturating_mul(4);
 
 /// How long the upload of a module may take.
 fn upload_time(module: &Bytes) -> Duration {
@@ -162,17 +165,22 @@ impl Client {
         self.delete(&format!("/v1/functions/{}{version}", escaped(name))).await
     }
 
-    /// Removes a function with the state that it keeps.
+    /// Removes a function with the state that it keeps, and returns what was deleted. A platform before version 0.1.5 does not
+    /// tell that.
     ///
     /// # Errors
     /// When it does not exist, or the platform does not answer.
-    pub async fn remove_with_state(&mut self, name: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/v1/functions/{}?delete_state=true", escaped(name))).await
+    pub async fn remove_with_state(&mut self, name: &str) -> Result<Option<Removed>, ClientError> {
+        let path = format!("/v1/functions/{}?delete_state=true", escaped(name));
+        let prefer = [("prefer", "return=representation".to_owned())];
+        match self.send(Method::DELETE, &path, &prefer, Bytes::new(), DELETION).await? {
+            (StatusCode::NO_CONTENT, _) => Ok(None),
+            (status, body) => self.understand(status, &body).map(Some),
+        }
     }
 
     pub(super) async fn delete(&mut self, path: &str) -> Result<(), ClientError> {
-        // The gateway deletes up to 128 MiB of modules in parts.
-        let (status, body) = self.send(Method::DELETE, path, &[], Bytes::new(), WAIT * 4).await?;
+        let (status, body) = self.send(Method::DELETE, path, &[], Bytes::new(), DELETION).await?;
         if status.is_success() {
             return Ok(());
         }

@@ -272,6 +272,8 @@ pub(super) async fn restore(
             .filter(|outbox| !(outbox.lanes.is_empty() && outbox.lost.is_empty())),
         unchecked: report.is_unchecked,
         calls_in_doubt: report.has_doubt,
+        dropped_messages: report.dropped.any(),
+        unmoved_messages: report.unmoved.any(),
     }))
 }
 

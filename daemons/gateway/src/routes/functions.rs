@@ -1,7 +1,10 @@
 //! The routes that list deployed functions, and select and remove their versions.
 
 use super::{changes::Described, requests::unknown};
-use crate::api::{Chosen, DeployedFunction, FunctionEnvironment, FunctionVersion, ModuleFunction, Problem};
+use crate::api::{
+    Chosen, DeployedFunction, FunctionEnvironment, FunctionVersion, MessageCounts, ModuleFunction, Problem,
+    Removed,
+};
 use crate::{
     extract::{Path, Query},
     gateway::Gateway,
@@ -13,15 +16,21 @@ use axum::{
     body::Body,
     extract::State,
     http::{HeaderMap, StatusCode},
+    response::{IntoResponse, Response},
 };
 use quorate_records::{
     deployed::{self, FunctionRecord, Removal, Version},
     function_log,
+    states::newest_set,
 };
 use quorate_request::ProblemKind;
 use quorate_transport::pod::Switch;
 use serde::Deserialize;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+use tokio::time::timeout;
+
+/// How long a removal waits for the replicas to count their messages. They may have to wake up.
+const COUNTING: Duration = Duration::from_secs(10);
 
 impl From<Version> for FunctionVersion {
     fn from(version: Version) -> Self {
@@ -169,8 +178,12 @@ pub(super) struct RemovalOptions {
 /// Removes a function with all its versions. Accepted requests that have not started fail.
 #[utoipa::path(
     delete, path = "/v1/functions/{function}", security(("token" = ["deploy"])), tag = "functions",
-    params(("function" = String, Path, description = "Its name"), RemovalOptions),
+    params(
+        ("function" = String, Path, description = "Its name"), RemovalOptions,
+        ("Prefer" = Option<String>, Header, description = "`return=representation` asks what was deleted"),
+    ),
     responses(
+        (status = 200, description = "The function was removed, and the request has asked what was deleted", body = Removed),
         (status = 204, description = "The function or version was removed"),
         (status = 404, description = "No such function", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "The function keeps state", body = Problem, content_type = "application/problem+json"),
@@ -180,20 +193,54 @@ pub(super) async fn remove(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
     Query(RemovalOptions { delete_state }): Query<RemovalOptions>,
-) -> Result<StatusCode, Problem> {
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
     let store = gateway.engine.store();
-    let deployed = deployed::find(store, &name).await?;
-    if !delete_state && deployed.is_some_and(|deployed| deployed.state().is_some()) {
+    let stateful = deployed::find(store, &name).await?.filter(|deployed| deployed.state().is_some());
+    let mut preferences =
+        headers.get_all("prefer").iter().flat_map(|value| value.to_str().unwrap_or_default().split(','));
+    let is_asked =
+        preferences.any(|preference| preference.trim().eq_ignore_ascii_case("return=representation"));
+    let messages = match &stateful {
+        Some(deployed) if is_asked || !delete_state => count_messages(&gateway, deployed).await,
+        _ => Some(MessageCounts::default()),
+    };
+    if !delete_state && stateful.is_some() {
+        let outbox = match messages.map(MessageCounts::any) {
+            Some(Some(messages)) => format!(" with {messages} in its outbox"),
+            Some(None) => String::new(),
+            None => " with any messages in its outbox".into(),
+        };
         return Err(ProblemKind::KeepsState.with(format!(
-            "`{name}` keeps state, which would be lost; `delete_state=true` (`--delete-state`) deletes it"
+            "`{name}` keeps state, which would be lost{outbox}; `delete_state=true` (`--delete-state`) deletes it"
         )));
     }
     let removal = deployed::remove(store, &name, None).await?;
     gateway.callees.forget();
     function_log::remove(store, &name).await?;
     match removal {
-        Removal::Gone => Ok(StatusCode::NO_CONTENT),
+        Removal::Gone if is_asked => Ok(Json(Removed { dropped_messages: messages }).into_response()),
+        Removal::Gone => Ok(StatusCode::NO_CONTENT.into_response()),
         _ => Err(unknown(&name)),
+    }
+}
+
+/// The messages in the outbox of a function that keeps state; `None` if it may have some, and its replicas don't tell.
+async fn count_messages(gateway: &Gateway, deployed: &FunctionRecord) -> Option<MessageCounts> {
+    let has_all_versions = u32::try_from(deployed.versions.len()) == Ok(deployed.latest);
+    let may_have_sent =
+        !has_all_versions || deployed.versions.iter().any(|version| !version.settings.send_to.is_empty());
+    // A sleeper's record has the time of its next delayed message, and a backlog if it has any other one.
+    let has_none = match newest_set(gateway.engine.store(), deployed.function()?).await {
+        Ok(set) => set.sleep.is_some_and(|sleep| sleep.alarm_ms.is_none()) && set.backlog.is_none(),
+        Err(_) => !may_have_sent,
+    };
+    if has_none {
+        return Some(MessageCounts::default());
+    }
+    match timeout(COUNTING, gateway.outbox(&deployed.name)).await {
+        Ok(Ok(outbox)) => Some(MessageCounts::of(&outbox.lanes)),
+        _ => (!may_have_sent).then(MessageCounts::default),
     }
 }
 

@@ -181,7 +181,7 @@ pub(super) struct Shelved {
 }
 
 impl Shelved {
-    fn of(key: &[u8], value: &[u8]) -> Option<Self> {
+    pub(super) fn of(key: &[u8], value: &[u8]) -> Option<Self> {
         let (_, shelf) = SHELVES.into_iter().find(|(kind, _)| key.first() == Some(kind))?;
         // Delayed messages are sorted by their time first.
         let name = key.get(if shelf == Shelf::Delayed { 1 + size_of::<u64>() } else { 1 }..)?;

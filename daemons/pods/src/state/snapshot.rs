@@ -10,7 +10,7 @@
 use super::{
     StateModule, adoption,
     books::Books,
-    mail::{Mail, is_record},
+    mail::{Mail, Shelved, is_record},
 };
 use bytes::Bytes;
 use quorate_formats::{
@@ -18,7 +18,7 @@ use quorate_formats::{
     encoding::Encoded,
     state::{
         Adoption, Alarm, EXPORT_BEGIN, EXPORT_END, Heritage, Line, MODULE_PART_BYTES_MAX, Order, Origin,
-        RULES, STATE_BYTES_MAX, Staged, read_export,
+        RULES, STATE_BYTES_MAX, Staged, outbox::Shelf, read_export,
     },
 };
 use quorate_pbft::State;
@@ -45,6 +45,12 @@ pub(crate) fn number(part: &mut Order, upload: u64) {
     {
         *number = upload;
     }
+}
+
+/// The id and the shelf of each message that such an order stages.
+pub(crate) fn messages(part: &Order) -> impl Iterator<Item = ([u8; 16], Shelf)> {
+    let records = if let Order::StageMail((_, records)) = part { &records[..] } else { &[] };
+    records.iter().filter_map(|(key, value)| Shelved::of(key, value)).map(|one| (one.message.id, one.shelf))
 }
 
 /// The pages of a state outside its group.

@@ -11,7 +11,7 @@ use super::{
     table::table,
 };
 use clap::{Args, Subcommand};
-use quorate_gateway::api::{Chosen, DeployedFunction, FunctionVersion};
+use quorate_gateway::api::{Chosen, DeployedFunction, FunctionVersion, MessageCounts};
 use quorate_wasm::Rule;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -66,7 +66,7 @@ pub(crate) struct Remove {
     /// Removes this version alone, which must not be the current one.
     #[arg(value_name = "VERSION", help_heading = None)]
     number: Option<u32>,
-    /// Deletes the state of the function, too. Nothing but a backup brings it back.
+    /// Deletes the state of the function, too, with the messages in its outbox. Nothing but a backup brings it back.
     #[arg(long, conflicts_with = "number", help_heading = None)]
     delete_state: bool,
 }
@@ -121,7 +121,16 @@ impl Functions {
                 if delete_state {
                     // The token of a pipeline may not list them.
                     let states = platform.client().states().await.unwrap_or_default();
-                    platform.client().remove_with_state(&named.name).await?;
+                    let removed = platform.client().remove_with_state(&named.name).await?;
+                    match removed.map(|removed| removed.dropped_messages.map(MessageCounts::any)) {
+                        Some(Some(Some(messages))) => eprintln!("note: dropped {messages} with its outbox"),
+                        Some(None) => {
+                            eprintln!(
+                                "note: dropped any messages in its outbox; its replicas could not count them"
+                            );
+                        }
+                        Some(Some(None)) | None => {}
+                    }
                     if states.iter().any(|state| {
                         state.function == named.name && state.copies.iter().any(|copy| !copy.needed)
                     }) {

@@ -11,7 +11,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use quorate_formats::{hex, state::Heritage};
 use quorate_gateway::{
-    api::{DeployedFunction, Restoration, Restored, StateStatus},
+    api::{DeployedFunction, MessageCounts, Restoration, Restored, StateStatus},
     client::{Client, ClientError},
 };
 use quorate_pods::state::{export, inspect};
@@ -155,12 +155,14 @@ impl Recover {
         };
         // Bare entries can't be compared with anything, so the operator knows best.
         if let Some((path, _)) = given.as_ref().filter(|(_, heritage)| self.use_file || heritage.is_none()) {
-            return tell(
-                &self.name,
-                &path.display().to_string(),
-                &upload(client, &self.name, how, path).await?,
-                global,
-            );
+            let former = former_outbox(client, &function).await;
+            let restored = upload(client, &self.name, how, path).await?;
+            if let Some(messages) = former {
+                eprintln!(
+                    "note: the former group had {messages} in its outbox; those that the file lacks are dropped"
+                );
+            }
+            return tell(&self.name, &path.display().to_string(), &restored, global);
         }
         let given = given.and_then(|(path, heritage)| Some((path, heritage?)));
         let surviving = match newest(client, &self.name, has_stopped).await {
@@ -201,6 +203,17 @@ impl Recover {
         // The journals know better than an old database which state the function has.
         let how = Restoration { use_file: theirs.is_some(), ..how };
         tell(&self.name, &source, &upload(client, &self.name, how, path).await?, global)
+    }
+}
+
+/// How many messages a group has that is about to be abandoned, unless it has none.
+async fn former_outbox(client: &mut Client, function: &DeployedFunction) -> Option<String> {
+    if function.versions.iter().all(|version| version.settings.send_to.is_empty()) {
+        return None;
+    }
+    match client.outbox(&function.name).await {
+        Ok(outbox) => MessageCounts::of(&outbox.lanes).any().map(|messages| messages.to_string()),
+        Err(_) => Some("an unknown number of messages".into()),
     }
 }
 
@@ -348,6 +361,12 @@ fn tell(name: &str, source: &str, restored: &Restored, global: &GlobalOptions) -
     let doubt = restored.calls_in_doubt.then(|| {
         format!("\nThe file does not say which calls of {name} it contains. So earlier calls that changed the state are `outcome-unknown` now, and no retry executes them again.")
     });
+    let dropped = restored.dropped_messages.map(|messages| {
+        format!("\nThe restore has dropped {messages} of the former outbox that the file lacks.")
+    });
+    let unmoved = restored.unmoved_messages.map(|messages| {
+        format!("\nThe file is from another function, and has {messages} in its outbox. Messages do not move, so {name} will not send them.")
+    });
     let aside = restored.set_aside.as_ref().map(|copy| {
         format!(
             "\nThe former state was set aside; `quorate functions save {name} FILE --copy {copy}` saves it."
@@ -360,6 +379,7 @@ fn tell(name: &str, source: &str, restored: &Restored, global: &GlobalOptions) -
         super::outbox::losses(outbox) + &paused.unwrap_or_default()
     });
     let (count, bytes) = (entries(restored.size.count), size_of(restored.size.bytes));
-    let notes = String::from_iter([lost, unchecked, doubt, aside, messages].into_iter().flatten());
+    let notes =
+        String::from_iter([lost, unchecked, doubt, dropped, unmoved, aside, messages].into_iter().flatten());
     print(&format!("{name} has the state from {source}: {count}, {bytes}{notes}"))
 }

@@ -19,7 +19,7 @@ pub use edit::Edit;
 pub use failure::Failure;
 pub use lineage::{Lineage, Point};
 pub use lines::{EXPORT_BEGIN, EXPORT_END, Line, StateEntry, read_export, read_lines};
-pub use report::RestoreReport;
+pub use report::{MessageCounts, RestoreReport};
 
 use crate::{encoded, encoding::Encoded, function::Answer};
 use bytes::Bytes;

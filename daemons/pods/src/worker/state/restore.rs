@@ -2,16 +2,19 @@
 
 use super::{Keepers, UPGRADING, progress::Progress};
 use crate::state::snapshot::{self, Found};
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use quorate_formats::{
     encoding::Encoded,
     state::{
-        Adoption, Lineage, Order, RULES_OF_LINEAGE, RULES_OF_OUTCOMES, Reply, RestoreReport,
+        Adoption, Lineage, MessageCounts, Order, RULES_OF_LINEAGE, RULES_OF_OUTCOMES, Reply, RestoreReport,
         Status as StateStatus,
     },
 };
 use quorate_transport::proto::RestorePart;
-use std::io::{self, Read};
+use std::{
+    collections::HashSet,
+    io::{self, Read},
+};
 use tokio::{runtime::Handle, sync::mpsc, task::spawn_blocking};
 use tonic::{Status, Streaming};
 
@@ -45,7 +48,12 @@ impl Keepers {
             (Upload { part: first, file, runtime: Handle::current() }, mpsc::channel(1));
         let mut pass = move |order| to.blocking_send(order).map_err(|_| io::ErrorKind::BrokenPipe.into());
         let reading = spawn_blocking(move || snapshot::read(file, Some(&mut pass)));
+        let (mut saved_ids, mut saved_messages) = (HashSet::new(), MessageCounts::default());
         while let Some(mut part) = parts.recv().await {
+            for (id, shelf) in snapshot::messages(&part) {
+                saved_ids.insert(id);
+                saved_messages.add(shelf);
+            }
             snapshot::number(&mut part, upload);
             match order(part).await? {
                 (Reply::Done(_), _) => {}
@@ -69,14 +77,23 @@ impl Keepers {
         let live = if let Reply::Lineage(live) = order(Order::Lineage).await?.0 { live } else { None };
         let name = live.as_ref().or(known.as_ref()).map(|lineage| &lineage.name);
         let is_own = heritage.as_ref().is_some_and(|heritage| name.is_none_or(|name| heritage.is_of(name)));
-        let report =
-            RestoreReport { is_unchecked: !is_whole, has_doubt: !is_own && self.rules >= RULES_OF_OUTCOMES };
+        let mut report = RestoreReport {
+            is_unchecked: !is_whole,
+            has_doubt: !is_own && self.rules >= RULES_OF_OUTCOMES,
+            dropped: MessageCounts::default(),
+            unmoved: if is_own { MessageCounts::default() } else { saved_messages },
+        };
+        // Only the function's own snapshot replaces its outbox.
+        let mut uncompared = is_own.then_some(saved_ids);
         let adopt = Order::Adopt(Box::new(Adoption { upload, heritage, is_forced, known, keeps_time }));
         let mut progress =
             Progress::new(&self.bell, "the migration of a restore", runs.map_or(0, |runs| runs.version));
         let reply = loop {
             // Calls that are in flight belong to the former state.
             let _calls = self.calls.write().await;
+            if let Some(saved_ids) = uncompared.take() {
+                report.dropped = self.messages_except(&saved_ids).await?;
+            }
             let reply = order(adopt.clone()).await;
             let Ok((Reply::Migrating(migrating), _)) = reply else {
                 let _ = order(Order::Lineage).await;
@@ -99,6 +116,25 @@ impl Keepers {
             }
             refused => (refused, RestoreReport::default()),
         })
+    }
+
+    /// Counts the messages in the outbox that have none of these ids.
+    async fn messages_except(&self, ids: &HashSet<[u8; 16]>) -> Result<MessageCounts, Status> {
+        let (mut counts, mut next) = (MessageCounts::default(), Some(Bytes::new()));
+        while let Some(from) = next {
+            let listed = self.order(&Order::Letters(from), true).await;
+            // Earlier rules have no outbox.
+            let Reply::Letters((letters, rest)) =
+                listed.map_err(|(_, detail)| Status::unavailable(detail))?
+            else {
+                break;
+            };
+            for letter in letters.iter().filter(|letter| !ids.contains(&letter.message.id)) {
+                counts.add(letter.shelf);
+            }
+            next = rest;
+        }
+        Ok(counts)
     }
 }
 
