@@ -1,10 +1,12 @@
 //! A client of the gateway's HTTP API, for the commands, tests and load generators. It has one connection.
 
+mod changes;
 mod error;
 mod functions;
 mod outbox;
 mod states;
 
+pub use changes::{ChangeEvent, quoted};
 pub use error::ClientError;
 
 use crate::api::{
@@ -71,6 +73,7 @@ pub struct Client {
     /// The `Idempotency-Key` of the next submission or call, if its user has chosen one.
     key: Option<String>,
     unsettled: Option<Unsettled>,
+    observer: fn(ChangeEvent),
 }
 
 /// A submission or a call that the platform may have accepted, and whose end the client has not heard of.
@@ -121,6 +124,7 @@ impl Client {
             located: None,
             key: None,
             unsettled: None,
+            observer: drop,
         })
     }
 
@@ -246,7 +250,12 @@ impl Client {
         &mut self,
         request: Request<http::Body>,
     ) -> Result<hyper::Response<Incoming>, ClientError> {
-        let sent = self.connection().await?.send(request).await;
+        let (inquiry, observer) = (self.inquiry(&request), self.observer);
+        let connection = self.connection().await?;
+        if let Some(inquiry) = inquiry {
+            observer(ChangeEvent::Sent(inquiry));
+        }
+        let sent = connection.send(request).await;
         let response = sent.map_err(|error| match error.is_parse() {
             true => self.foreign(format!("{error}; if it serves HTTPS, use https://")),
             false => self.broken(error),
@@ -271,6 +280,7 @@ impl Client {
         patience: Duration,
     ) -> BoxFuture<'_, Result<(StatusCode, Bytes), ClientError>> {
         Box::pin(async move {
+            let is_change = self.inquiry(&request).is_some();
             let exchange = async {
                 let response = self.begin(request).await?;
                 let status = response.status();
@@ -278,9 +288,11 @@ impl Client {
                 Ok((status, body.map_err(|error| self.broken(error))?))
             };
             let result = timeout(patience, exchange).await.unwrap_or(Err(ClientError::TimedOut { id: None }));
-            if result.is_err() {
+            match &result {
+                Ok((status, body)) if is_change => self.note_response(*status, body),
+                Ok(_) => {}
                 // The rest of this response must not be read as the next one.
-                self.connection = None;
+                Err(_) => self.connection = None,
             }
             result
         })

@@ -34,6 +34,7 @@ mod member;
 mod new;
 mod options;
 mod outbox;
+mod outcome;
 mod output;
 mod plan;
 mod platform;
@@ -81,7 +82,7 @@ Exit codes:
   1  a call, build or test has failed, or a receipt or proof is invalid; standard error says why
   2  invalid arguments or configuration
   3  no platform or member is reachable
-  4  timed out or interrupted
+  4  timed out or interrupted; if a change was sent, standard error says how to learn its outcome
 
 Results go to standard output, everything else to standard error. With --json, both are JSON.";
 
@@ -229,7 +230,7 @@ pub fn main() -> ExitCode {
         }
     };
     let json = cli.global.json;
-    match run(cli) {
+    match outcome::account_for(json, || run(cli)) {
         Ok(()) => code(Exit::Answer),
         Err(failure) => {
             if !failure.is_silent() {

@@ -7,6 +7,7 @@ mod cli;
 mod ends;
 mod functions;
 mod kubernetes;
+mod outcomes;
 mod replicated;
 mod settings;
 mod starts;

@@ -1,13 +1,14 @@
 //! Deploys and manages functions, and reads their logs and their state.
 
-use super::{AWAY, Client, ClientError, GRACE, RETRY_EVERY, WAIT, escaped, query};
+use super::{AWAY, ChangeEvent, Client, ClientError, GRACE, RETRY_EVERY, WAIT, escaped, query, quoted};
 use crate::api::{
     AlarmPart, Amendment, Answer, Chosen, DRY_RUN, DeployedFunction, Deployment, EntryChange, LogPart,
     Removed, StatePart,
 };
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use quorate_formats::environment::VariableChanges;
+use quorate_formats::{environment::VariableChanges, hex};
+use quorate_request::ProblemKind;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -134,7 +135,22 @@ impl Client {
         patience: Duration,
     ) -> Result<Answer, ClientError> {
         let body = serde_json::to_vec(change).expect("plain texts serialise").into();
-        self.outcome(Some(&format!("/v1/functions/{}/state", escaped(name))), body, false, patience).await
+        let key = change.key_hex.clone().or_else(|| Some(hex::encode(change.key.as_ref()?.as_bytes())));
+        // This change takes several requests, so only their end tells what has become of it.
+        (self.observer)(ChangeEvent::Sent(format!(
+            "state {} --key-hex {}",
+            quoted(name),
+            key.unwrap_or_default()
+        )));
+        let path = format!("/v1/functions/{}/state", escaped(name));
+        let answer = self.outcome(Some(&path), body, false, patience).await;
+        match &answer {
+            Ok(_) => (self.observer)(ChangeEvent::Made),
+            Err(ClientError::Problem(problem)) if problem.kind == ProblemKind::OutcomeUnknown => {}
+            Err(_) if self.unsettled.is_some() => {}
+            Err(_) => (self.observer)(ChangeEvent::Failed),
+        }
+        answer
     }
 
     /// Returns the earliest alarms of a function's state, or those after the `next` of an earlier answer.

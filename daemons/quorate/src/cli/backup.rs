@@ -4,14 +4,16 @@ use super::{
     failure::Failure,
     faults::time,
     options::{ConfigOptions, GlobalOptions},
+    outcome::note,
     output::{print, print_json},
     platform::progress,
 };
 use crate::{data_lock::DataLock, process::keep_private};
 use clap::Args;
 use quorate_cluster::backup::{take, verify};
+use quorate_gateway::client::{ChangeEvent, quoted};
 use serde_json::json;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const AFTER_HELP: &str = "\
 The backup is a consistent copy of the requests with their results and receipts, the queues, the
@@ -49,7 +51,9 @@ impl Backup {
         }
         let (config, folder) = (self.settings.load(&[])?.config, self.folder);
         let progress = progress("taking a backup");
+        note_writing(&folder);
         let manifest = take(&config, &folder, DataLock::has_pods(&config.data)?, keep_private).await?;
+        note(ChangeEvent::Made);
         drop(progress);
         if !manifest.lacks.is_empty() {
             return Err(Failure::Incomplete { folder, lacks: manifest.lacks.join("; ") });
@@ -59,6 +63,11 @@ impl Backup {
         }
         print(&format!("copied {} to {}", config.data.display(), folder.display()))
     }
+}
+
+/// Notes that the command begins to write a backup to a folder.
+pub(super) fn note_writing(folder: &Path) {
+    note(ChangeEvent::Sent(format!("backup --verify {}", quoted(&folder.to_string_lossy()))));
 }
 
 async fn check(folder: PathBuf, global: &GlobalOptions) -> Result<(), Failure> {

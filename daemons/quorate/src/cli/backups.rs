@@ -1,8 +1,10 @@
 //! `quorate backups`: the backups in S3.
 
 use super::{
+    backup::note_writing,
     failure::Failure,
     options::{ConfigOptions, GlobalOptions},
+    outcome::note,
     output::{print, print_json},
     platform::progress,
     table::table,
@@ -11,6 +13,7 @@ use crate::data_lock::DataLock;
 use clap::Subcommand;
 use quorate_cluster::backup::{Manifest, Vault, state_folder, upload};
 use quorate_config::{Config, PodBackend};
+use quorate_gateway::client::ChangeEvent;
 use quorate_transport::identity::Identities;
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -87,10 +90,12 @@ impl Backups {
             Self::Fetch { name, folder, .. } => {
                 let (_progress, (name, manifest)) =
                     (progress("downloading the backup"), vault.find(&name).await?);
+                note_writing(&folder);
                 vault.fetch(&name, &manifest, &folder).await?;
                 (folder, (name, manifest))
             }
         };
+        note(ChangeEvent::Made);
         if !manifest.lacks.is_empty() {
             return Err(Failure::Incomplete { folder, lacks: manifest.lacks.join("; ") });
         }
@@ -119,6 +124,7 @@ async fn take(config: &Config) -> Result<(String, Manifest), Failure> {
         }
         _ => identities.private_key()?,
     };
+    note(ChangeEvent::Sent("backups list".into()));
     upload(config, engine, key).await?.ok_or_else(|| {
         Failure::Request("there is nothing to back up, because no function was deployed".into())
     })

@@ -3,8 +3,8 @@
 use super::{
     eval::with_receipt,
     failure::Failure,
-    input::{idempotency_key, piped_input, time},
-    options::{GlobalOptions, PlatformOptions},
+    input::{piped_input, time},
+    options::{GlobalOptions, KeyOption, PlatformOptions},
     output::{check_writable, print_bytes, print_json},
     platform::{Platform, progress},
 };
@@ -46,9 +46,8 @@ pub(crate) struct Call {
     /// Writes a receipt of the replicas' signatures, for `quorate verify`.
     #[arg(long, value_name = "FILE")]
     receipt: Option<PathBuf>,
-    /// Executes the request at most once, however often the command is run with this key before the key expires.
-    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
-    idempotency_key: Option<String>,
+    #[command(flatten)]
+    once: KeyOption,
     /// Gives up after this time, such as 250ms, 10s or 5m.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
     timeout: Duration,
@@ -70,7 +69,7 @@ impl Call {
         let is_bare = self.input.is_empty() || !is_name;
         let input =
             if is_bare && is_name { piped_input(FunctionLimits::MOST.input.into())? } else { Vec::new() };
-        client.set_key(self.idempotency_key.clone());
+        client.set_key(self.once.key());
         let called = async {
             let answer = {
                 let _progress = progress("calling");

@@ -3,8 +3,8 @@
 use super::{
     explain,
     failure::Failure,
-    input::{idempotency_key, text, time},
-    options::{GlobalOptions, PlatformOptions},
+    input::{text, time},
+    options::{GlobalOptions, KeyOption, PlatformOptions},
     output::{check_writable, print, print_json},
     platform::{self, Platform},
 };
@@ -56,9 +56,8 @@ pub(crate) struct Eval {
     /// Prints on standard error when and on which worker set each operation ran.
     #[arg(long)]
     explain: bool,
-    /// Executes the request at most once, however often the command is run with this key before the key expires.
-    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
-    idempotency_key: Option<String>,
+    #[command(flatten)]
+    once: KeyOption,
     /// Gives up after this time, such as 250ms, 10s or 5m.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
     timeout: Duration,
@@ -118,7 +117,7 @@ impl Eval {
         };
         let asked = async {
             let client = platform.client();
-            client.set_key(self.idempotency_key.clone());
+            client.set_key(self.once.key());
             let answer = {
                 let _progress = platform::progress("computing");
                 client.calculate(&submission, self.explain, self.timeout).await

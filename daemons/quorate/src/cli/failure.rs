@@ -2,6 +2,7 @@
 
 use super::{
     env_file::EnvFileError,
+    outcome::Change,
     project_error::{FILE, NewError, ProjectError},
 };
 use crate::{control, data_lock::DataLockError, log::FilterError, supervisor::SupervisorError};
@@ -172,6 +173,9 @@ pub(crate) enum Failure {
          command with --idempotency-key {}", request.key
     )]
     Unsettled { cause: Box<Self>, request: Unsettled },
+    /// The command has sent a change, and its failure does not say what has become of that.
+    #[error("{}", unconfirmed(cause, change))]
+    Unconfirmed { cause: Box<Self>, change: Change },
     /// A group's log has no such call from the index `first` on.
     #[error("until {date}, {}", match first {
         0 => "the call was not executed. It can't be after it has expired, usually five minutes after it was signed".to_owned(),
@@ -262,8 +266,41 @@ impl Failure {
         }
     }
 
+    /// The same with the command that shows the outcome of a change, unless this is its outcome.
+    pub(super) fn after(self, change: Option<Change>) -> Self {
+        let leaves_open = match &self {
+            // These come in place of a gateway's response.
+            Self::Client(ClientError::Moved { .. } | ClientError::Foreign { .. }) => false,
+            Self::Client(_) | Self::Output(_) | Self::Write { .. } => true,
+            Self::Backup(error) => matches!(error, quorate_cluster::backup::BackupError::Vault { .. }),
+            other => other.is_cut_off(),
+        };
+        match change {
+            Some(change) if leaves_open => Self::Unconfirmed { cause: self.into(), change },
+            _ => self,
+        }
+    }
+
+    /// Whether the command was interrupted, or has lost the platform.
+    fn is_cut_off(&self) -> bool {
+        match self {
+            Self::Client(ClientError::Proxy { status, .. }) => status.is_server_error(),
+            Self::Client(
+                ClientError::Unreachable { .. }
+                | ClientError::Untrusted { .. }
+                | ClientError::Broken { .. }
+                | ClientError::TimedOut { .. },
+            )
+            | Self::NoPlatform { .. }
+            | Self::Interrupted => true,
+            _ => false,
+        }
+    }
+
     pub(crate) fn exit(&self) -> Exit {
         match self {
+            Self::Unconfirmed { cause, .. } if cause.is_cut_off() => Exit::TimedOut,
+            Self::Unconfirmed { cause, .. } => cause.exit(),
             Self::Expression { .. }
             | Self::Receipt(_)
             | Self::OtherModule { .. }
@@ -379,7 +416,8 @@ impl Failure {
             Self::Project(ProjectError::Failed { .. }) => "command-failed",
             Self::Client(ClientError::Unknown { .. }) => "not-yet-known",
             Self::Unsettled { cause, .. } if cause.exit() == Exit::TimedOut => cause.kind(),
-            Self::Unsettled { .. } => "not-yet-known",
+            Self::Unconfirmed { cause, .. } if cause.exit() == self.exit() => cause.kind(),
+            Self::Unsettled { .. } | Self::Unconfirmed { .. } => "not-yet-known",
             _ => match self.exit() {
                 Exit::TimedOut => "timed-out",
                 Exit::Unavailable => "platform-unavailable",
@@ -392,11 +430,16 @@ impl Failure {
     pub(crate) fn print(&self, json: bool) {
         if json {
             let mut error = serde_json::json!({ "kind": self.kind(), "detail": self.to_string() });
+            let mut cause = self;
+            if let Self::Unconfirmed { cause: inner, change } = self {
+                error["check"] = serde_json::json!(change.inquiry);
+                cause = inner;
+            }
             if let Self::Expression { span: Some(span), .. } = self {
                 error["span"] = serde_json::json!(span);
             }
             if let Self::Expression { problem: Some(problem), .. }
-            | Self::Client(ClientError::Problem(problem)) = self
+            | Self::Client(ClientError::Problem(problem)) = cause
             {
                 if let Some(log) = &problem.log {
                     error["log"] = serde_json::json!(log);
@@ -438,6 +481,24 @@ impl Failure {
             ),
             other => eprintln!("error: {}", tame(&other.to_string())),
         }
+    }
+}
+
+/// Says what is known about a change, and how to learn the rest.
+fn unconfirmed(cause: &Failure, Change { inquiry, is_made }: &Change) -> String {
+    let why = match cause {
+        // The usual words would read as if nothing had been sent.
+        Failure::Client(ClientError::Unreachable { url, source }) => {
+            format!("the platform at {url} has gone away: {source}")
+        }
+        cause => cause.to_string(),
+    };
+    match (is_made, cause.is_cut_off()) {
+        (true, _) => format!("{why}. The change was made before that; `{inquiry}` shows it"),
+        (false, true) => {
+            format!("{why}. The change may take effect, or may have; `{inquiry}` shows the outcome")
+        }
+        (false, false) => format!("{why}. `{inquiry}` shows whether anything has changed"),
     }
 }
 

@@ -1,6 +1,10 @@
 //! Options that several commands share.
 
-use super::{data, failure::Failure, input::file};
+use super::{
+    data,
+    failure::Failure,
+    input::{file, idempotency_key},
+};
 use crate::log::LogFormat;
 use clap::Args;
 use quorate_cluster::backend::process::Program;
@@ -36,6 +40,21 @@ impl GlobalOptions {
         let log = self.log.iter().flat_map(|filter| ["--log".to_owned(), filter.clone()]);
         let format = ["--log-format".to_owned(), self.log_format.to_string()];
         Ok(Program { binary, arguments: log.chain(format).collect() })
+    }
+}
+
+/// The option with which a command can repeat its request.
+#[derive(Args, Debug)]
+pub(crate) struct KeyOption {
+    /// Executes the request at most once, however often the command is run with this key before the key expires.
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
+    idempotency_key: Option<String>,
+}
+
+impl KeyOption {
+    /// The key that the user has chosen.
+    pub(super) fn key(&self) -> Option<String> {
+        self.idempotency_key.clone()
     }
 }
 

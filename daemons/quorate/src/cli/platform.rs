@@ -1,7 +1,7 @@
 //! Connects a command to a platform: the one at --url, the one that runs on its [data folder](super::data), or a
 //! temporary one.
 
-use super::{failure::Failure, options::PlatformOptions};
+use super::{failure::Failure, options::PlatformOptions, outcome};
 use crate::{
     data_lock::{self, DataLock},
     supervisor,
@@ -52,7 +52,9 @@ pub(super) struct Platform {
 impl Platform {
     /// Connects to the platform at `--url`, or to the one that runs on the same data folder.
     pub(super) async fn find(at: &PlatformOptions) -> Result<Self, Failure> {
-        Self::find_with(at, &at.settings.load(&[])?.config).await
+        let mut platform = Self::find_with(at, &at.settings.load(&[])?.config).await?;
+        platform.client.observe_changes(outcome::note);
+        Ok(platform)
     }
 
     async fn find_with(at: &PlatformOptions, config: &Config) -> Result<Self, Failure> {

@@ -3,12 +3,15 @@
 use super::{
     failure::Failure,
     options::{ConfigOptions, GlobalOptions},
+    outcome::note,
     output::{print, print_json},
     table::table,
 };
 use clap::{Args, Subcommand};
+use quorate_gateway::client::ChangeEvent;
 use quorate_transport::token::{Scope, Tokens as Known};
 use serde_json::json;
+use std::path::Path;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tokens {
@@ -78,7 +81,7 @@ impl Tokens {
         match self {
             Self::Make(Make { name, scopes, functions, rate, .. }) => {
                 let text = known.make_for(&functions, &name, scopes, rate)?;
-                known.write(&path)?;
+                write(&known, &path)?;
                 if global.json { print_json(&json!({ "name": name, "token": *text })) } else { print(&text) }
             }
             Self::List(_) => {
@@ -113,7 +116,7 @@ impl Tokens {
             }
             Self::Revoke(Revoke { name, .. }) => {
                 known.revoke(&name)?;
-                known.write(&path)?;
+                write(&known, &path)?;
                 if global.json {
                     print_json(&json!({ "revoked": name }))
                 } else {
@@ -122,4 +125,11 @@ impl Tokens {
             }
         }
     }
+}
+
+fn write(known: &Known, path: &Path) -> Result<(), Failure> {
+    note(ChangeEvent::Sent("tokens list".into()));
+    known.write(path)?;
+    note(ChangeEvent::Made);
+    Ok(())
 }

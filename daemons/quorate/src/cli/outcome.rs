@@ -1,0 +1,84 @@
+//! Lets each command that has sent a change end with its outcome, or with the command that shows it.
+//!
+//! The client of a [`Platform`](super::platform::Platform) reports each change here by itself, and a command that writes to a data
+//! folder calls [`note`]. From the first change on, a thread waits for Ctrl-C, so that a command that blocks is accounted for, too.
+//! Calls have an idempotency key instead, and groups a signed call.
+
+use super::failure::Failure;
+use quorate_gateway::client::ChangeEvent;
+use quorate_process::shutdown::asked_to_end;
+use std::{
+    io::{IsTerminal, stderr},
+    sync::{Mutex, MutexGuard, Once, PoisonError, mpsc},
+    thread,
+};
+
+/// The latest change of a command, unless the platform has said that it has failed.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    /// The command that shows its outcome.
+    pub(super) inquiry: String,
+    /// Whether it is known to have taken effect.
+    pub(super) is_made: bool,
+}
+
+/// The command of this process. There is one, as there is one handler for a signal.
+struct Command {
+    change: Option<Change>,
+    is_json: bool,
+    /// Whether it has returned, so that a signal adds nothing to what it says.
+    has_ended: bool,
+}
+
+fn command() -> MutexGuard<'static, Command> {
+    static COMMAND: Mutex<Command> = Mutex::new(Command { change: None, is_json: false, has_ended: false });
+    COMMAND.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs a command, and adds to its failure what has become of its change.
+pub(super) fn account_for(is_json: bool, run: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
+    command().is_json = is_json;
+    let ended = run();
+    let mut command = command();
+    command.has_ended = true;
+    ended.map_err(|failure| failure.after(command.change.take()))
+}
+
+/// Notes what has become of the command's latest change.
+pub(super) fn note(event: ChangeEvent) {
+    static WATCH: Once = Once::new();
+    let mut command = command();
+    match event {
+        ChangeEvent::Sent(arguments) => {
+            command.change = Some(Change { inquiry: format!("quorate {arguments}"), is_made: false });
+            WATCH.call_once(watch_signals);
+        }
+        ChangeEvent::Made => command.change.iter_mut().for_each(|change| change.is_made = true),
+        ChangeEvent::Failed => command.change = None,
+    }
+}
+
+/// Returns when signals are caught. If that is impossible, they end the process as usual.
+fn watch_signals() {
+    let (catching, caught) = mpsc::channel::<()>();
+    let _ = thread::Builder::new().spawn(move || {
+        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+        runtime.block_on(async {
+            let signal = asked_to_end();
+            drop(catching);
+            signal.await
+        });
+        // The lock keeps the command from reporting another end meanwhile.
+        let mut command = command();
+        if !command.has_ended {
+            if stderr().is_terminal() {
+                // The line has `^C`, or a progress bar.
+                eprintln!();
+            }
+            let failure = Failure::Interrupted.after(command.change.take());
+            failure.print(command.is_json);
+            std::process::exit(failure.exit() as i32);
+        }
+    });
+    let _ = caught.recv();
+}
