@@ -73,6 +73,8 @@ pub struct Client {
     /// The `Idempotency-Key` of the next submission or call, if its user has chosen one.
     key: Option<String>,
     unsettled: Option<Unsettled>,
+    /// The last submission or call that has had a result, whose receipt may still have to be fetched.
+    answered: Option<Unsettled>,
     observer: fn(ChangeEvent),
 }
 
@@ -124,6 +126,7 @@ impl Client {
             located: None,
             key: None,
             unsettled: None,
+            answered: None,
             observer: drop,
         })
     }
@@ -425,7 +428,10 @@ impl Client {
                 Ok(Answer { error: Some(problem), id, .. }) => {
                     return Err(ClientError::Problem(Box::new(Problem { id: Some(id), ..problem })));
                 }
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => {
+                    self.answered = Some(Unsettled { key: key.1, id: Some(answer.id) });
+                    return Ok(answer);
+                }
                 // A response that got lost on its way is fetched again.
                 Err(ClientError::TimedOut { .. }) if started.elapsed() < patience => {}
                 Err(ClientError::TimedOut { .. }) => return Err(ClientError::TimedOut { id }),
@@ -453,7 +459,13 @@ impl Client {
     /// # Errors
     /// When the platform has none, or does not answer.
     pub async fn receipt(&mut self, id: Uuid) -> Result<Bytes, ClientError> {
-        self.text(&format!("/v1/receipts/{id}")).await
+        // Until its user has the receipt, the way to get both that and the result is to repeat the request.
+        self.unsettled = self.answered.take().filter(|request| request.id == Some(id));
+        let receipt = self.text(&format!("/v1/receipts/{id}")).await;
+        if receipt.as_ref().err().is_none_or(|error| error.is_refusal() && !error.is_passing()) {
+            self.unsettled = None;
+        }
+        receipt
     }
 
     /// Why the gateway accepts no requests, if it says so. A proxy may not forward this question.

@@ -133,6 +133,15 @@ async fn a_platform_that_goes_away_during_a_switch_leaves_the_outcome_open() {
 }
 
 #[tokio::test]
+async fn a_call_whose_receipt_is_lost_prints_its_key() {
+    let mut pending = Pending::of("call bank.add 1 --receipt r.json --idempotency-key once").await;
+    let id = "0b6c0000-0000-7000-8000-000000000000";
+    pending.respond(200, &json!({ "id": id, "status": "done", "result": "2" })).await;
+    let (code, error) = pending.go_away().await;
+    assert!(code == Some(4) && error["idempotency_key"] == "once" && error["id"] == id, "{error}");
+}
+
+#[tokio::test]
 async fn an_error_of_the_platform_keeps_its_code_and_kind() {
     for (status, kind, code, check) in
         [(404, "unknown-function", 2, None), (503, "unavailable", 3, Some("quorate outbox bank"))]
