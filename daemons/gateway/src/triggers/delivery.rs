@@ -145,7 +145,7 @@ impl Held<'_> {
         let body = reply(answer, &self.delivery.id, correlation_id, replies.description.bytes_max);
         self.trigger
             .insist(|| async {
-                replies.sqs.reply(&self.delivery, correlation_id, &body).await.map_err(of_sqs)
+                replies.sqs.reply(&self.delivery, correlation_id, &body).await.map(drop).map_err(of_sqs)
             })
             .await
     }

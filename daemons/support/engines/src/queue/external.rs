@@ -25,8 +25,9 @@ pub trait ExternalQueue: Send + Sync {
     /// Deletes a message if it exists.
     async fn delete(&self, handle: &Handle) -> Result<(), Failure>;
 
-    /// Sends the reply to a message of another queue. In a FIFO queue, it gets that message's group.
-    async fn reply(&self, to: &Delivery, correlation_id: &str, body: &str) -> Result<(), Failure>;
+    /// Sends the reply to a message of another queue. In a FIFO queue, it gets that message's group. Returns the time of
+    /// the response on the clock of SQS, in milliseconds since 1970 and rounded down to a second, if the response has one.
+    async fn reply(&self, to: &Delivery, correlation_id: &str, body: &str) -> Result<Option<u64>, Failure>;
 
     /// Sends a message, and returns the id that SQS has given it.
     async fn send(&self, message: NewMessage<'_>) -> Result<String, Failure>;
@@ -71,6 +72,8 @@ pub struct Delivery {
     pub attributes: BTreeMap<String, String>,
     /// Its message group.
     pub group: Option<String>,
+    /// When it has entered the queue, on the clock of SQS, in milliseconds since 1970. A redrive lets it enter anew.
+    pub sent_ms: u64,
     /// How often it was received, including this time.
     pub receives: u32,
     /// What deletes or hides it.

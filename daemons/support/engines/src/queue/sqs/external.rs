@@ -15,8 +15,22 @@ use crate::{
 };
 use async_trait::async_trait;
 use aws_config::{Region, SdkConfig};
-use aws_sdk_sqs::types::{Message, MessageAttributeValue, MessageSystemAttributeName, QueueAttributeName};
-use std::{slice, sync::Arc, time::Duration};
+use aws_sdk_sqs::{
+    config::{
+        ConfigBag, Intercept, RuntimeComponents, interceptors::BeforeDeserializationInterceptorContextRef,
+    },
+    error::BoxError,
+    primitives::{DateTime, DateTimeFormat},
+    types::{Message, MessageAttributeValue, MessageSystemAttributeName, QueueAttributeName},
+};
+use std::{
+    slice,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 /// The length of a long poll. One that outlives its gateway costs the next messages a receive, so it is short.
 const POLL: Duration = Duration::from_secs(2);
@@ -40,6 +54,44 @@ impl External {
             .ok_or_else(|| format!("the queue `{address}` does not exist, or this role may not use it"))?;
         Ok(Self { sqs, url: url.into(), is_fifo: name.ends_with(".fifo") })
     }
+
+    async fn send_dated(&self, message: NewMessage<'_>, date: ResponseDate) -> Result<String, Cause> {
+        let NewMessage { body, attributes, group, unique } = message;
+        let mut request = self.sqs.client.send_message().queue_url(&*self.url).message_body(body);
+        for (name, value) in attributes {
+            let value = MessageAttributeValue::builder().data_type("String").string_value(*value).build()?;
+            request = request.message_attributes(*name, value);
+        }
+        if self.is_fifo {
+            request = request.message_group_id(group).message_deduplication_id(unique);
+        }
+        let request = request.customize().interceptor(date);
+        let sent = request.send().await.map_err(|error| self.sqs.explain("SendMessage", &error))?;
+        Ok(sent.message_id.unwrap_or_default())
+    }
+}
+
+/// The header `Date` of the last response to a request, in milliseconds since 1970; 0 if it has none.
+#[derive(Clone, Debug, Default)]
+struct ResponseDate(Arc<AtomicU64>);
+
+impl Intercept for ResponseDate {
+    fn name(&self) -> &'static str {
+        "ResponseDate"
+    }
+
+    fn read_before_deserialization(
+        &self,
+        context: &BeforeDeserializationInterceptorContextRef<'_>,
+        _: &RuntimeComponents,
+        _: &mut ConfigBag,
+    ) -> Result<(), BoxError> {
+        let date = context.response().headers().get("date");
+        let date = date.and_then(|date| DateTime::from_str(date, DateTimeFormat::HttpDate).ok());
+        let seconds = date.and_then(|date| u64::try_from(date.secs()).ok());
+        self.0.store(1000 * seconds.unwrap_or(0), Ordering::Relaxed);
+        Ok(())
+    }
 }
 
 /// The region in `arn:aws:sqs:REGION:…` or `https://sqs.REGION.amazonaws.com/…`.
@@ -60,6 +112,7 @@ fn delivery(message: Message) -> Delivery {
     let receives = number(&message, &MessageSystemAttributeName::ApproximateReceiveCount).unwrap_or(1);
     Delivery {
         handle: handle(&message),
+        sent_ms: number(&message, &MessageSystemAttributeName::SentTimestamp).unwrap_or(0),
         receives: u32::try_from(receives).unwrap_or(u32::MAX),
         id: message.message_id.unwrap_or_default(),
         body: message.body.unwrap_or_default(),
@@ -119,27 +172,16 @@ impl ExternalQueue for External {
         Ok(self.sqs.delete_from(&self.url, slice::from_ref(handle)).await?)
     }
 
-    async fn reply(&self, to: &Delivery, correlation_id: &str, body: &str) -> Result<(), Cause> {
+    async fn reply(&self, to: &Delivery, correlation_id: &str, body: &str) -> Result<Option<u64>, Cause> {
         // A later delivery may succeed where this one has failed.
         let (unique, group) = (&format!("{}-{}", to.id, to.receives), to.group.as_ref().unwrap_or(&to.id));
-        self.send(NewMessage { body, attributes: &[("CorrelationId", correlation_id)], group, unique })
-            .await
-            .map(drop)
+        let date = ResponseDate::default();
+        let message = NewMessage { body, attributes: &[("CorrelationId", correlation_id)], group, unique };
+        self.send_dated(message, date.clone()).await?;
+        Ok(Some(date.0.load(Ordering::Relaxed)).filter(|ms| *ms > 0))
     }
 
-    async fn send(
-        &self,
-        NewMessage { body, attributes, group, unique }: NewMessage<'_>,
-    ) -> Result<String, Cause> {
-        let mut request = self.sqs.client.send_message().queue_url(&*self.url).message_body(body);
-        for (name, value) in attributes {
-            let value = MessageAttributeValue::builder().data_type("String").string_value(*value).build()?;
-            request = request.message_attributes(*name, value);
-        }
-        if self.is_fifo {
-            request = request.message_group_id(group).message_deduplication_id(unique);
-        }
-        let sent = request.send().await.map_err(|error| self.sqs.explain("SendMessage", &error))?;
-        Ok(sent.message_id.unwrap_or_default())
+    async fn send(&self, message: NewMessage<'_>) -> Result<String, Cause> {
+        self.send_dated(message, ResponseDate::default()).await
     }
 }
