@@ -13,7 +13,7 @@ pub fn check(bytes: &[u8]) {
     for function in [None, Some("shop.order")] {
         let [first, again] =
             ["first", "again"].map(|id| Message::read(id, &body, &BTreeMap::new(), function));
-        assert_eq!((&first.key, &first.work), (&again.key, &again.work));
+        assert_eq!((&first.key, &first.content, &first.work), (&again.key, &again.content, &again.work));
         if let (Some(function), Ok(work)) = (function, &first.work) {
             assert_eq!(
                 *work,

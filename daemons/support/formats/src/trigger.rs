@@ -14,6 +14,8 @@ const CORRELATION_BYTES_MAX: usize = 1024;
 pub struct Message {
     /// What its duplicates have, too, if the sender has provided anything.
     pub key: Option<String>,
+    /// The digest of what its sender has written. A retry has the same, also in another envelope of SNS.
+    pub content: String,
     /// What the sender recognises the reply by.
     pub correlation_id: String,
     /// What it asks for, or why it is malformed.
@@ -61,6 +63,12 @@ struct Envelope {
     event: Option<String>,
     content: Option<String>,
     attributes: BTreeMap<String, String>,
+    /// The topic, the subject and the text of a notification of SNS. The rest differs each time that it is published.
+    published: Option<Value>,
+}
+
+fn sha256(text: &str) -> String {
+    hex::encode(digest(&SHA256, text.as_bytes()).as_ref())
 }
 
 /// A string's content, or any other value as JSON.
@@ -84,7 +92,8 @@ impl Envelope {
             let attributes = attributes
                 .filter_map(|(name, typed)| Some((name, members(&typed).remove("Value")?)))
                 .collect();
-            return Self { event: get("MessageId"), content: get("Message"), attributes };
+            let published = Some(json!(["TopicArn", "Subject", "Message"].map(get)));
+            return Self { event: get("MessageId"), content: get("Message"), attributes, published };
         }
         if has(&["id", "detail-type", "source", "detail"]) {
             return Self { event: get("id"), content: get("detail"), ..Self::default() };
@@ -93,10 +102,7 @@ impl Envelope {
         // Such an event has no id, but the sequencer of its object makes its text unique.
         let is_of_s3 =
             records[0]["eventSource"] == "aws:s3" && records[0]["s3"]["object"]["sequencer"].is_string();
-        Self {
-            event: is_of_s3.then(|| hex::encode(digest(&SHA256, body.as_bytes()).as_ref())),
-            ..Self::default()
-        }
+        Self { event: is_of_s3.then(|| sha256(body)), ..Self::default() }
     }
 }
 
@@ -121,21 +127,31 @@ impl Message {
             .or(fields.get("id").filter(|id| !id.is_empty()))
             .map_or(id, String::as_str)
             .to_owned();
-        if correlation_id.len() > CORRELATION_BYTES_MAX
-            || correlation_id.contains(|it: char| it.is_control() || NOT_IN_SQS.contains(&it))
-        {
-            let detail = format!(
-                "a correlation id has at most {CORRELATION_BYTES_MAX} bytes, and no control characters"
-            );
-            return Self { key, correlation_id: id.into(), work: Err(detail) };
-        }
         let work = match function {
             Some(function) => {
                 Ok(Work::Call { function: function.into(), input: body.into(), receipt: false })
             }
             None => request(content),
         };
-        Self { key, correlation_id, work }
+        let written = match (&work, &envelope.published) {
+            (_, Some(published)) if function.is_some() => json!({ "published": published }),
+            (Ok(Work::Call { function: name, input, receipt }), _) if function.is_none() => {
+                json!({ "call": [name, input, receipt] })
+            }
+            (Ok(Work::Submission(submission)), _) => json!({ "submission": submission }),
+            _ if function.is_none() => json!({ "malformed": content }),
+            _ => json!({ "body": body }),
+        };
+        let content = sha256(&written.to_string());
+        if correlation_id.len() > CORRELATION_BYTES_MAX
+            || correlation_id.contains(|it: char| it.is_control() || NOT_IN_SQS.contains(&it))
+        {
+            let detail = format!(
+                "a correlation id has at most {CORRELATION_BYTES_MAX} bytes, and no control characters"
+            );
+            return Self { key, content, correlation_id: id.into(), work: Err(detail) };
+        }
+        Self { key, content, correlation_id, work }
     }
 }
 
@@ -226,7 +242,7 @@ mod tests {
     #[test]
     fn the_fields_of_a_function_s_input_mean_nothing_to_the_platform() {
         let body = r#"{"id": "a", "idempotency_key": "b"}"#;
-        let Message { key, correlation_id, work } = read(body, Some("f"));
+        let Message { key, correlation_id, work, .. } = read(body, Some("f"));
         assert_eq!((key, &*correlation_id), (None, "m"));
         assert_eq!(work, Ok(Work::Call { function: "f".into(), input: body.into(), receipt: false }));
     }
@@ -244,6 +260,31 @@ mod tests {
                 && key(json!("01")) != key(json!("02"))
                 && key(Value::Null).is_none()
         );
+    }
+
+    #[test]
+    fn a_retry_through_sns_has_the_same_content_in_another_envelope() {
+        let published = |id: &str, topic: &str, text: &str| {
+            let envelope = json!({ "Type": "Notification", "MessageId": id, "Timestamp": id, "TopicArn": topic, "Message": text });
+            read(&envelope.to_string(), Some("f"))
+        };
+        let (first, retry) = (published("1", "orders", "ada 5"), published("2", "orders", "ada 5"));
+        assert!(first.content == retry.content && first.work != retry.work);
+        assert_ne!(first.content, published("2", "orders", "ada 6").content);
+        assert_ne!(first.content, published("2", "refunds", "ada 5").content);
+    }
+
+    #[test]
+    fn the_id_of_a_request_is_no_part_of_its_content() {
+        let content =
+            |id, input| read(&json!({ "id": id, "function": "f", "input": input }).to_string(), None).content;
+        assert!(content(1, "a") == content(2, "a") && content(1, "a") != content(1, "b"));
+    }
+
+    /// Records have these digests.
+    #[test]
+    fn the_digest_of_a_content_stays_the_same() {
+        assert_eq!(read("ada 5", Some("f")).content, sha256(r#"{"body":"ada 5"}"#));
     }
 
     #[test]
