@@ -47,7 +47,7 @@ impl Boto {
         format!("arn:aws:sqs:eu-central-1:123456789012:{queue}")
     }
 
-    /// Creates a queue with the dead-letter queue `dead-NAME`.
+    /// Creates a queue with the dead-letter queue `dead-NAME`. If `max_receives` is 0, it has no redrive policy.
     pub fn create_queue(&self, name: &str, max_receives: u32) {
         let (dead, mut attributes) = (format!("dead-{name}"), json!({ "VisibilityTimeout": "1" }));
         if name.ends_with(".fifo") {
@@ -55,10 +55,10 @@ impl Boto {
                 (json!("true"), json!("true"));
         }
         self.call("sqs.create_queue", json!({ "QueueName": dead, "Attributes": attributes }));
-        attributes["RedrivePolicy"] =
-            json!({ "deadLetterTargetArn": Self::arn(&dead), "maxReceiveCount": max_receives })
-                .to_string()
-                .into();
+        if max_receives > 0 {
+            let policy = json!({ "deadLetterTargetArn": Self::arn(&dead), "maxReceiveCount": max_receives });
+            attributes["RedrivePolicy"] = policy.to_string().into();
+        }
         self.call("sqs.create_queue", json!({ "QueueName": name, "Attributes": attributes }));
     }
 

@@ -19,7 +19,7 @@ mod platform;
 mod play;
 pub(crate) mod programs;
 mod recent;
-mod repeats;
+pub(crate) mod repeats;
 pub(crate) mod requests;
 mod scaling;
 mod state;

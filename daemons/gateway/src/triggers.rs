@@ -1,12 +1,16 @@
 //! Triggers: turns the messages of an application's queues into requests.
 //!
-//! Each gateway receives from each queue. `attempts` executes a message at most once,
-//! and `delivery` sees it through to its reply and deletion. `dead_letters` recognises it after a redrive, and `status`
-//! tells operators and the autoscaler how the trigger is doing.
+//! Each gateway receives from each queue. `decision` decides whether a message runs and what its reply is, from the `history`
+//! of its key and the `outcomes` of its requests. These three do no I/O. `delivery` carries out the decisions, and `attempts`
+//! reads and writes the records for it. `dead_letters` recognises a message after a redrive, and `status` tells operators and
+//! the autoscaler how the trigger is doing.
 
 mod attempts;
 mod dead_letters;
+mod decision;
 mod delivery;
+mod history;
+mod outcomes;
 mod status;
 
 use crate::{gateway::Gateway, grant::Grant, routes::requests::meant};

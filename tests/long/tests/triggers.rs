@@ -20,6 +20,20 @@ const ECHO: &str = r#"(module
     (memory (export "memory") 1)
     (func (export "echo") (call $output (i32.const 0) (call $input (i32.const 0) (i32.const 65536)))))"#;
 
+/// A program that prints its input.
+const CAT: &str = r#"(module
+    (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))
+    (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+    (memory (export "memory") 1)
+    (func (export "_start")
+        (i32.store (i32.const 0) (i32.const 16))
+        (i32.store (i32.const 4) (i32.const 1024))
+        (drop (call $read (i32.const 0) (i32.const 0) (i32.const 1) (i32.const 4)))
+        (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))"#;
+
+/// In place of a `maxReceiveCount`, this gives a queue no redrive policy.
+const NO_POLICY: u32 = 0;
+
 /// A platform whose trigger `work` replies to the queue `replies`, with a ledger in which ada has 0.
 struct Shop {
     platform: Platform,
@@ -74,9 +88,9 @@ impl Shop {
         self.platform.data.answer(&["call", "account.balance", name]).await.trim().into()
     }
 
-    async fn deploy_echo(&self) {
-        let file = self.platform.data.place("echo.wasm");
-        fs::write(&file, wat::parse_str(ECHO).expect("a module")).expect("written");
+    async fn deploy(&self, name: &str, module: &str) {
+        let file = self.platform.data.place(&format!("{name}.wasm"));
+        fs::write(&file, wat::parse_str(module).expect("a module")).expect("written");
         self.platform.data.answer(&["deploy", &file]).await;
     }
 
@@ -120,6 +134,99 @@ async fn duplicates_run_once_and_a_failed_message_runs_after_its_redrive() {
     }
     assert_eq!(shop.balance("bob").await, "7");
     eventually("an empty queue", async || (shop.boto.count("work") == 0).then_some(())).await;
+    shop.platform.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
+async fn after_a_failed_reply_only_a_later_message_runs() {
+    for max_receives in [1, NO_POLICY] {
+        let shop = Shop::open("work", max_receives, "function = \"account.deposit\"").await;
+        // This duplicate is sent first, and arrives when the deposit would succeed.
+        let key = json!({ "IdempotencyKey": { "DataType": "String", "StringValue": "c" } });
+        shop.boto.call(
+            "sqs.send_message",
+            json!({ "QueueUrl": "work", "MessageBody": "bob 7", "MessageAttributes": key, "DelaySeconds": 8 }),
+        );
+        shop.boto.send("work", "bob 7", Some("c"));
+        let reasons = async || shop.platform.data.answer(&["triggers", "failures", "work"]).await;
+        eventually("the failure", async || reasons().await.contains("account.deposit").then_some(())).await;
+        shop.platform.data.answer(&["call", "account.open", "bob 0"]).await;
+        let replies = shop.replies(2).await;
+        eventually("an empty queue", async || (shop.boto.count("work") == 0).then_some(())).await;
+        assert_eq!(shop.balance("bob").await, "0");
+        assert!(
+            replies[0]["status"] == "failed" && replies[0]["error"] == replies[1]["error"],
+            "{replies:?}"
+        );
+        assert_eq!(replies[0]["id"], replies[1]["id"]);
+
+        // A retry right after the reply still counts as a duplicate.
+        eventually("a retry", async || {
+            (shop.ask("bob 7", Some("c")).await["status"] == "done").then_some(())
+        })
+        .await;
+        assert_eq!(shop.balance("bob").await, "7");
+        shop.platform.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
+async fn without_a_redrive_policy_a_failed_message_gets_one_reply_and_frees_its_group() {
+    let shop = Shop::open("work.fifo", NO_POLICY, "allow = [\"account\"]").await;
+    let call = |function, input| json!({ "function": function, "input": input }).to_string();
+    for body in ["hello".into(), call("account.deposit", "bob 7"), call("account.open", "bob 0")] {
+        shop.boto.call(
+            "sqs.send_message",
+            json!({ "QueueUrl": "work.fifo", "MessageBody": body, "MessageGroupId": "g" }),
+        );
+    }
+    let replies = shop.replies(3).await;
+    let kinds = Vec::from_iter(replies.iter().map(|reply| reply["error"]["kind"].as_str()));
+    assert_eq!(kinds, [Some("malformed-body"), Some("failed"), None]);
+    eventually("an empty queue", async || (shop.boto.count("work.fifo") == 0).then_some(())).await;
+    assert_eq!(shop.balance("bob").await, "0");
+    let reasons = shop.platform.data.answer(&["triggers", "failures", "work"]).await;
+    assert!(reasons.contains("malformed-body") && reasons.contains("account.deposit"), "{reasons}");
+    shop.platform.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
+async fn a_retry_through_sns_gets_the_first_result() {
+    let shop = Shop::open("work", 1, "function = \"echo\"").await;
+    shop.deploy("echo", ECHO).await;
+    let topic = shop.boto.call("sns.create_topic", json!({ "Name": "orders" }))["TopicArn"].take();
+    shop.boto.call(
+        "sns.subscribe",
+        json!({ "TopicArn": topic, "Protocol": "sqs", "Endpoint": Boto::arn("work") }),
+    );
+    let publish = async |text: &str| {
+        let key = json!({ "IdempotencyKey": { "DataType": "String", "StringValue": "a" } });
+        shop.boto
+            .call("sns.publish", json!({ "TopicArn": topic, "Message": text, "MessageAttributes": key }));
+        shop.replies(1).await.remove(0)
+    };
+    let (first, retry) = (publish("ada 5").await, publish("ada 5").await);
+    assert!(first["result"].as_str().is_some_and(|input| input.contains("TopicArn")), "{first}");
+    assert_eq!((&retry["id"], &retry["result"]), (&first["id"], &first["result"]), "{retry}");
+    assert_eq!(publish("ada 6").await["error"]["kind"], "idempotency-key-reused");
+    shop.platform.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto or etcd: tests/all aws"]
+async fn a_message_fails_if_its_program_answers_with_an_error() {
+    let shop = Shop::open("work", 2, "function = \"cat\"").await;
+    shop.deploy("cat", CAT).await;
+    for output in ["Status: 201\n\nmade", "no response of CGI"] {
+        assert_eq!(shop.ask(output, None).await["result"], output);
+    }
+    let reply = shop.ask("Status: 404\n\nno such page", None).await;
+    assert_eq!(reply["status"], "failed", "{reply}");
+    assert_eq!(reply["error"]["detail"], "cat: the program has answered with status 404: no such page");
+    assert_eq!(shop.take("dead-work", 1).await, ["Status: 404\n\nno such page"]);
     shop.platform.stop().await;
 }
 
@@ -190,7 +297,7 @@ async fn events_wait_for_their_function_and_arrive_unchanged() {
     shop.shows("/v1/triggers", r#""waiting":4"#).await;
     assert!(shop.platform.data.answer(&["triggers", "list"]).await.contains("no function `echo`"));
 
-    shop.deploy_echo().await;
+    shop.deploy("echo", ECHO).await;
     let replies = shop.replies(4).await;
     let with = |words| {
         replies

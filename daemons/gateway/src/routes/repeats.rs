@@ -60,7 +60,7 @@ pub(super) fn digests(key: &str, variables: &str, body: &[u8], stranger: Option<
 }
 
 /// In what a request differs from the stored one, in words; `None` if it is a repeat.
-pub(super) fn difference(stored: &Request, request: &Request, key: &str) -> Option<&'static str> {
+pub(crate) fn difference(stored: &Request, request: &Request, key: &str) -> Option<&'static str> {
     let Request {
         expression,
         parameters,
@@ -71,6 +71,7 @@ pub(super) fn difference(stored: &Request, request: &Request, key: &str) -> Opti
         caller: _,
         epochs: _,
         traceparent: _,
+        trigger: _,
     } = request;
     if (expression, digits, receipt) != (&stored.expression, &stored.digits, &stored.receipt) {
         return Some(OTHER_BODY);

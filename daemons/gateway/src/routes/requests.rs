@@ -336,7 +336,7 @@ pub(super) fn take_result(
 }
 
 /// The text that a result is; `None` for a number. Records have texts in quotes.
-pub(super) fn text_of(result: &str) -> Option<Vec<u8>> {
+pub(crate) fn text_of(result: &str) -> Option<Vec<u8>> {
     if !result.starts_with(['"', 'x']) {
         return None;
     }

@@ -8,6 +8,7 @@
 use super::Trigger;
 use crate::{api::Problem, problem::WithDetail};
 use quorate_engines::{clock::millis, queue::external::Delivery};
+use quorate_formats::trigger::Message;
 use quorate_records::{deployed::sha256, triggers::Note};
 use quorate_request::ProblemKind;
 
@@ -16,6 +17,8 @@ use serde_json::json;
 /// The key of a delivery.
 pub(super) struct Claim {
     pub(super) key: String,
+    /// Whether the key is that of a dead letter.
+    pub(super) is_inherited: bool,
     /// The name of the record with its note, if it has one.
     record: Option<String>,
 }
@@ -23,19 +26,27 @@ pub(super) struct Claim {
 impl Claim {
     /// A key that survives a redrive, or does not have to.
     pub(super) fn without_note(key: String) -> Self {
-        Self { key, record: None }
+        Self { key, is_inherited: false, record: None }
     }
 }
 
 impl Trigger {
     /// Finds the key of a message whose sender has given it none.
-    pub(super) async fn claim(&self, delivery: &Delivery, is_last: bool) -> Result<Claim, Problem> {
+    pub(super) async fn claim(
+        &self,
+        delivery: &Delivery,
+        message: &Message,
+        is_last: bool,
+    ) -> Result<Claim, Problem> {
         let Delivery { id, body, attributes, group, receives, .. } = delivery;
         let (own, record) = (
             format!("message {id}"),
             format!("{}/{}", self.name, sha256(json!([body, attributes, group]).to_string().as_bytes())),
         );
-        let may_inherit = *receives == 1 || self.attempt(&own).await?.is_new;
+        let may_inherit = *receives == 1 || {
+            let history = self.history(&own, message).await?;
+            history.is_clean() && history.verdict.is_none()
+        };
         let now_ms = self.now_ms();
         let dead_ms = is_last.then(|| now_ms + millis(self.lease()));
         let claim = |notes: &mut Vec<Note>| {
@@ -53,7 +64,8 @@ impl Trigger {
         let Some(key) = Note::change(self.gateway.engine.store(), &record, claim).await? else {
             return Ok(Claim::without_note(own));
         };
-        if key != own {
+        let is_inherited = key != own;
+        if is_inherited {
             tracing::warn!(
                 trigger = self.name,
                 message_id = id,
@@ -61,7 +73,7 @@ impl Trigger {
                 "a message equals a dead letter, and counts as its redrive"
             );
         }
-        Ok(Claim { key, record: Some(record) })
+        Ok(Claim { key, is_inherited, record: Some(record) })
     }
 
     /// Lets a message in its last delivery count as a dead letter only from this time on. Fails if another one has

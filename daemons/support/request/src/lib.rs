@@ -7,9 +7,11 @@
 
 mod function;
 mod kind;
+mod trigger;
 
 pub use function::{Callee, FunctionLimits, InputKind, Settings, Shape, code};
 pub use kind::{Consequence, ProblemKind};
+pub use trigger::{Ground, Triggered, Verdict};
 
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
@@ -45,6 +47,9 @@ pub struct Request {
     /// The header `traceparent` that it came with, which the messages of its calls pass on; empty if it had none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub traceparent: String,
+    /// What a trigger has added, if the request is one of its records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trigger: Option<Box<Triggered>>,
 }
 
 /// An HTTP request to a program. Its headers and its body are its parameters, which are forgotten when it ends.
