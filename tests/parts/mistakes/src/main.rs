@@ -1,4 +1,4 @@
-//! Checks that tests notice deliberate mistakes in the rules of consensus, and of messages between functions.
+//! Checks that tests notice deliberate mistakes in the rules of consensus, of messages between functions, and of triggers.
 //!
 //! `tests/mistakes.txt` of a crate has its mistakes. This program writes a copy of the crate into the target folder,
 //! in which the variable `MISTAKE` selects one of them, and builds its tests once. Then it runs the tests that
@@ -46,10 +46,15 @@ struct Subject {
     tests: &'static [&'static str],
 }
 
-const SUBJECTS: [Subject; 2] = [
+const SUBJECTS: [Subject; 3] = [
     Subject { package: "quorate-pbft", folder: "pbft", tests: &["--test=all", "--features=sim"] },
     // With the features of `quorate-unify`, its dependencies are those that `cargo test` has built.
     Subject { package: "quorate-pods", folder: "daemons/pods", tests: &["--package=quorate-unify", "--lib"] },
+    Subject {
+        package: "quorate-gateway",
+        folder: "daemons/gateway",
+        tests: &["--package=quorate-unify", "--lib"],
+    },
 ];
 
 fn main() -> Result<ExitCode> {
