@@ -10,6 +10,7 @@ use super::{
     budget::Budget,
     mail::Way,
     round::{Envelope, NotCalled, Round},
+    sending::Halt,
 };
 use crate::call::numbers_in;
 use quorate_formats::{
@@ -24,6 +25,13 @@ use uuid::Uuid;
 
 /// Once the replies to a batch are this long, its other messages wait for the next one.
 const REPLY_BYTES: usize = 256 << 10;
+
+/// An exit status is how a program refuses its input. Any other export has `fail` for that.
+fn has_crashed(halt: &Halt, message: &Message) -> bool {
+    let is_program =
+        matches!(Target::parse(&message.target), Ok(Target::Function { export, .. }) if export == "_start");
+    !is_program && CallError::from_bytes(&halt.error).is_some_and(|error| error.is_exit())
+}
 
 impl Round<'_> {
     /// `fill` says how full the batch's lane is.
@@ -92,6 +100,7 @@ impl Round<'_> {
             Err(NotCalled::Failed(halt)) => {
                 self.step();
                 let ((kind, detail), id) = (halt.reason(), Uuid::from_bytes(message.id));
+                let kind = if has_kinds && has_crashed(&halt, message) { kind::EXIT.into() } else { kind };
                 let line = format!(
                     "refused the message {id} from {sender} to {}: {detail} ({kind})\n",
                     message.target

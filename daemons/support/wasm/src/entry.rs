@@ -37,7 +37,7 @@ pub(crate) fn reason(stop: Stop, host: &Host) -> CallError {
         _ if host.fuel < 0 => CallError::OutOfFuel { limit: host.limits.fuel },
         Stop::OutOfFuel => CallError::OutOfFuel { limit: host.limits.fuel },
         Stop::OutOfMemory => CallError::OutOfMemory { limit: host.limits.memory as u64 },
-        Stop::Exit(status) => CallError::Failed(format!("it ended with exit status {status}")),
+        Stop::Exit(status) => CallError::exit(status),
         Stop::Error(error) => error,
     }
 }

@@ -250,7 +250,20 @@ impl Trap {
     }
 }
 
+/// What begins the message of a call that has ended its process. Journals contain it.
+const EXIT: &str = "it ended with exit status ";
+
 impl CallError {
+    pub(crate) fn exit(status: i32) -> Self {
+        Self::Failed(format!("{EXIT}{status}"))
+    }
+
+    /// Whether the function has ended its process with a status other than 0, as Go does after a panic.
+    #[must_use]
+    pub fn is_exit(&self) -> bool {
+        matches!(self, Self::Failed(message) if message.strip_prefix(EXIT).is_some_and(|rest| rest.parse::<i32>().is_ok()))
+    }
+
     /// A stable name for programs, such as `out-of-fuel`.
     #[must_use]
     pub const fn as_str(&self) -> &'static str {

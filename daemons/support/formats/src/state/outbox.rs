@@ -48,6 +48,8 @@ pub mod kind {
     pub const DEADLINE: &str = "deadline";
     /// The receiver has sent a message that is malformed or not allowed.
     pub const INVALID: &str = "invalid-message";
+    /// The receiver has ended its process, although it is no program.
+    pub const EXIT: &str = "exit";
     /// The receiver was a part of a cycle that multiplies its messages.
     pub const CYCLE: &str = "cycle";
 }

@@ -33,7 +33,11 @@ static void control(void) {
     quorate_print(quorate_cursor());
 }
 
-static void shout(void) { quorate_print(quorate_format("%s!%s", quorate_text(), quorate_caller())); }
+static void shout(void) {
+    char *word = quorate_text();
+    if (strcmp(word, "mistake") == 0) __builtin_trap();
+    quorate_print(quorate_format("%s!%s", word, quorate_caller()));
+}
 
 static void report(void) {
     QuorateReply reply = quorate_reply();

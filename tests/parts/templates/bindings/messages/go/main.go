@@ -56,7 +56,12 @@ func control(word string) (string, error) {
 	return q.Cursor(), nil
 }
 
-func shout(word string) (string, error) { return word + "!" + q.Caller(), nil }
+func shout(word string) (string, error) {
+	if word == "mistake" {
+		panic("a mistake")
+	}
+	return word + "!" + q.Caller(), nil
+}
 
 func report(reply q.Reply) error {
 	data := fmt.Sprintf("%s %d %s", reply.Outcome, reply.Status, reply.Body)

@@ -33,7 +33,10 @@ export function control(word) {
 }
 
 /** @param {string} word */
-export const shout = (word) => `${word}!${caller()}`;
+export function shout(word) {
+  if (word === "mistake") throw new TypeError("a mistake");
+  return `${word}!${caller()}`;
+}
 
 /** @param {{ tag: string, outcome: string, kind?: string, status?: number, text(): string }} reply */
 export function _reply(reply) {

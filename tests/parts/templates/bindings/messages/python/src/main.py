@@ -38,6 +38,8 @@ def control(word: str) -> str:
 
 @export
 def shout(word: str) -> str:
+    if word == "mistake":
+        raise ValueError("a mistake")
     return f"{word}!{context.caller()}"
 
 

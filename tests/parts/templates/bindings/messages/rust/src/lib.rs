@@ -44,6 +44,7 @@ fn control(word: &str) -> String {
 }
 
 fn shout(word: &str) -> String {
+    assert!(word != "mistake", "a mistake");
     format!("{word}!{}", caller())
 }
 
