@@ -51,9 +51,7 @@ pub(crate) enum Triggers {
 fn trigger_row(trigger: TriggerStatus) -> [String; 5] {
     let state = match (trigger.problem, trigger.max_receives) {
         (Some(problem), _) => format!("blocked: {}", cell(&problem)),
-        (None, None) => {
-            "receiving; without a redrive policy, a failing message returns until SQS deletes it".into()
-        }
+        (None, None) => "receiving; without a redrive policy, a failing message is deleted in the end".into(),
         (None, Some(_)) => "receiving".into(),
     };
     [trigger.name, trigger.queue, trigger.waiting.to_string(), trigger.in_flight.to_string(), state]

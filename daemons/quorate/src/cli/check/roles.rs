@@ -185,7 +185,7 @@ async fn as_gateway(config: &Config, engine: &Engine, outbound: &QueueName, repo
             queue.hide(&no_message(), Duration::ZERO).await?;
             queue.delete(&no_message()).await?;
             let lacks_redrive = queue.describe().await?.max_receives.is_none();
-            let redrive = "its queue has no redrive policy, so SQS deletes a failing message in the end";
+            let redrive = "its queue has no redrive policy, so a failing message is deleted in the end";
             // Receiving or replying here would disturb the application, but the gateways know how they fare.
             let status = TriggerStatus::table(engine.store())
                 .get(name)
