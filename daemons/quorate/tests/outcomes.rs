@@ -126,6 +126,14 @@ async fn ctrl_c_leaves_the_outcome_open() {
 }
 
 #[tokio::test]
+async fn ctrl_c_ends_a_command_whose_errors_nobody_reads() {
+    let mut pending = Pending::of("functions restore bank file").await;
+    drop(pending.command.stderr.take());
+    signal(&pending.command, Signal::INT);
+    assert_eq!(timeout(PATIENCE, pending.command.wait()).await.unwrap().unwrap().code(), Some(4));
+}
+
+#[tokio::test]
 async fn a_platform_that_goes_away_during_a_switch_leaves_the_outcome_open() {
     let mut pending = Pending::of("functions roll-back bank 2").await;
     pending.respond(202, &bank(Some(2))).await;

@@ -2,7 +2,6 @@
 
 use super::{
     env_file::EnvFileError,
-    outcome::Change,
     project_error::{FILE, NewError, ProjectError},
 };
 use crate::{control, data_lock::DataLockError, log::FilterError, supervisor::SupervisorError};
@@ -389,6 +388,7 @@ impl Failure {
     pub(crate) fn is_silent(&self) -> bool {
         match self {
             Self::Output(error) => error.kind() == io::ErrorKind::BrokenPipe,
+            Self::Unconfirmed { cause, change } => change.is_made && cause.is_silent(),
             Self::Control => true,
             _ => false,
         }
@@ -484,6 +484,15 @@ impl Failure {
     }
 }
 
+/// The latest change of a command, unless the platform has said that it has failed.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    /// The command that shows its outcome.
+    pub(super) inquiry: String,
+    /// Whether it is known to have taken effect.
+    pub(super) is_made: bool,
+}
+
 /// Says what is known about a change, and how to learn the rest.
 fn unconfirmed(cause: &Failure, Change { inquiry, is_made }: &Change) -> String {
     let why = match cause {
@@ -494,7 +503,7 @@ fn unconfirmed(cause: &Failure, Change { inquiry, is_made }: &Change) -> String 
         cause => cause.to_string(),
     };
     match (is_made, cause.is_cut_off()) {
-        (true, _) => format!("{why}. The change was made before that; `{inquiry}` shows it"),
+        (true, _) => format!("{why}. A change was made before that; `{inquiry}` shows it"),
         (false, true) => {
             format!("{why}. The change may take effect, or may have; `{inquiry}` shows the outcome")
         }

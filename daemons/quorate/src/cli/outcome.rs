@@ -4,23 +4,18 @@
 //! folder calls [`note`]. From the first change on, a thread waits for Ctrl-C, so that a command that blocks is accounted for, too.
 //! Calls have an idempotency key instead, and groups a signed call.
 
-use super::failure::Failure;
+use super::failure::{Change, Failure};
 use quorate_gateway::client::ChangeEvent;
 use quorate_process::shutdown::asked_to_end;
 use std::{
     io::{IsTerminal, stderr},
     sync::{Mutex, MutexGuard, Once, PoisonError, mpsc},
     thread,
+    time::Duration,
 };
 
-/// The latest change of a command, unless the platform has said that it has failed.
-#[derive(Clone, Debug)]
-pub(crate) struct Change {
-    /// The command that shows its outcome.
-    pub(super) inquiry: String,
-    /// Whether it is known to have taken effect.
-    pub(super) is_made: bool,
-}
+/// How long a command that was interrupted tries to say so.
+const LAST_WORDS: Duration = Duration::from_secs(1);
 
 /// The command of this process. There is one, as there is one handler for a signal.
 struct Command {
@@ -71,13 +66,19 @@ fn watch_signals() {
         // The lock keeps the command from reporting another end meanwhile.
         let mut command = command();
         if !command.has_ended {
-            if stderr().is_terminal() {
-                // The line has `^C`, or a progress bar.
-                eprintln!();
-            }
-            let failure = Failure::Interrupted.after(command.change.take());
-            failure.print(command.is_json);
-            std::process::exit(failure.exit() as i32);
+            let (failure, is_json) = (Failure::Interrupted.after(command.change.take()), command.is_json);
+            let (code, (printing, printed)) = (failure.exit() as i32, mpsc::channel::<()>());
+            // The same signal may have ended the reader of standard error. Printing then panics, and a full pipe blocks it.
+            let _ = thread::Builder::new().spawn(move || {
+                if stderr().is_terminal() {
+                    // The line has `^C`, or a progress bar.
+                    eprintln!();
+                }
+                failure.print(is_json);
+                drop(printing);
+            });
+            let _ = printed.recv_timeout(LAST_WORDS);
+            std::process::exit(code);
         }
     });
     let _ = caught.recv();
