@@ -107,6 +107,14 @@ impl Search {
     /// `None` stands for a free slot.
     pub(super) fn found(&mut self, entry: Option<Entry>) -> Option<History> {
         let number = self.slot().number;
+        // A key whose window has ended begins again at its first slot, and later ones may still be left from before.
+        if let Some(Entry::Attempt(Attempt {
+            fate: Fate::Done | Fate::FailedWithEffect | Fate::Undone(_),
+            ..
+        })) = &entry
+        {
+            self.free = Some(number + 1);
+        }
         if entry.is_some() {
             self.history.next.number = number + 1;
             self.history.last = entry;
@@ -147,5 +155,18 @@ impl Search {
             Fate::Open | Fate::Failed | Fate::Hindered | Fate::Cancelled => return false,
         }
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_success_counts_although_slots_of_an_earlier_window_follow_it() {
+        let attempt = |fate| Entry::Attempt(Attempt { id: Uuid::nil(), fate, is_same: true, verdict: None });
+        let (slots, mut search) = ([Fate::Done, Fate::Failed, Fate::Failed].map(attempt), Search::default());
+        let history = (0..9).find_map(|_| search.found(slots.get(search.slot().number as usize).cloned()));
+        assert!(history.is_some_and(|history| history.success().is_some()));
     }
 }

@@ -25,7 +25,9 @@ pub(super) fn judge(mut record: Record) -> Record {
         // The replicas know an earlier request with this id, whose record is lost. That one may have taken effect.
         failure.effects.take_if(|effects| effects.is_empty());
     }
-    let (Some(name), Some(outcome)) = (program(&record.request), &mut record.outcome) else { return record };
+    // An earlier release has replied `done` whatever the status was, and that stays true.
+    let name = program(&record.request).filter(|_| record.request.trigger.is_some());
+    let (Some(name), Some(outcome)) = (name, &mut record.outcome) else { return record };
     let output = outcome.result.as_deref().ok().and_then(text_of).unwrap_or_default();
     if let Ok(cgi::Response { status: Some(status @ 400..), body, .. }) = cgi::Response::parse(&output) {
         let excerpt = String::from_utf8_lossy(&body[..body.len().min(EXCERPT_BYTES)]);
@@ -73,7 +75,7 @@ mod tests {
     /// A finished request to `shop`, which keeps state.
     fn record(expression: &str, export: &str, result: serde_json::Value, changes: usize) -> Record {
         let callee = json!({ "version": 1, "export": export, "operands": 1, "is_text": true, "state": 1, "sha256": "" });
-        let request = json!({ "expression": expression, "functions": { "shop": callee } });
+        let request = json!({ "expression": expression, "functions": { "shop": callee }, "trigger": { "content": "" } });
         let changes = vec![json!({ "function": "shop", "at": 0, "epoch": 1, "position": 1 }); changes];
         let outcome = json!({ "result": result, "nodes": 1, "elapsed_ms": 1, "changes": changes });
         Record {
@@ -105,6 +107,14 @@ mod tests {
         let failed = printed(" (shop (a))", "_start", "Status: 404\n\nno such\npage\n", 0);
         let failure = failed.outcome.expect("it has ended").result.expect_err("it has failed");
         assert_eq!(failure.detail, "shop: the program has answered with status 404: no such page");
+    }
+
+    #[test]
+    fn what_an_earlier_release_has_called_done_stays_so() {
+        let output = json!({ "Ok": Value::from_text("Status: 404\n\n").to_string() });
+        let mut stored = record("shop(input)", "_start", output, 0);
+        stored.request.trigger = None;
+        assert_eq!(fate(&judge(stored)), Fate::Done);
     }
 
     #[test]
