@@ -19,7 +19,7 @@ use quorate_formats::{
     encoding::Encoded,
     function::Function,
     group::set_number,
-    state::{Order, Reply, RestoreReport, Status},
+    state::{Order, Point, Reply, RestoreReport, Status},
 };
 use quorate_lifecycle::Stop;
 use quorate_process::retry::until;
@@ -250,10 +250,13 @@ pub(super) async fn restore(
         }
     };
     tracing::warn!(function = %name, entries = status.entries, "restored a state");
-    // The next call must not be refused, nor a retry confirmed, for what was true before.
-    let latest = match timeout(CHECKPOINT, gateway.states.ask(&set, &Order::Lineage)).await {
-        Ok(Ok((Reply::Lineage(Some(lineage)), _))) => lineage.epoch,
-        _ => state.life.epoch + 1,
+    // The next call must not be refused, nor a retry confirmed, for what was true before. The replicas also
+    // know of the doubt if the worker's report was lost.
+    let (latest, has_doubt) = match timeout(CHECKPOINT, gateway.states.ask(&set, &Order::Lineage)).await {
+        Ok(Ok((Reply::Lineage(Some(lineage)), _))) => {
+            (lineage.epoch, lineage.doubts(Point { epoch: lineage.epoch, position: 0 }))
+        }
+        _ => (state.life.epoch + 1, false),
     };
     let is_noted = |now: &Result<StateRecord, _>| {
         now.as_ref().is_ok_and(|now| now.life.epoch >= latest && now.stopped.is_none())
@@ -271,7 +274,7 @@ pub(super) async fn restore(
             .ok()
             .filter(|outbox| !(outbox.lanes.is_empty() && outbox.lost.is_empty())),
         unchecked: report.is_unchecked,
-        calls_in_doubt: report.has_doubt,
+        calls_in_doubt: report.has_doubt || has_doubt,
         dropped_messages: report.dropped.any(),
         unmoved_messages: report.unmoved.any(),
     }))
