@@ -111,7 +111,7 @@ async fn calls_by_messages_and_replies_are_counted_and_fail_under_their_request(
     deploy(data, &[STATE, WORK], &["--fuel", "100000"]).await;
     data.answer(&["deploy", &messages::module(data), "--name", "shop", "--send-to", "job"]).await;
     let letters =
-        [("0", "a"), ("1", "a"), ("2", "!")].map(|(body, tag)| letter("job.work", body, &[(":tag", tag)]));
+        [("0", "!"), ("1", "a"), ("2", "a")].map(|(body, tag)| letter("job.work", body, &[(":tag", tag)]));
     let sent = platform
         .post("/v1/functions/shop.send?wait=60", str::from_utf8(&letters.concat()).expect("they are short"))
         .await;
@@ -119,9 +119,9 @@ async fn calls_by_messages_and_replies_are_counted_and_fail_under_their_request(
     for (entry, part) in log.iter().zip([
         "(trap)",
         "(out-of-fuel)",
-        "is a dead letter",
-        "is a dead letter",
         "`_reply` has failed",
+        "receiver has failed",
+        "receiver has failed",
     ]) {
         assert!(text(entry).contains(part) && entry["version"] == 1, "{log:?}");
         assert!(sent.header("location").ends_with(entry["request"].as_str().expect("an id")), "{log:?}");
