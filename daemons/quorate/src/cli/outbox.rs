@@ -88,7 +88,13 @@ impl Outbox {
         if global.json {
             print_json(&changed)
         } else {
-            print(&format!("{done} {}", counted(changed.count, what)))
+            let is_in_vain = action == Action::Drop && changed.count == 0;
+            let hint = if is_in_vain {
+                "; a delayed message needs --id, and dead letters need `discard`"
+            } else {
+                ""
+            };
+            print(&format!("{done} {}{hint}", counted(changed.count, what)))
         }
     }
 
