@@ -96,7 +96,10 @@ impl Budget {
             None if is_within(self.bytes(lane) - before.bytes(lane), self.all - before.all, 1) => {
                 Room::Later(why)
             }
-            _ => Room::Never(why),
+            Some(_) => {
+                Room::Never(format!("the lane to `{lane}` is overdrawn; messages may multiply in a cycle"))
+            }
+            None => Room::Never(why),
         }
     }
 }

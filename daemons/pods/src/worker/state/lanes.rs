@@ -21,7 +21,7 @@ use quorate_formats::{
 };
 use quorate_transport::proto::Errand;
 use std::time::Duration;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{sleep, sleep_until, timeout};
 use uuid::Uuid;
 
 /// How often a lane to an origin or a queue looks for new messages while it has nothing else to tell the replicas, at most.
@@ -72,7 +72,7 @@ impl Keepers {
             };
             lane.batches().problem = news.as_ref().err().cloned();
             let Ok(news) = news else {
-                sleep(backoff).await;
+                let _ = timeout(backoff, self.fuller(lane, is_crowded.then_some(fill))).await;
                 backoff = BACKOFF_MAX.min(2 * backoff);
                 continue;
             };
@@ -89,6 +89,18 @@ impl Keepers {
             } else {
                 self.settle(lane, settlement).await;
             }
+        }
+    }
+
+    /// Returns when a lane is fuller than it was, because a receiver that has had no room may take its messages then. Without a
+    /// fill, it never does.
+    async fn fuller(&self, lane: &Lane, fill: Option<u64>) {
+        let Some(fill) = fill else { return std::future::pending().await };
+        let (take, mut changes) =
+            (Take { lane: lane.name.clone(), after: Place::default(), most: 0 }, self.changes.subscribe());
+        while self.fetch(&take).await.fill <= fill {
+            let _ = changes.changed().await;
+            sleep(LOOK_EVERY).await;
         }
     }
 
