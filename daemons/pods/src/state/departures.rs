@@ -102,7 +102,7 @@ impl Round<'_> {
         let departures = self.mail.departures(&shelved.lane, self.state);
         let serial = shelved.place().number;
         let may_have_left = match &shelved.death {
-            Some(death) => death.response.outcome == Outcome::Unknown || serial <= departures.restored,
+            Some(death) => death.response.outcome == Outcome::Unknown,
             None => {
                 shelved.message.due_ms <= self.mail.restored_ms(self.state) || serial <= departures.copied
             }

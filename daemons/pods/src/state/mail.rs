@@ -101,8 +101,6 @@ encoded! {
         pub(super) inherited: Place,
         /// The delayed messages up to this serial number are from a backup, whose original may send them, too.
         pub(super) copied: u64,
-        /// The dead letters up to this serial number are from a saved state, and may have been retried after it was saved.
-        pub(super) restored: u64,
         /// The end of a pause that the receiver has asked for, in milliseconds since 1970.
         pub(super) rest_until_ms: u64,
     }
@@ -372,6 +370,15 @@ impl Mail {
             self.0.remove(state, &reminder_key(shelved.message.id));
             self.change_reminder_bytes(&shelved.lane, state, |bytes| bytes.saturating_sub(shelved.bytes()));
         }
+    }
+
+    /// Whether both maps have a message in the same place and form.
+    pub(super) fn shares(self, other: Self, shelved: &Shelved, state: &State) -> bool {
+        self.0.get(state, &shelved.key) == other.0.get(state, &shelved.key)
+    }
+
+    pub(super) fn dead_letters(self, state: &State) -> impl Iterator<Item = Shelved> {
+        self.messages(&[kind_of(Shelf::Dead)], state).take_while(|one| one.shelf == Shelf::Dead)
     }
 
     pub(super) fn has(self, shelved: &Shelved, state: &State) -> bool {

@@ -17,9 +17,10 @@ use quorate_formats::{
         RULES_OF_OUTCOMES, Reply,
         outbox::{
             ALARMS, Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Place,
-            Post, Progress, Response, Shelf, Take,
+            Post, Progress, Response, Shelf, Take, kind,
         },
     },
+    target::is_function,
 };
 use quorate_pbft::{Context, State};
 
@@ -222,6 +223,14 @@ impl Round<'_> {
                     if self.is_unheard(&shelved, &response) =>
                 {
                     self.end_message(shelved, response)
+                }
+                // A function could not tell that it has executed this before, so an operator has to name it.
+                (Action::Retry, Some(Death { response, error: None }))
+                    if wish.id.is_none()
+                        && is_function(&shelved.lane)
+                        && response.kind() == Some(kind::RESTORED) =>
+                {
+                    continue;
                 }
                 (Action::Retry, Some(Death { response, error: Some(_) })) => {
                     self.end_message(shelved, response)

@@ -185,4 +185,10 @@ fn a_failed_alarm_is_a_dead_letter_until_it_is_retried_or_the_function_changes_i
     (0..2).for_each(|_| _ = replica.execute(&Order::Post(Post::Intervene(retry.clone()))));
     while replica.ring_at(9).is_some() {}
     assert_eq!((replica.rung(), names(&replica)), ("b".into(), String::new()));
+
+    replica.install(3, &clock("unreachable"), false);
+    replica.call(4, "set");
+    while replica.ring_at(9).is_some() {}
+    replica.restore(br#"{"alarm": "a", "at_ms": 5000}"#);
+    assert_eq!(names(&replica), "b", "the other one would ring twice");
 }

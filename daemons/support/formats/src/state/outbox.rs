@@ -50,6 +50,8 @@ pub mod kind {
     pub const INVALID: &str = "invalid-message";
     /// The receiver has ended its process, although it is no program.
     pub const EXIT: &str = "exit";
+    /// A dead letter is from a saved state, and may have been retried after that was saved.
+    pub const RESTORED: &str = "restored";
     /// The receiver was a part of a cycle that multiplies its messages.
     pub const CYCLE: &str = "cycle";
 }

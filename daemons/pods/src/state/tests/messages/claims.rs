@@ -130,7 +130,9 @@ fn a_restored_dead_letter_may_have_been_retried_but_puts_no_other_request_in_dou
     let mut shop = Replica::with("shop", &deaf, SECOND_NS, false);
     shop.send(&[letter(HOOK, "", &[])]);
     respond(&mut shop, Outcome::Refused);
-    shop.restore(&shop.save());
+    let saved = shop.save();
+    shop.act(Action::Retry, None);
+    shop.restore(&saved);
     shop.act(Action::Resume, None);
     shop.send(&[letter(HOOK, "", &[])]);
     shop.act(Action::Retry, None);

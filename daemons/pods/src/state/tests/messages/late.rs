@@ -66,3 +66,13 @@ fn a_message_that_was_saved_before_its_lane_had_a_peer_is_not_sent_again() {
     assert_eq!(stock.lines("got"), [""; 0]);
     assert!(shop.lines("heard")[0].starts_with("a unknown"));
 }
+
+#[test]
+fn a_saved_message_is_sent_if_the_replaced_state_has_not_met_its_receiver_either() {
+    let (mut shop, mut stock) = pair();
+    shop.send(&[note("a")]);
+    shop.restore(&shop.save());
+    shop.act(Action::Resume, None);
+    shop.flush(&mut stock);
+    assert_eq!(shop.lines("heard"), ["a ok  a"]);
+}

@@ -178,6 +178,26 @@ fn a_trap_is_a_dead_letter_that_later_messages_pass_and_that_a_retry_brings_agai
 }
 
 #[test]
+fn a_restored_dead_letter_is_in_doubt_if_it_may_have_been_retried() {
+    let (mut shop, mut stock) = pair();
+    shop.deploy(&MODULE);
+    stock.deploy(&instead_of_refusing("unreachable"));
+    let ids = ["!1", "!2"].map(|body| shop.send(&[note(body)]));
+    shop.flush(&mut stock);
+    let saved = shop.save();
+    stock.deploy(&instead_of_refusing("nop"));
+    shop.act(Action::Retry, Some(ids[0]));
+    shop.flush(&mut stock);
+    shop.restore(&saved);
+    shop.act(Action::Resume, None);
+    assert_eq!(shop.act(Action::Retry, None), 1);
+    shop.flush(&mut stock);
+    assert_eq!(stock.lines("got"), ["function:shop !1", "function:shop !2"]);
+    shop.act(Action::Discard, None);
+    assert!(shop.lines("heard")[1].starts_with("!1 unknown"), "{:?}", shop.lines("heard"));
+}
+
+#[test]
 fn a_message_that_can_never_have_room_lets_the_others_pass() {
     let (mut shop, mut stock) = pair();
     let reminder = large_request(&[(":at", "9000000000000")]);
