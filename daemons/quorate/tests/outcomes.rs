@@ -102,7 +102,12 @@ impl Pending {
 #[track_caller]
 fn assert_open((code, error): (Option<i32>, Value), kind: &str, inquiry: &str) {
     let inquiry = format!("quorate {inquiry}");
-    assert_eq!((code, &error["kind"], &error["check"]), (Some(4), &json!(kind), &json!(inquiry)), "{error}");
+    let expected = if kind == "timed-out" { 130 } else { 4 };
+    assert_eq!(
+        (code, &error["kind"], &error["check"]),
+        (Some(expected), &json!(kind), &json!(inquiry)),
+        "{error}"
+    );
     let detail = error["detail"].as_str().unwrap();
     assert!(detail.contains("may take effect") && detail.contains(&inquiry), "{detail}");
     assert!(!detail.contains("can't connect"), "{detail}");
@@ -130,7 +135,7 @@ async fn ctrl_c_ends_a_command_whose_errors_nobody_reads() {
     let mut pending = Pending::of("functions restore bank file").await;
     drop(pending.command.stderr.take());
     signal(&pending.command, Signal::INT);
-    assert_eq!(timeout(PATIENCE, pending.command.wait()).await.unwrap().unwrap().code(), Some(4));
+    assert_eq!(timeout(PATIENCE, pending.command.wait()).await.unwrap().unwrap().code(), Some(130));
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@
 
 use super::failure::{Change, Failure};
 use quorate_gateway::client::ChangeEvent;
-use quorate_process::shutdown::asked_to_end;
+use quorate_process::shutdown::signalled;
 use std::{
     io::{IsTerminal, stderr},
     sync::{Mutex, MutexGuard, Once, PoisonError, mpsc},
@@ -58,8 +58,8 @@ fn watch_signals() {
     let (catching, caught) = mpsc::channel::<()>();
     let _ = thread::Builder::new().spawn(move || {
         let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
-        runtime.block_on(async {
-            let signal = asked_to_end();
+        let signal = runtime.block_on(async {
+            let signal = signalled();
             drop(catching);
             signal.await
         });
@@ -67,7 +67,7 @@ fn watch_signals() {
         let mut command = command();
         if !command.has_ended {
             let (failure, is_json) = (Failure::Interrupted.after(command.change.take()), command.is_json);
-            let (code, (printing, printed)) = (failure.exit() as i32, mpsc::channel::<()>());
+            let (printing, printed) = mpsc::channel::<()>();
             // The same signal may have ended the reader of standard error. Printing then panics, and a full pipe blocks it.
             let _ = thread::Builder::new().spawn(move || {
                 if stderr().is_terminal() {
@@ -78,7 +78,8 @@ fn watch_signals() {
                 drop(printing);
             });
             let _ = printed.recv_timeout(LAST_WORDS);
-            std::process::exit(code);
+            // This is what a shell reports for a command that has sent nothing yet, which the signal itself ends.
+            std::process::exit(128 + signal);
         }
     });
     let _ = caught.recv();

@@ -30,6 +30,14 @@ pub enum EndSignal {
 
 /// Listens for Ctrl-C, SIGTERM and SIGHUP from now on; the future resolves with the first one.
 pub fn asked_to_end() -> impl Future<Output = EndSignal> {
+    let signal = signalled();
+    async {
+        if signal.await == SignalKind::hangup().as_raw_value() { EndSignal::Hangup } else { EndSignal::Stop }
+    }
+}
+
+/// The same with the number of the signal.
+pub fn signalled() -> impl Future<Output = i32> {
     let listening = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
     let hangup = if hears_hangups() { signal(SignalKind::hangup()).ok() } else { None };
     async move {
@@ -43,11 +51,12 @@ pub fn asked_to_end() -> impl Future<Output = EndSignal> {
                 None => std::future::pending().await,
             }
         };
-        tokio::select! {
-            _ = interrupt.recv() => EndSignal::Stop,
-            _ = terminate.recv() => EndSignal::Stop,
-            _ = hung_up => EndSignal::Hangup,
-        }
+        let kind = tokio::select! {
+            _ = interrupt.recv() => SignalKind::interrupt(),
+            _ = terminate.recv() => SignalKind::terminate(),
+            _ = hung_up => SignalKind::hangup(),
+        };
+        kind.as_raw_value()
     }
 }
 
