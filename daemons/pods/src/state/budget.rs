@@ -22,6 +22,14 @@ pub(super) struct Budget {
     all_max: u64,
 }
 
+/// The lane of the message that has made a call, or whose reply has.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    Own(&'a str),
+    /// One of another function, with its [fill](fill_of).
+    Foreign(u64),
+}
+
 /// Whether a call can send its messages to a lane.
 pub(super) enum Room {
     Enough,
@@ -86,11 +94,15 @@ impl Budget {
         own.or_else(|| others.excess(lane, "messages", OVERDRAFT))
     }
 
-    /// Judges this budget after a call has added to a lane. `carrier` is the fill of the lane whose message has made the call.
-    pub(super) fn room(&self, before: &Self, lane: &str, carrier: Option<u64>) -> Room {
+    /// Judges this budget after a call has added to a lane. A client's call and an alarm have no source.
+    pub(super) fn room(&self, before: &Self, lane: &str, source: Option<Source<'_>>) -> Room {
         let Some(why) = self.excess(lane, "messages", 1) else { return Room::Enough };
         let is_within = |bytes, all, times| bytes <= times * self.lane_max && all <= times * self.all_max;
-        match carrier {
+        let fill = source.map(|source| match source {
+            Source::Own(own) => before.fill(own),
+            Source::Foreign(fill) => fill,
+        });
+        match fill {
             Some(fill) if before.fill(lane) > fill => Room::Later(why),
             Some(_) if is_within(self.bytes(lane), self.all, OVERDRAFT) => Room::Enough,
             None if is_within(self.bytes(lane) - before.bytes(lane), self.all - before.all, 1) => {

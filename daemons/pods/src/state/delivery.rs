@@ -7,7 +7,7 @@
 //! * *upon any other one*: repeat its reply. If that is gone, the sender was restored, and the outcome is unknown.
 
 use super::{
-    budget::Budget,
+    budget::Source,
     mail::Way,
     round::{Envelope, NotCalled, Round},
     sending::Halt,
@@ -129,10 +129,15 @@ impl Round<'_> {
         };
         let caller = format!("function:{sender}");
         // A function knows better than its batch how full its lane to itself is.
-        let fill =
-            if sender == self.lineage.name { Budget::of_others(self.state).fill(sender) } else { fill };
-        let envelope =
-            Envelope { message, fill, can_wait: true, caller, request: Some(message.id), reply: Vec::new() };
+        let source = if sender == self.lineage.name { Source::Own(sender) } else { Source::Foreign(fill) };
+        let envelope = Envelope {
+            message,
+            source,
+            can_wait: true,
+            caller,
+            request: Some(message.id),
+            reply: Vec::new(),
+        };
         self.call(Handler::Export(export, input), envelope)
     }
 }

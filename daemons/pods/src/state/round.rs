@@ -4,6 +4,7 @@ use super::{
     StateModule,
     alarms::ROUND_FUEL,
     books::Books,
+    budget::Source,
     events::correspondence,
     mail::Mail,
     sending::{Carrier, Halt, Occasion, commit},
@@ -47,9 +48,9 @@ pub(super) struct Round<'a> {
 
 /// What a function learns about a call besides its input.
 pub(super) struct Envelope<'a> {
-    /// The message that makes it, or whose reply does, and how full its lane is.
+    /// The message that makes it, or whose reply does, and its lane.
     pub(super) message: &'a Message,
-    pub(super) fill: u64,
+    pub(super) source: Source<'a>,
     /// Whether it can be made again if it has no room.
     pub(super) can_wait: bool,
     pub(super) caller: String,
@@ -129,7 +130,7 @@ impl<'a> Round<'a> {
             self.module.handle(&world, handler, &limits_of(limits), around, &correspondence);
         self.fuel += called.fuel;
         let (rules, Message { cause, due_ms, .. }) = (self.rules(), envelope.message);
-        let carrier = Carrier { fill: envelope.fill, forks: envelope.message.forks() };
+        let carrier = Carrier { source: envelope.source, forks: envelope.message.forks() };
         let occasion =
             Occasion { rules, cause, carrier: Some(carrier).filter(|_| rules >= RULES_OF_OUTCOMES) };
         let effects = Effects::of(&mut called, outgoing);

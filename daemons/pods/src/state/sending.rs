@@ -3,7 +3,7 @@
 use super::{
     adoption::epoch,
     books::{Books, bytes_max},
-    budget::{Budget, Room},
+    budget::{Budget, Room, Source},
     events, forks,
     mail::{Mail, Shelved, send_to},
 };
@@ -33,13 +33,12 @@ pub(super) struct Occasion<'a> {
     pub(super) rules: u32,
     pub(super) cause: &'a Cause,
     /// The message, if it is that or its reply.
-    pub(super) carrier: Option<Carrier>,
+    pub(super) carrier: Option<Carrier<'a>>,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Carrier {
-    /// How full its lane is.
-    pub(super) fill: u64,
+pub(super) struct Carrier<'a> {
+    pub(super) source: Source<'a>,
     /// See [`Message::forks`].
     pub(super) forks: u32,
 }
@@ -192,7 +191,7 @@ fn admitted(all: Vec<Sent>, occasion: Occasion<'_>, now_ms: u64, state: &State) 
             }
         } else {
             others.add(&lane, message.bytes());
-            match others.room(&before, &lane, occasion.carrier.map(|carrier| carrier.fill)) {
+            match others.room(&before, &lane, occasion.carrier.map(|carrier| carrier.source)) {
                 Room::Enough => {}
                 Room::Later(why) => return Err(Blame::Crowd.for_lack(&why)),
                 Room::Never(why) => return Err(Blame::Call.for_lack(&why)),

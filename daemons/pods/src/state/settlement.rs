@@ -5,7 +5,7 @@
 
 use super::{
     books::more_terms,
-    budget::Budget,
+    budget::{Budget, Source},
     mail::{Mail, Reason, Shelved, Way, lane_bytes_max},
     round::{Envelope, NotCalled, Round},
 };
@@ -196,9 +196,10 @@ impl Round<'_> {
             self.mail.remove(&shelved, self.state);
         }
         let failure = if self.module.has_reply() {
-            let (message, fill) = (&shelved.message, Budget::of_others(self.state).fill(&shelved.lane));
+            let (message, source) = (&shelved.message, Source::Own(&shelved.lane));
             let reply = reply_fields(message, &response);
-            let envelope = Envelope { message, fill, can_wait, caller: String::new(), request: None, reply };
+            let envelope =
+                Envelope { message, source, can_wait, caller: String::new(), request: None, reply };
             match self.call(Handler::Reply(&response.body), envelope) {
                 Ok(_) => None,
                 Err(NotCalled::Waits(why)) => return Err(why),
