@@ -182,6 +182,7 @@ fn a_restored_dead_letter_is_in_doubt_if_it_may_have_been_retried() {
     let (mut shop, mut stock) = pair();
     shop.deploy(&MODULE);
     stock.deploy(&instead_of_refusing("unreachable"));
+    shop.ask("mend", b"").expect("it works");
     let ids = ["!1", "!2"].map(|body| shop.send(&[note(body)]));
     shop.flush(&mut stock);
     let saved = shop.save();
