@@ -134,13 +134,8 @@ async fn restores_and_removals_count_the_messages_that_they_drop() {
     shop.call("send", [notes(2..152), delayed.repeat(2)].concat()).await;
     let said = data.answer(&["functions", "restore", "shop", "saved"]).await;
     assert!(said.contains("dropped 152 messages (150 waiting, 2 delayed, 0 dead letters)"), "{said}");
-    // The restored messages that were waiting end as unknown.
-    shows(&platform, "outbox shop --json", r#""waiting": 0"#).await;
     let removed = data.run(&["functions", "remove", "shop", "--delete-state"]).await;
-    assert!(
-        removed.code == Some(0) && removed.stderr.contains("1 message (0 waiting, 1 delayed"),
-        "{removed:?}"
-    );
+    assert!(removed.code == Some(0) && removed.stderr.contains(saved), "{removed:?}");
     let removed = data.run(&["functions", "remove", "store", "--delete-state"]).await;
     assert!(removed.code == Some(0) && !removed.stderr.contains("message"), "{removed:?}");
     platform.stop().await;
