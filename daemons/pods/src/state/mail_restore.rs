@@ -85,7 +85,7 @@ fn doubt_dead_letters(live: Mail, saved: Mail, is_alone: bool, state: &mut State
         let is_sendable = dead.death.as_ref().is_some_and(|death| death.error.is_none());
         if may_differ && is_sendable && !saved.shares(live, &dead, &before) {
             saved.remove(&dead, state);
-            let why = "this function was restored, and the message may have been retried before";
+            let why = "this function was restored, and the message may have been retried before; `retry --id` sends it again";
             let response = Response::new(Outcome::Unknown, why).of_kind(Some(kind::RESTORED));
             saved.put(
                 (&dead.lane, Shelf::Dead),
