@@ -81,6 +81,14 @@ struct Entry {
     message: Option<Message>,
 }
 
+impl Entry {
+    const fn hurry(&mut self) {
+        if let Phase::Waiting(next_ms) = &mut self.phase {
+            *next_ms = 0;
+        }
+    }
+}
+
 pub(crate) struct Flow {
     lane: String,
     entries: BTreeMap<Place, Entry>,
@@ -154,9 +162,7 @@ impl Flow {
         }
         for entry in self.entries.values_mut().filter(|entry| id.is_none_or(|id| id == entry.id)) {
             self.rest_until_ms = 0;
-            if let Phase::Waiting(next_ms) = &mut entry.phase {
-                *next_ms = 0;
-            }
+            entry.hurry();
         }
     }
 
@@ -212,6 +218,14 @@ impl Flow {
                     now.steady_ms + rest_until_ms.saturating_sub(now.wall_ms).min(PAUSE_MAX_MS)
             }
             Some(former) if former != batch.epoch => return self.restart(),
+            // Another version may have the key that the failed attempts have lacked.
+            Some(_) if sender.version != self.sender.version => {
+                self.sender = sender;
+                for entry in self.entries.values_mut().filter(|entry| entry.why.is_some()) {
+                    entry.hurry();
+                }
+                return self.restart();
+            }
             Some(_) => {}
         }
         self.sender = sender;

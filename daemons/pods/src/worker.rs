@@ -115,7 +115,7 @@ async fn serve_with(
     }
     if let Some(keepers) = executor.keepers() {
         let states = StatesServer::new(StatesService(Arc::clone(keepers)));
-        // A dry run brings its module.
+        // A deployment and a dry run bring their module.
         routes = routes.add_service(states.max_decoding_message_size(MODULE_BYTES_MAX + MESSAGE_BYTES_MAX));
     }
     let server = network.listen(listener, "worker", &[Role::Control])?.serve(routes, None);
@@ -141,7 +141,6 @@ async fn serve_with(
             reporting.await;
         };
         let duties = async {
-            keepers.open(&send).await;
             tokio::join!(
                 keepers.keep_up(),
                 keepers.ring_alarms(),
@@ -150,7 +149,7 @@ async fn serve_with(
             )
         };
         tokio::select! {
-            _ = async { tokio::join!(calls, duties) } => {}
+            _ = async { tokio::join!(calls, keepers.follow_versions(&send, duties)) } => {}
             () = keepers.abandoned() => {}
         }
     };

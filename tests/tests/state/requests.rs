@@ -10,6 +10,14 @@ use quorate_tests::{
 use rustix::process::Signal;
 use std::fs;
 
+/// The path of a module whose migration fails.
+fn failing_module(platform: &Platform) -> String {
+    let path = platform.data.place("failing.wasm");
+    let source = postman::SOURCE.replace(r#""bounce""#, r#""migrate""#);
+    fs::write(&path, wat::parse_str(source).expect("it is a module")).expect("it is written");
+    path
+}
+
 #[tokio::test]
 async fn a_request_that_may_have_arrived_is_not_refused_and_a_refused_version_sends_nothing() {
     let partner = Partner::start().await;
@@ -20,9 +28,7 @@ async fn a_request_that_may_have_arrived_is_not_refused_and_a_refused_version_se
     shop.call("send", request("lost")).await;
     assert_eq!(shop.lines("heard", 1).await, [" unknown 404 live"]);
 
-    let failing = platform.data.place("failing.wasm");
-    let source = postman::SOURCE.replace(r#""bounce""#, r#""migrate""#);
-    fs::write(&failing, wat::parse_str(source).expect("it is a module")).expect("it is written");
+    let failing = failing_module(&platform);
     let refused = platform.data.run(&["deploy", &failing, "--name", "shop", "--env", "KEY=other"]).await;
     assert_eq!(refused.code, Some(2), "{refused:?}");
     shop.call("send", request("404")).await;
@@ -137,11 +143,12 @@ async fn a_call_without_its_outcome_prints_a_key_with_which_it_is_executed_once(
 }
 
 #[tokio::test]
-async fn a_deployment_and_a_stop_let_running_requests_end() {
-    let partner = Partner::start().await;
-    let settings = allowing(&[&partner], LOOPBACK);
+async fn deployments_and_a_stop_let_running_requests_end() {
+    let (partner, ailing) = (Partner::start().await, Partner::start().await);
+    let settings = allowing(&[&partner, &ailing], LOOPBACK);
     let platform = Platform::up(&settings).await;
-    let shop = deploy(&platform, "shop", &["--send-to", &partner.origin, "--requests-at-once", "1"]).await;
+    let origins = ["--send-to", &partner.origin, "--send-to", &ailing.origin];
+    let shop = deploy(&platform, "shop", &[&origins[..], &["--requests-at-once", "1"]].concat()).await;
     let request = |path| letter(&format!("{}/{path}", partner.origin), "", &[]);
     let held = async |count| {
         let is_there = || partner.requests().iter().filter(|head| head.contains(" /held ")).count() == count;
@@ -150,15 +157,21 @@ async fn a_deployment_and_a_stop_let_running_requests_end() {
     let release =
         async || platform.http.post(&format!("{}/200", partner.origin)).send().await.expect("it answers");
 
-    shop.call("send", [request("held"), request("404")].concat()).await;
+    let paused = letter(&format!("{}/503", ailing.origin), "", &[]);
+    shop.call("send", [request("held"), request("404"), paused].concat()).await;
     held(1).await;
-    let drained = async {
-        shows(&platform, "outbox shop", "is being replaced").await;
-        shop.call("note", "calls go on").await;
-        release().await;
-    };
-    tokio::join!(platform.data.answer(&["set", "shop", "--env", "A=b"]), drained);
-    assert_eq!(shop.lines("heard", 2).await, [" ok 200 ", " refused 404 "], "the second one had not left");
+    shows(&platform, "outbox shop", "status 503 (next attempt in ").await;
+    let worker = platform.worker("shop-s1").await.process();
+    let refused = platform.data.run(&["deploy", &failing_module(&platform), "--name", "shop"]).await;
+    assert_eq!(refused.code, Some(2), "{refused:?}");
+    shows(&platform, "outbox shop", "status 503 (next attempt in ").await;
+    assert_eq!(ailing.requests().len(), 1, "a refused version ends no pause");
+    platform.data.answer(&["set", "shop", "--env", "A=b"]).await;
+    let is_repeated = async || (ailing.requests().len() == 2).then_some(());
+    eventually("an attempt with the new version", is_repeated).await;
+    release().await;
+    assert_eq!(shop.lines("heard", 2).await, [" ok 200 ", " refused 404 "]);
+    assert_eq!(platform.worker("shop-s1").await.process(), worker);
 
     shop.call("send", request("held")).await;
     held(2).await;

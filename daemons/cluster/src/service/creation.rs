@@ -56,7 +56,7 @@ pub(super) fn code(version: Version, switch: Option<Switch>) -> Code {
     // Pods refuse a rule that a later release has deployed.
     let engine =
         Rule::of(version.rule).map_or_else(|| format!("rule {}", version.rule), |rule| rule.name().into());
-    Code { version, engine, rules: RULES, switch }
+    Code { version, engine, rules: RULES, switch, switches: 0 }
 }
 
 impl Cluster {
@@ -202,36 +202,39 @@ impl Cluster {
             pod: pod.into(),
             set: set.name.clone(),
             function: set.function.name().into(),
-            module: set.deployed.as_ref().map(|Code { version, engine, switch, rules }| ModuleFile {
-                path: Some(self.content_file(&version.sha256)),
-                received: None,
-                bytes: version.bytes,
-                sha256: version.sha256.clone(),
-                environment: version
-                    .environment
-                    .as_ref()
-                    .filter(|_| needs_variables(set, pod))
-                    .map(|stored| stored.digest.clone()),
-                variables: None,
-                export: version.function.shape.export.clone(),
-                version: version.version,
-                state: version.state.map(|_| StateSettings {
-                    keep_s: (self.config.timeouts.request + self.config.timeouts.keep).as_secs(),
-                    answer_bytes_max: version.settings.answer_bytes_max(),
-                    bytes_max: version.settings.state_bytes_max(),
-                    undoes_5xx: version.settings.undo_5xx
-                        && version.functions.iter().any(|function| function.shape.export == "_start"),
-                    requests_at_once: version.settings.requests_at_once,
-                    keeps_traps: version.keeps_traps,
-                    // A group that was given up is not upgraded, but its replicas have to read any journal.
-                    rules_max: Some(*rules)
-                        .filter(|rules| *rules != RULES && !self.replaced.contains(&set.name)),
-                    switch: *switch,
-                }),
-                send_to: version.settings.send_to.clone(),
-                key: None,
-                limits: version.limits,
-                engine: engine.clone(),
+            module: set.deployed.as_ref().map(|Code { version, engine, switch, switches, rules }| {
+                ModuleFile {
+                    path: Some(self.content_file(&version.sha256)),
+                    received: None,
+                    bytes: version.bytes,
+                    sha256: version.sha256.clone(),
+                    environment: version
+                        .environment
+                        .as_ref()
+                        .filter(|_| needs_variables(set, pod))
+                        .map(|stored| stored.digest.clone()),
+                    variables: None,
+                    export: version.function.shape.export.clone(),
+                    version: version.version,
+                    state: version.state.map(|_| StateSettings {
+                        keep_s: (self.config.timeouts.request + self.config.timeouts.keep).as_secs(),
+                        answer_bytes_max: version.settings.answer_bytes_max(),
+                        bytes_max: version.settings.state_bytes_max(),
+                        undoes_5xx: version.settings.undo_5xx
+                            && version.functions.iter().any(|function| function.shape.export == "_start"),
+                        requests_at_once: version.settings.requests_at_once,
+                        keeps_traps: version.keeps_traps,
+                        // A group that was given up is not upgraded, but its replicas have to read any journal.
+                        rules_max: Some(*rules)
+                            .filter(|rules| *rules != RULES && !self.replaced.contains(&set.name)),
+                        switch: *switch,
+                        switches: *switches,
+                    }),
+                    send_to: version.settings.send_to.clone(),
+                    key: None,
+                    limits: version.limits,
+                    engine: engine.clone(),
+                }
             }),
             index,
             incarnation: member.incarnation,

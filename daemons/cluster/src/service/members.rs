@@ -82,16 +82,7 @@ impl Cluster {
             }
             self.start_newcomers(&before).await?;
             self.report_interpreter(after);
-            for event in &events {
-                if let PodEvent::Message {
-                    pod,
-                    incarnation,
-                    message: FromPod::Installed { version, refused, .. },
-                } = event
-                {
-                    self.states.reports.insert(pod.clone(), (*incarnation, *version, refused.clone()));
-                }
-            }
+            events.iter().for_each(|event| self.states.on_report(event));
             if !after.function.keeps_state() {
                 self.forget_former(after).await?;
             }

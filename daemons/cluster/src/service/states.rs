@@ -1,13 +1,15 @@
 //! Drives the life cycle of each state (`quorate_lifecycle`), which makes all decisions about stateful sets.
 //!
-//! `facts` collects its inputs, `effects` carries out its actions, `sleep` does both for idle sets, and `advice` tells operators
-//! what it has found. Events only note what has happened, and mark their function as changed.
+//! `facts` collects its inputs, `effects` carries out its actions, `sleep` does both for idle sets, `switches` does both for
+//! deployments, and `advice` tells operators what it has found. Events only note what has happened, and mark their function as
+//! changed.
 
 mod advice;
 mod drain;
 mod effects;
 mod facts;
 mod sleep;
+mod switches;
 
 use super::{Cluster, ClusterError};
 use crate::{
@@ -34,6 +36,7 @@ use std::{
     path::PathBuf,
     sync::Arc,
 };
+use switches::Installed;
 use tokio::task::JoinSet;
 
 /// The most actions for one function before the service turns to its other work.
@@ -59,8 +62,8 @@ pub(super) struct Observations {
     pub(super) due: BTreeMap<String, u64>,
     /// The incarnation of each running pod, and whether it was told to end.
     running: BTreeMap<String, (u64, bool)>,
-    /// By worker: its incarnation, the version that it has reported, and why it is not the desired one.
-    pub(super) reports: BTreeMap<String, (u64, u32, Option<String>)>,
+    /// The last report of each worker.
+    reports: BTreeMap<String, Installed>,
     /// The convicted replicas, each with the configuration in which it lied.
     pub(super) liars: BTreeMap<String, u64>,
     /// The replicas whose labels could not be written since the last comparison.
@@ -89,6 +92,9 @@ pub(super) enum Finished {
     Closing(Closing),
     /// The worker with this incarnation has drained, or will not.
     Drained(u64),
+    HandedOver,
+    /// This incarnation of a worker has not taken another version.
+    NotHandedOver(String, u64),
     Asked(Option<(GroupId, Lineage)>),
     Unanswered(String),
     Restored {
@@ -154,7 +160,13 @@ impl Observations {
             Finished::Drained(worker) if background.drain == Some(Drain::Asked(worker)) => {
                 background.drain = Some(Drain::Over(worker));
             }
-            Finished::Drained(_) => {}
+            Finished::Drained(_) | Finished::HandedOver => {}
+            // Its successor starts with that version.
+            Finished::NotHandedOver(pod, incarnation) => {
+                if self.running.get(&pod) == Some(&(incarnation, false)) {
+                    self.due.entry(pod).or_insert(incarnation + 1);
+                }
+            }
             Finished::Asked(lineage) => {
                 (background.is_asking, background.unanswered) = (false, 0);
                 if lineage == background.lineage && background.has_asked {
@@ -283,6 +295,7 @@ impl Cluster {
                 Some(action) if self.awaits_drain(&stored, &action) => break,
                 Some(action) => self.carry_out(&mut stored, action).await?,
                 None => {
+                    self.hand_over(&stored, &facts).await;
                     self.ask_for_lineage(&stored, &facts);
                     self.publish(&mut stored, &facts).await?;
                     self.note_rest(&stored, &facts);

@@ -168,7 +168,7 @@ impl Gateway {
     }
 
     /// Makes an attempt with the newest set of a state as soon as it `is_ready` by its record and its replicas, and again if it
-    /// fails, because each deployment restarts the worker.
+    /// fails, because the worker may be restarting.
     pub(super) async fn once_started<T, F: Future<Output = Result<T, Status>>>(
         &self,
         function: Function,

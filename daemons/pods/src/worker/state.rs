@@ -15,6 +15,7 @@ mod running;
 mod secrets;
 mod service;
 mod versions;
+mod wanted;
 
 pub(super) use errands::Taken;
 pub(super) use service::StatesService;
@@ -24,7 +25,7 @@ use super::{
     outcome::{failure, outcome_of},
     replicated::{Agreed, Proof, Replicas},
 };
-use crate::{call::reason, program::module_of, state::kind_of};
+use crate::{call::reason, state::kind_of};
 use alarms::Bell;
 use bytes::Bytes;
 use errands::Errands;
@@ -33,11 +34,9 @@ use quorate_formats::{
     encoding::Encoded,
     environment::EnvironmentKey,
     function::Answer,
-    group::set_number,
-    hex,
     state::{
-        Answered, Attempt, Call, Code, Fate, Install, Order, RULES_OF_LINEAGE, RULES_OF_MESSAGES, Refusal,
-        Release, Reply, Signed, Status, outbox::MoreTerms,
+        Answered, Attempt, Call, Fate, Order, RULES_OF_LINEAGE, RULES_OF_MESSAGES, Refusal, Reply, Signed,
+        Status,
     },
 };
 use quorate_pbft::{Options, Sequence, runtime::ClientFailed};
@@ -59,6 +58,7 @@ use tokio::{
     sync::{Notify, OnceCell, RwLock, watch},
     time::{Instant, timeout_at},
 };
+use wanted::Wanted;
 
 /// How long the replicas may take for an order other than a call. They may have to compile a module and to migrate.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -77,22 +77,16 @@ const UPGRADING: &str = "the replicas still have the rules of an earlier release
 /// The replicas of a module with state.
 pub(super) struct Keepers {
     pub(super) replicas: Replicas,
-    /// The version that this worker was started with, and whether the replicas are to switch to it.
-    install: Install,
-    switches: bool,
-    runs_own_version: AtomicBool,
-    /// The limit of that version's state, if it has one.
-    bytes_max: Option<u64>,
-    undoes_5xx: bool,
-    /// Its further terms. They are only for installing it, because the replicas may refuse it and go on with another one.
-    send_to: Vec<String>,
-    more_terms: MoreTerms,
+    /// The version that this worker was started with, or the last one that it was handed.
+    wanted: watch::Sender<Arc<Wanted>>,
+    /// Tells that the replicas have switched to another version.
+    switched: watch::Sender<()>,
+    /// False only if the version that runs is known to send no messages.
+    may_send: AtomicBool,
     /// Opens the variables that come with messages.
     key: Option<EnvironmentKey>,
     /// What tells this worker from others in its claim on the outbox.
     number: u64,
-    /// Whether its module can send messages or emit events.
-    uses_outbox: bool,
     /// The newest version of the service that the replicas may use.
     rules: u32,
     /// Whether lone calls of each kind are tried without an order. A function has at most two kinds.
@@ -131,47 +125,25 @@ type Replied = (Reply, Option<Proof>, Bytes);
 
 impl Keepers {
     pub(super) fn new(replicas: Replicas, spec: &PodSpec, uses_outbox: bool) -> Result<Self, SpecError> {
-        let (file, module, rule) = module_of(spec)?;
-        let digest = |text: &String| hex::decode(text).and_then(|digest| digest.try_into().ok());
-        let environment = file.environment.as_ref().and_then(digest);
-        let code = Code {
-            module: digest(&file.sha256).expect("it is the module's"),
-            environment,
-            limits: file.limits,
-        };
-        let settings = file.state.unwrap_or_default();
-        let (keep_s, answer_bytes_max) = (settings.keep_s, settings.answer_bytes_max);
-        let variables = file.key.as_ref().zip(file.variables.as_ref());
-        let install = Install {
-            release: Release { version: file.version, code, rule: rule.number(), keep_s, answer_bytes_max },
-            module,
-            variables: variables.map(|(key, variables)| key.cipher().encrypt(variables)).unwrap_or_default(),
-            is_forced: settings.switch.is_some_and(|switch| switch.is_forced),
-            is_successor: set_number(&spec.set) > 0,
-        };
+        let file = spec.module.as_ref();
+        let key = file.and_then(|file| Some(file.key.as_ref()?.cipher()));
+        let variables = key.as_ref().zip(file.and_then(|file| file.variables.as_ref()));
+        let variables = variables.map(|(key, variables)| key.encrypt(variables)).unwrap_or_default();
         let (paths, calls, spare_side, migrating, untidy, opened, bell, epoch, ordered, proven) =
             Default::default();
         let started_ms = alarms::now_ms();
         Ok(Self {
             replicas,
-            send_to: file.send_to.clone(),
-            more_terms: MoreTerms {
-                requests_at_once: settings.requests_at_once.map(u32::from),
-                keeps_traps: settings.keeps_traps && uses_outbox,
-            },
-            key: file.key.as_ref().map(|key| key.cipher()),
+            wanted: watch::Sender::new(Arc::new(Wanted::of(spec, variables, uses_outbox)?)),
+            switched: watch::Sender::default(),
+            may_send: AtomicBool::new(true),
+            key,
             number: uuid::Uuid::now_v7().as_u64_pair().1,
-            uses_outbox,
             changes: watch::Sender::new(started_ms << 20),
             started_ms,
             errands: Errands::default(),
             running: Running::new(),
             drained: OnceCell::new(),
-            install,
-            switches: settings.switch.is_some(),
-            runs_own_version: AtomicBool::new(false),
-            bytes_max: settings.bytes_max,
-            undoes_5xx: settings.undoes_5xx,
             rules: spec.rules(),
             paths,
             calls,
@@ -185,11 +157,6 @@ impl Keepers {
             ordered,
             proven,
         })
-    }
-
-    /// Whether the version that runs may send messages. It is another one than this worker's after a refusal.
-    fn may_send(&self) -> bool {
-        !self.send_to.is_empty() || !self.runs_own_version.load(Ordering::Relaxed)
     }
 
     fn note_change(&self) {
@@ -319,7 +286,7 @@ impl Keepers {
         let (attempt, order) = if is_stale {
             let last = Call { attempt: Attempt::Last, content: None, ..call };
             (last.attempt, Order::Call(last).to_bytes())
-        } else if self.may_send()
+        } else if self.may_send.load(Ordering::Relaxed)
             && self.rules >= RULES_OF_MESSAGES
             && !asked.traceparent.is_empty()
             && !asked.receipt

@@ -37,7 +37,8 @@ pub enum Action {
     Restore(GroupId),
     /// Signs a reconfiguration, and submits it until the group has executed it.
     Reconfigure(GroupId, Change),
-    /// Stores that the next worker of a group switches to a version, and that the present one does not count any more.
+    /// Stores that the worker of a group has to switch to a version, so that its last report does not count any more. A worker
+    /// that can't take the version while it runs is restarted.
     Install {
         /// The group.
         group: GroupId,

@@ -1,7 +1,7 @@
 //! Lets a group continue its state with another version.
 //!
-//! The worker is started again with the desired version, and asks its replicas to install it. Each worker reports which version
-//! they run, and that one becomes the function's current version.
+//! The worker gets the desired version, and asks its replicas to install it. It reports which version they run, and that one
+//! becomes the function's current version.
 
 use crate::{
     action::Action,

@@ -141,6 +141,9 @@ pub struct Code {
     /// Set while the worker of a module with state asks its replicas to switch to this version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub switch: Option<Switch>,
+    /// How many switches the set has been asked for. A worker names this number in its answer.
+    #[serde(default)]
+    pub switches: u64,
 }
 
 /// An order to change the members of a group.

@@ -21,8 +21,8 @@ use quorate_process::retry::{AGAIN, until};
 use quorate_transport::{
     network::Network,
     proto::{
-        BackupRequest, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, DrainRequest,
-        MESSAGE_BYTES_MAX, ReplicaStatusRequest, ReplicaStatusResponse, StateOrder, StateReply,
+        BackupRequest, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, DeployRequest,
+        DrainRequest, MESSAGE_BYTES_MAX, ReplicaStatusRequest, ReplicaStatusResponse, StateOrder, StateReply,
         backups_client::BackupsClient, replica_client::ReplicaClient, states_client::StatesClient,
     },
     tls::Name,
@@ -230,6 +230,14 @@ impl States {
     /// When the worker does not respond in time, or is of an earlier release.
     pub async fn drain(&self, set: &SetRecord) -> Result<(), Status> {
         within(DRAIN + CONNECT, self.worker_of(set)?.drain(DrainRequest {})).await.map(drop)
+    }
+
+    /// Hands the worker of a set another version. This does not wait for the migration.
+    ///
+    /// # Errors
+    /// When the worker does not take it in time.
+    pub async fn deploy(&self, set: &SetRecord, request: DeployRequest) -> Result<(), Status> {
+        within(CHECKPOINT, self.worker_of(set)?.deploy(request)).await.map(drop)
     }
 
     /// The record of a set without the addresses of those replicas that do not respond, so that nobody waits for them.

@@ -173,6 +173,9 @@ pub struct StateSettings {
     pub rules_max: Option<u32>,
     /// Whether the worker makes this version current. Otherwise, the replicas go on with theirs, if they have one.
     pub switch: Option<Switch>,
+    /// How many switches the set has been asked for.
+    #[serde(default)]
+    pub switches: u64,
 }
 
 /// The wish that replicas continue their state with another version.
@@ -462,6 +465,9 @@ pub enum FromPod {
         /// Whether they wait for a state to be restored.
         #[serde(default)]
         is_waiting: bool,
+        /// The [`StateSettings::switches`] that this answers; `None` if the worker takes no other version while it runs.
+        #[serde(default)]
+        switches: Option<u64>,
     },
     /// A pod that executes a module has learnt whether that stays in the interpreter.
     Interprets {

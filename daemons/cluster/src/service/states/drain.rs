@@ -1,4 +1,4 @@
-//! Lets the running requests of a worker end before a deployment or an upgrade replaces it.
+//! Lets the running requests of a worker end before an upgrade replaces it.
 //!
 //! The worker goes on with calls meanwhile. Nothing depends on its response, because requests that are broken off are sent again.
 
@@ -19,6 +19,9 @@ impl Cluster {
     pub(super) fn awaits_drain(&mut self, stored: &Stored, action: &Action) -> bool {
         let (Action::Install { group, .. } | Action::Restart(group, None)) = *action else { return false };
         let Some(set) = self.sets.get(&stored.set(group)) else { return false };
+        if matches!(action, Action::Install { .. }) && self.takes_versions(set) {
+            return false;
+        }
         let incarnation = set.worker.incarnation;
         let is_running = self.states.running.get(&set.worker.pod) == Some(&(incarnation, false));
         let may_send = set.deployed.as_ref().is_some_and(|code| !code.version.settings.send_to.is_empty());

@@ -27,10 +27,11 @@ fn small(number: usize) -> u32 {
 
 /// Gives a set another version of its function, if that still exists. Its rules of execution stay.
 fn assign(set: &mut SetRecord, version: Option<Version>, switch: Option<Switch>) {
-    set.deployed = set
-        .deployed
-        .take()
-        .map(|known| Code { rules: known.rules, ..code(version.unwrap_or(known.version), switch) });
+    set.deployed = set.deployed.take().map(|known| Code {
+        rules: known.rules,
+        switches: known.switches + u64::from(switch.is_some()),
+        ..code(version.unwrap_or(known.version), switch)
+    });
 }
 
 impl Cluster {
@@ -119,7 +120,10 @@ impl Cluster {
                     "a group adopts new rules of execution; earlier programs can't run it any more"
                 );
                 let renew = |set: &mut SetRecord| {
-                    set.deployed = set.deployed.take().map(|known| code(known.version, known.switch))
+                    set.deployed = set
+                        .deployed
+                        .take()
+                        .map(|known| Code { switches: known.switches, ..code(known.version, known.switch) })
                 };
                 self.update(&stored.set(id), renew).await?;
             }
@@ -128,10 +132,12 @@ impl Cluster {
             Action::Install { group, version: number, is_forced } => {
                 let name = stored.set(group);
                 tracing::info!(set = %name, version = number, "installing another version of a module that keeps state");
-                self.make_due(&name, &pod_name(&name, None), |set| {
-                    assign(set, version(number), Some(Switch { is_forced }))
-                })
-                .await?;
+                let switch = |set: &mut SetRecord| assign(set, version(number), Some(Switch { is_forced }));
+                if self.takes_versions(&self.sets[&name]) {
+                    self.update(&name, switch).await?;
+                } else {
+                    self.make_due(&name, &pod_name(&name, None), switch).await?;
+                }
             }
             Action::Pin(id, number) => {
                 self.update(&stored.set(id), |set| assign(set, version(number), None)).await?
@@ -170,7 +176,7 @@ impl Cluster {
     ) -> Result<(), ClusterError> {
         let function = stored.function().expect("only a stateful function has versions to settle");
         let keeper = self.keepers().find(|set| set.function == function);
-        let refusal = keeper.and_then(|set| self.states.reports.get(&set.worker.pod)?.2.as_deref());
+        let refusal = keeper.and_then(|set| self.report_of(set)?.refused.as_deref());
         if let Some((version, reason)) = decided.zip(refusal) {
             tracing::warn!(%function, version, reason, "a version can't continue the state of the one before");
         }

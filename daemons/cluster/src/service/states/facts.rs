@@ -97,11 +97,6 @@ impl Cluster {
         let keyless = (0..)
             .zip(&replicas)
             .filter(|(index, replica)| !has_key(identity::replica(*index, replica.joined)));
-        let report = self
-            .states
-            .reports
-            .get(&set.worker.pod)
-            .filter(|(incarnation, ..)| *incarnation == set.worker.incarnation);
         let is_kept = |version| {
             stored.deployed.as_ref().and_then(|deployed| deployed.version(version)?.state) == Some(id.since)
         };
@@ -126,10 +121,10 @@ impl Cluster {
             has_leftovers: self.has_former(set),
             version: code.map_or(0, |code| code.version.version),
             switch: code.and_then(|code| code.switch).map(|switch| switch.is_forced),
-            report: report.map(|(_, version, refusal)| Report {
-                version: *version,
-                is_kept: is_kept(*version),
-                has_refused: refusal.is_some(),
+            report: self.report_of(set).map(|report| Report {
+                version: report.version,
+                is_kept: is_kept(report.version),
+                has_refused: report.refused.is_some(),
             }),
             epoch: lineage.map(|(_, lineage)| lineage.epoch),
             incarnation: self.states.due.get(&set.worker.pod).copied().unwrap_or(set.worker.incarnation),

@@ -79,15 +79,14 @@ impl Bell {
 impl Keepers {
     /// Lets the replicas ring their alarms. Never returns.
     pub(in crate::worker) async fn ring_alarms(&self) {
-        let mut changes = self.changes.subscribe();
+        let (mut changes, mut switched) = (self.changes.subscribe(), self.switched.subscribe());
         loop {
             changes.mark_unchanged();
             let Alarms { listed: earliest, time_ms, .. } =
                 match self.order(&Order::Alarms((Alarm::default(), AT_ONCE)), true).await {
                     Ok(Reply::Alarms(alarms)) if alarms.can_ring => alarms,
-                    // Another version comes with another worker, unless a former one has asked for it.
                     Ok(Reply::Alarms(_)) => {
-                        sleep(UPKEEP).await;
+                        Self::await_switch(&mut switched).await;
                         continue;
                     }
                     _ => {

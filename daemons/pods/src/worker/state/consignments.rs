@@ -49,12 +49,12 @@ impl Keepers {
         let Reply::Lanes(lanes) = ask(Order::Lanes).await? else { return None };
         let Reply::Done(status) = ask(Order::Status).await? else { return None };
         let runs = status.release?;
-        let own =
-            runs.code.environment.filter(|_| runs.code.environment == self.install.release.code.environment);
+        let install = self.wanted.borrow().install.clone();
+        let own = runs.code.environment.filter(|_| runs.code.environment == install.release.code.environment);
         let sender = Sender {
             version: runs.version,
             is_allowed: lanes.lanes.iter().any(|lane| lane.to == take.lane && lane.allowed),
-            variables: own.map(|digest| (digest, self.install.variables.clone())),
+            variables: own.map(|digest| (digest, install.variables)),
             ..Sender::default()
         };
         let older = batch.messages.iter().filter(|(_, message)| message.due_ms <= self.started_ms);

@@ -48,7 +48,7 @@ impl Keepers {
         }
         let (mut tasks, mut changes) = (JoinSet::new(), self.changes.subscribe());
         let (mut reported, mut awake) = (None::<(Backlog, Instant)>, None::<Visit<'_>>);
-        let mut failed_ms = self.bell.failed_ms.subscribe();
+        let (mut failed_ms, mut switched) = (self.bell.failed_ms.subscribe(), self.switched.subscribe());
         loop {
             changes.mark_unchanged();
             while tasks.try_join_next().is_some() {}
@@ -79,9 +79,8 @@ impl Keepers {
             }
             let changed = async {
                 sleep(if is_new { Duration::ZERO } else { PAUSE }).await;
-                // Another version comes with another worker, unless a former one has asked for it.
                 if !lanes.can_send && lanes.lanes.is_empty() {
-                    sleep(UPKEEP).await;
+                    Self::await_switch(&mut switched).await;
                 }
                 let _ = changes.changed().await;
             };

@@ -1,14 +1,14 @@
 //! The gRPC service `States`: what the control plane asks of a state besides calls.
 
-use super::{Keepers, UPKEEP, idle::Purpose};
+use super::{Keepers, UPKEEP, idle::Purpose, wanted::Wanted};
 use futures::{StreamExt, stream::BoxStream};
 use quorate_formats::{
     encoding::Encoded,
     state::{Order, Reply, outbox::Post},
 };
 use quorate_transport::proto::{
-    self, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, DrainRequest, DrainResponse,
-    RestorePart, StateChanges, StateOrder, StateReply, states_server::States,
+    self, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, DeployRequest, DeployResponse,
+    DrainRequest, DrainResponse, RestorePart, StateChanges, StateOrder, StateReply, states_server::States,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
@@ -46,7 +46,7 @@ impl States for StatesService {
         };
         let mut reply = match order {
             // A migration may see the time, which is only fresh in an ordered operation.
-            Some(Order::Try(install)) => self.0.with_module(install, Order::Try).await,
+            Some(Order::Try(install)) => self.0.with_module(install, Order::Try, || true).await,
             Some(
                 order @ (Order::Status
                 | Order::Lineage
@@ -139,6 +139,14 @@ impl States for StatesService {
             Ok(Response::new(DrainResponse {}))
         });
         drained.await.map_err(|error| Status::internal(error.to_string()))?
+    }
+
+    async fn deploy(&self, request: Request<DeployRequest>) -> Result<Response<DeployResponse>, Status> {
+        let _visit = self.0.activity.enter(Purpose::Use)?;
+        let read = tokio::task::spawn_blocking(|| Wanted::handed_over(request.into_inner())).await;
+        let wanted = read.map_err(|error| Status::internal(error.to_string()))?;
+        self.0.hand_over(wanted.map_err(Status::invalid_argument)?);
+        Ok(Response::new(DeployResponse {}))
     }
 
     async fn close(&self, request: Request<CloseRequest>) -> Result<Response<CloseResponse>, Status> {

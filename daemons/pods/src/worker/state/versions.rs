@@ -1,16 +1,18 @@
 //! Asks the replicas for another version, or for a dry run of one, and drives its migration.
 
-use super::{AGAIN, Failed, Keepers, UPGRADING, UPKEEP, progress::Progress};
+use super::{AGAIN, Failed, Keepers, UPGRADING, UPKEEP, progress::Progress, wanted::Wanted};
 use bytes::Bytes;
 use quorate_formats::state::{
-    Install, MODULE_PART_BYTES_MAX, Migrating, ModulePart, Order, RULES_OF_LINEAGE, RULES_OF_MESSAGES,
-    RULES_OF_OUTCOMES, RULES_OF_STEPS, Release, Reply, STATE_BYTES_MAX,
-    outbox::{MoreTerms, Terms},
+    Install, MODULE_PART_BYTES_MAX, Migrating, ModulePart, Order, RULES_OF_LINEAGE, RULES_OF_OUTCOMES,
+    RULES_OF_STEPS, Reply, Status,
 };
 use quorate_transport::{pod::FromPod, proto::failure::Kind};
 use quorate_wasm::Rule;
-use std::sync::{PoisonError, atomic::Ordering};
-use tokio::time::{sleep, timeout};
+use std::sync::{Arc, PoisonError, atomic::Ordering};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 /// The size of a part of a large module. Calls wait for one part at most.
 const UPLOAD_BYTES: usize = 1 << 20;
@@ -33,12 +35,13 @@ impl Keepers {
         }
     }
 
-    /// Gives an order with a module, until its migration has ended. If the module is too large for one operation, its parts
-    /// are uploaded first.
+    /// Gives an order with a module, until its migration has ended or is not wanted any more. If the module is too large for one
+    /// operation, its parts are uploaded first.
     pub(super) async fn with_module(
         &self,
         mut install: Install,
         order: impl Fn(Install) -> Order,
+        is_wanted: impl Fn() -> bool,
     ) -> Explained {
         let (is_large, release) = (install.module.len() > MODULE_PART_BYTES_MAX, install.release);
         let may_have_steps = release.rule >= Rule::Third.number();
@@ -59,21 +62,25 @@ impl Keepers {
         let mut reply = self.insist(&order(install.clone())).await;
         if let Ok((Reply::Migrating(_), _)) = reply {
             // The replicas have kept the module.
-            reply = self.migrate(&order(Install { module: Bytes::new(), ..install }), release.version).await;
+            let order = order(Install { module: Bytes::new(), ..install });
+            reply = self.migrate(&order, release.version, is_wanted).await;
         }
         self.tidy().await;
         reply
     }
 
     /// Repeats an order until its migration has ended. Calls that only read are answered meanwhile.
-    async fn migrate(&self, order: &Order, version: u32) -> Explained {
+    async fn migrate(&self, order: &Order, version: u32, is_wanted: impl Fn() -> bool) -> Explained {
         let mut hold = Some(self.migrating.write().await);
         self.insist(&Order::Lineage).await?;
         self.opened.notify_one();
         let what = if matches!(order, Order::Try(_)) { "a dry run" } else { "a migration" };
         let mut progress = Progress::new(&self.bell, what, version);
         loop {
-            let Migrating { steps, holds_writes } = match self.insist(order).await? {
+            // An order that was broken off could still be executed after a later one.
+            let overtaken = || (Reply::Invalid, "another version was deployed meanwhile".into());
+            let replied = if is_wanted() { self.insist(order).await? } else { overtaken() };
+            let Migrating { steps, holds_writes } = match replied {
                 (Reply::Migrating(migrating), _) => migrating,
                 (reply, why) => {
                     progress.end(&why);
@@ -97,72 +104,106 @@ impl Keepers {
         drop(self.migrating.read().await);
     }
 
-    /// Asks the replicas to switch to this worker's version, and returns the reason of a refusal.
-    async fn install(&self) -> Option<String> {
-        let needs_terms = self.uses_outbox || !self.send_to.is_empty() || self.undoes_5xx;
-        // A version that is deployed during an upgrade treats traps as the earlier ones do.
-        let needs_more = self.more_terms != MoreTerms::default() && self.rules >= RULES_OF_OUTCOMES;
-        if needs_terms && self.rules < RULES_OF_MESSAGES
-            || self.more_terms.requests_at_once.is_some() && !needs_more
-            || self.bytes_max.is_some() && self.rules < RULES_OF_LINEAGE
-        {
-            return Some(UPGRADING.into());
-        }
-        let order = |install| match self.bytes_max {
-            limit if needs_terms || needs_more => {
-                let (bytes_max, send_to) = (limit.unwrap_or(STATE_BYTES_MAX), self.send_to.clone());
-                let terms = Terms { bytes_max, send_to, undoes_5xx: self.undoes_5xx };
-                if needs_more {
-                    Order::InstallWithMore((install, (terms, self.more_terms)))
-                } else {
-                    Order::InstallWith((install, terms))
-                }
-            }
-            None => Order::Install(install),
-            Some(limit) => Order::InstallWithin((install, limit)),
+    /// Asks the replicas to switch to a version, and returns the reason of a refusal.
+    async fn install(&self, wanted: &Wanted) -> Option<String> {
+        let order = match wanted.order(self.rules) {
+            Ok(order) => order,
+            Err(why) => return Some(why.into()),
         };
-        let reply = self.with_module(self.install.clone(), order).await;
-        // The calls during a migration have taught the worker about the former module.
-        self.paths.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        match reply {
-            Ok((Reply::Done(_), _)) => None,
+        let is_wanted = || self.wanted.borrow().settings.switches == wanted.settings.switches;
+        match self.with_module(wanted.install.clone(), order, is_wanted).await {
+            Ok((Reply::Done(_), _)) => {
+                // The worker has learnt all this about the former version.
+                self.paths.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                self.running.restart(None);
+                self.switched.send_replace(());
+                self.note_change();
+                None
+            }
             Ok((_, why)) | Err((_, why)) => Some(why),
         }
     }
 
-    /// Installs this worker's version if that is wanted, reports which one runs, and returns when the replicas have a state.
-    pub(in crate::worker) async fn open(&self, send: impl Fn(&FromPod)) {
-        let (mut refused, mut is_asked) = (None, false);
+    async fn status(&self) -> Status {
+        match self.insist(&Order::Status).await {
+            Ok((Reply::Done(status), _)) => status,
+            _ => Status::default(),
+        }
+    }
+
+    /// Installs a version if that is due, reports which one runs, and returns when the replicas have a state.
+    async fn switch_to(&self, wanted: &Wanted, send: impl Fn(&FromPod)) {
+        let (mut status, mut refused) = (self.status().await, None);
+        if status.release.is_none_or(|runs| wanted.is_due(runs)) {
+            refused = self.install(wanted).await;
+            status = self.status().await;
+        }
         loop {
-            let status = match self.insist(&Order::Status).await {
-                Ok((Reply::Done(status), _)) => status,
-                _ => Default::default(),
-            };
-            let Release { version, code, .. } = self.install.release;
-            // The settings of the same version can have changed in the configuration.
-            let is_due = |runs: Release| self.switches || (runs.version, runs.code) == (version, code);
-            if !is_asked && status.release.is_none_or(|runs| runs != self.install.release && is_due(runs)) {
-                (refused, is_asked) = (self.install().await, true);
-                continue;
-            }
             if self.rules >= RULES_OF_LINEAGE {
                 // This also waits until the replicas have agreed on the newest rules.
                 let _ = self.insist(&Order::Lineage).await;
             }
-            self.runs_own_version.store(status.release == Some(self.install.release), Ordering::Relaxed);
-            if self.may_send() {
+            let may_send = !wanted.send_to.is_empty() || status.release != Some(wanted.install.release);
+            self.may_send.store(may_send, Ordering::Relaxed);
+            if may_send {
                 self.claim().await;
             }
-            let version = status.release.map_or(0, |runs| runs.version);
-            send(&FromPod::Installed { version, refused: refused.clone(), is_waiting: status.is_waiting });
+            send(&FromPod::Installed {
+                version: status.release.map_or(0, |runs| runs.version),
+                refused: refused.clone(),
+                is_waiting: status.is_waiting,
+                // With earlier rules, a worker can send only with the variables that it was started with.
+                switches: (self.rules >= RULES_OF_OUTCOMES).then_some(wanted.settings.switches),
+            });
             if !status.is_waiting {
                 if status.is_untidy {
                     self.untidy.notify_one();
                 }
-                return self.opened.notify_one();
+                return;
             }
             // A restore of a former worker may still end.
             let _ = timeout(UPKEEP, self.untidy.notified()).await;
+            status = self.status().await;
         }
+    }
+
+    /// Switches to the version that this worker was started with, and then to each one that it is handed. `duties` begin after the
+    /// first one. Never returns.
+    pub(in crate::worker) async fn follow_versions(&self, send: impl Fn(&FromPod), duties: impl Future) {
+        let mut latest = self.wanted.subscribe();
+        let first = Arc::clone(&latest.borrow_and_update());
+        self.switch_to(&first, &send).await;
+        drop(first);
+        self.opened.notify_one();
+        let later = async {
+            while latest.changed().await.is_ok() {
+                let _visit = self.activity.enter_to_call().await;
+                let wanted = Arc::clone(&latest.borrow_and_update());
+                // Calls go on, so the new version may send before the worker hears of the switch.
+                if !wanted.send_to.is_empty() {
+                    self.may_send.store(true, Ordering::Relaxed);
+                    self.claim().await;
+                }
+                self.switch_to(&wanted, &send).await;
+            }
+        };
+        tokio::join!(later, duties);
+    }
+
+    /// Takes another version, unless a later one has overtaken it.
+    pub(super) fn hand_over(&self, wanted: Wanted) {
+        self.wanted.send_if_modified(|known| {
+            let is_later = wanted.settings.switches > known.settings.switches;
+            if is_later {
+                *known = Arc::new(wanted);
+            }
+            is_later
+        });
+    }
+
+    /// Returns after a switch to another version since this receiver has last looked, or after a while. A former worker may have
+    /// asked for one, too.
+    pub(super) async fn await_switch(switched: &mut watch::Receiver<()>) {
+        let _ = timeout(UPKEEP, switched.changed()).await;
     }
 }

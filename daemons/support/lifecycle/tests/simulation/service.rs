@@ -164,8 +164,10 @@ impl World {
             Action::Reconfigure(id, change) => _ = store.orders.insert(id, change),
             Action::Install { group, version, is_forced } => {
                 let group = store.group(group);
-                (group.version, group.switch, group.report, group.worker.is_due) =
-                    (version, Some(is_forced), None, true);
+                // The hand-over of every second version fails.
+                let takes_it = group.report.is_some() && !group.is_waiting && version.is_multiple_of(2);
+                group.worker.is_due |= !takes_it;
+                (group.version, group.switch, group.report) = (version, Some(is_forced), None);
             }
             Action::Pin(id, version) => {
                 let group = store.group(id);

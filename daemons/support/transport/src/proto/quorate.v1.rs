@@ -308,6 +308,19 @@ pub struct ReplicaStatusResponse {
     #[prost(bool, tag = "14")]
     pub sends_backup: bool,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeployRequest {
+    /// The specification with which a new worker would start, as JSON.
+    #[prost(string, tag = "1")]
+    pub spec: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub module: ::prost::bytes::Bytes,
+    /// The variables, encrypted with the key of the state.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub variables: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeployResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1614,6 +1627,25 @@ pub mod states_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Drain"));
             self.inner.unary(req, path, codec).await
         }
+        /// Hands the worker another version for its replicas. It reports the result like that of its first version.
+        pub async fn deploy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeployRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeployResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.States/Deploy");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Deploy"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1675,6 +1707,11 @@ pub mod states_server {
             &self,
             request: tonic::Request<super::DrainRequest>,
         ) -> std::result::Result<tonic::Response<super::DrainResponse>, tonic::Status>;
+        /// Hands the worker another version for its replicas. It reports the result like that of its first version.
+        async fn deploy(
+            &self,
+            request: tonic::Request<super::DeployRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeployResponse>, tonic::Status>;
     }
     /// The worker of a module that keeps state.
     #[derive(Debug)]
@@ -2087,6 +2124,49 @@ pub mod states_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DrainSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.States/Deploy" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeploySvc<T: States>(pub Arc<T>);
+                    impl<T: States> tonic::server::UnaryService<super::DeployRequest>
+                    for DeploySvc<T> {
+                        type Response = super::DeployResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeployRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as States>::deploy(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeploySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,0 +1,99 @@
+//! Brings another version to a running worker, so that a deployment interrupts none of its calls and requests.
+//!
+//! The record of the set has the version first, together with the number of the switch. A worker's report counts only if it names
+//! that number, so this service can crash at any point. A worker that does not take the version is restarted with it.
+
+use super::{Finished, Observations, Stored};
+use crate::{backend::PodEvent, service::Cluster};
+use bytes::Bytes;
+use quorate_formats::environment::EnvironmentKey;
+use quorate_lifecycle::Facts;
+use quorate_records::set::SetRecord;
+use quorate_transport::{pod::FromPod, proto::DeployRequest};
+use std::sync::Arc;
+
+/// The last [`FromPod::Installed`] of a worker.
+pub(super) struct Installed {
+    incarnation: u64,
+    pub(super) version: u32,
+    pub(super) refused: Option<String>,
+    switches: Option<u64>,
+    /// The last switch that this service has brought to it since.
+    handed: u64,
+}
+
+impl Observations {
+    pub(in crate::service) fn on_report(&mut self, event: &PodEvent) {
+        let PodEvent::Message { pod, incarnation, message } = event else { return };
+        if let FromPod::Installed { version, ref refused, switches, .. } = *message {
+            let (incarnation, refused) = (*incarnation, refused.clone());
+            let former = self.reports.get(pod).filter(|former| former.incarnation == incarnation);
+            let handed = former.map_or(0, |former| former.handed);
+            self.reports.insert(pod.clone(), Installed { incarnation, version, refused, switches, handed });
+        }
+    }
+}
+
+impl Cluster {
+    fn last_report(&self, set: &SetRecord) -> Option<&Installed> {
+        self.states.reports.get(&set.worker.pod).filter(|report| report.incarnation == set.worker.incarnation)
+    }
+
+    /// What the worker of a set has reported, unless it still owes the answer to a switch.
+    pub(super) fn report_of(&self, set: &SetRecord) -> Option<&Installed> {
+        let asked = set.deployed.as_ref().filter(|code| code.switch.is_some()).map(|code| code.switches);
+        self.last_report(set)
+            .filter(|report| report.switches.zip(asked).is_none_or(|(own, asked)| own == asked))
+    }
+
+    /// Whether the worker of a set can switch to another version without a restart.
+    pub(super) fn takes_versions(&self, set: &SetRecord) -> bool {
+        let (pod, incarnation) = (&set.worker.pod, set.worker.incarnation);
+        self.states.running.get(pod) == Some(&(incarnation, false))
+            && !self.states.due.contains_key(pod)
+            && !set.is_waiting
+            && self.last_report(set).is_some_and(|report| report.switches.is_some())
+    }
+
+    /// Brings the keeper's worker the version of its record, once.
+    pub(super) async fn hand_over(&mut self, stored: &Stored, facts: &Facts) {
+        let keeper = facts.keeper().filter(|keeper| keeper.switch.is_some() && keeper.report.is_none());
+        let Some(set) = keeper.and_then(|keeper| self.sets.get(&stored.set(keeper.id))).cloned() else {
+            return;
+        };
+        let asked = set.deployed.as_ref().map_or(0, |code| code.switches);
+        let Some(report) = self.states.reports.get_mut(&set.worker.pod) else { return };
+        if report.incarnation != set.worker.incarnation
+            || std::mem::replace(&mut report.handed, asked) == asked
+        {
+            return;
+        }
+        let (name, states) = (stored.name.clone(), Arc::clone(&self.states.copies.states));
+        let request = self.deploy_request(&set).await;
+        self.states.tasks.spawn(async move {
+            let sent =
+                async { states.deploy(&set, request?).await.map_err(|status| status.message().to_owned()) };
+            let Err(why) = sent.await else { return (name, Finished::HandedOver) };
+            tracing::info!(set = set.name, why, "restarting a worker that has not taken another version");
+            (name, Finished::NotHandedOver(set.worker.pod, set.worker.incarnation))
+        });
+    }
+
+    async fn deploy_request(&self, set: &SetRecord) -> Result<DeployRequest, String> {
+        let version = &set.deployed.as_ref().ok_or("its set has no module")?.version;
+        self.provide(version).await.map_err(|error| error.to_string())?;
+        let read = async |sha256| {
+            tokio::fs::read(self.content_file(sha256)).await.map_err(|error| error.to_string())
+        };
+        let mut variables = Bytes::new();
+        if let Some(stored) = &version.environment {
+            let key = self.backend.private_key(&self.identities).await.map_err(|error| error.to_string())?;
+            let key = EnvironmentKey::new(&key);
+            let opened =
+                key.open(&stored.digest, &read(&stored.sha256).await?).map_err(|error| error.to_string())?;
+            variables = key.for_state(set.function.name()).cipher().encrypt(&opened);
+        }
+        let spec = serde_json::to_string(&self.spec(set, &set.worker.pod)).expect("plain values serialise");
+        Ok(DeployRequest { spec, module: read(&version.sha256).await?.into(), variables })
+    }
+}
