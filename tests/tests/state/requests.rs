@@ -8,7 +8,12 @@ use quorate_tests::{
     process,
 };
 use rustix::process::Signal;
-use std::fs;
+use std::{fs, process::Stdio};
+use tokio::io::AsyncWriteExt;
+
+async fn is_one_accepted(platform: &Platform) -> bool {
+    platform.get("/metrics").await.text.lines().any(|line| line == "quorate_expressions_accepted 1")
+}
 
 /// The path of a module whose migration fails.
 fn failing_module(platform: &Platform) -> String {
@@ -112,12 +117,9 @@ async fn a_call_without_its_outcome_prints_a_key_with_which_it_is_executed_once(
     for (count, input) in [(2, "interrupted"), (3, "crashed")] {
         let worker = platform.worker("stock-s1").await.process();
         process::signal(worker, Signal::STOP);
-        let accepted = async || {
-            let metrics = platform.get("/metrics").await.text;
-            metrics.lines().any(|line| line == "quorate_expressions_accepted 1").then_some(())
-        };
+        let accepted = async || is_one_accepted(&platform).await.then_some(());
         let mut command = platform.data.command(&["call", "stock.note", input, "--json"]);
-        let call = command.stderr(std::process::Stdio::piped()).spawn().expect("it starts");
+        let call = command.stderr(Stdio::piped()).spawn().expect("it starts");
         eventually("the accepted call", accepted).await;
         if count == 2 {
             process::signal(call.id().expect("it runs"), Signal::INT);
@@ -139,6 +141,28 @@ async fn a_call_without_its_outcome_prints_a_key_with_which_it_is_executed_once(
         );
         assert_eq!(at(&platform, "stock").lines("got", count).await.len(), count);
     }
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn the_key_reaches_the_terminal_although_ctrl_c_ends_the_reader_of_a_pipe() {
+    let platform = Platform::up(NONE).await;
+    deploy(&platform, "stock", &[]).await.call("note", "first").await;
+    let worker = platform.worker("stock-s1").await.process();
+    process::signal(worker, Signal::STOP);
+    // `script` provides the terminal. The shell outlasts the signal, so that the terminal does.
+    let pipeline = r#"trap : INT; "$QUORATE" call stock.note x 2>&1 | cat"#;
+    let mut script = platform.data.command_of("script".as_ref(), &["-qc", pipeline, "/dev/null"]);
+    script.env("QUORATE", platform.data.command(&[]).as_std().get_program()).env("SHELL", "/bin/sh");
+    let mut terminal = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
+    eventually("the accepted call", async || is_one_accepted(&platform).await.then_some(())).await;
+    let mut keyboard = terminal.stdin.take().expect("it is piped");
+    keyboard.write_all(b"\x03").await.expect("it reads");
+    let screen = terminal.wait_with_output().await.expect("it ends").stdout;
+    process::signal(worker, Signal::CONT);
+    let screen = String::from_utf8_lossy(&screen);
+    assert!(screen.contains("repeat the command with --idempotency-key"), "{screen}");
     platform.stop().await;
 }
 

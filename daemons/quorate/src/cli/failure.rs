@@ -24,7 +24,12 @@ use quorate_records::{
 use quorate_request::{Consequence, ProblemKind};
 use quorate_scaler::sim::{TraceError, WorkloadError};
 use quorate_transport::{identity::IdentityError, tls::TlsError, token::TokenError};
-use std::{io, path::PathBuf};
+use std::{
+    fs::File,
+    io::{self, Write},
+    os::{fd::AsFd, unix::fs::FileTypeExt},
+    path::PathBuf,
+};
 
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -426,8 +431,24 @@ impl Failure {
         }
     }
 
+    /// Whether it says how to learn an outcome after a signal.
+    fn is_advice_after_signal(&self) -> bool {
+        match self {
+            Self::Unconfirmed { cause, .. }
+            | Self::Unsettled { cause, .. }
+            | Self::Undecided { cause, .. } => {
+                matches!(**cause, Self::Interrupted)
+            }
+            other => matches!(other, Self::InterruptedVote),
+        }
+    }
+
     /// Prints it to standard error.
     pub(crate) fn print(&self, json: bool) {
+        let line = format!("error: {}", tame(&self.to_string()));
+        if self.is_advice_after_signal() {
+            print_past_pipe(&line);
+        }
         if json {
             let mut error = serde_json::json!({ "kind": self.kind(), "detail": self.to_string() });
             let mut cause = self;
@@ -460,7 +481,7 @@ impl Failure {
             if let Self::Undecided { path: Some(path), .. } = self {
                 error["signed"] = serde_json::json!(path.to_string_lossy());
             }
-            eprintln!("{error}");
+            let _ = writeln!(io::stderr(), "{error}");
             return;
         }
         match self {
@@ -479,8 +500,18 @@ impl Failure {
                 "error: the platform needs a valid token; put one into QUORATE_TOKEN, or into a file for --token-file. \
                  `quorate tokens make` creates one"
             ),
-            other => eprintln!("error: {}", tame(&other.to_string())),
+            _ => _ = writeln!(io::stderr(), "{line}"),
         }
+    }
+}
+
+/// Prints a line to the terminal if standard error is a pipe. In `quorate … 2>&1 | tee log`, Ctrl-C ends the reader, too.
+fn print_past_pipe(line: &str) {
+    let stderr = io::stderr().as_fd().try_clone_to_owned().and_then(|stderr| File::from(stderr).metadata());
+    if stderr.is_ok_and(|stderr| stderr.file_type().is_fifo())
+        && let Ok(mut terminal) = File::options().write(true).open("/dev/tty")
+    {
+        let _ = writeln!(terminal, "\n{line}");
     }
 }
 

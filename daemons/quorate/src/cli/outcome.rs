@@ -68,7 +68,7 @@ fn watch_signals() {
         if !command.has_ended {
             let (failure, is_json) = (Failure::Interrupted.after(command.change.take()), command.is_json);
             let (printing, printed) = mpsc::channel::<()>();
-            // The same signal may have ended the reader of standard error. Printing then panics, and a full pipe blocks it.
+            // A full pipe would block it.
             let _ = thread::Builder::new().spawn(move || {
                 if stderr().is_terminal() {
                     // The line has `^C`, or a progress bar.
