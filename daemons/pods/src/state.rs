@@ -195,7 +195,7 @@ impl StateModule {
             | Order::Alarms(_)
             | Order::FailedAlarms
             | Order::Lanes
-            | Order::Reminders
+            | Order::Load
             | Order::Take(_)
             | Order::Fetch(_)
             | Order::Letters(_)
@@ -241,7 +241,7 @@ impl StateModule {
             Order::FailedAlarms => alarms::failed(state),
             Order::Alarms(from) => self.alarms(from, books, state),
             Order::Lanes => Reply::Lanes(self.lanes(books, state)),
-            Order::Reminders => Reply::Reminders(mail::Mail::live(state).reminder_bytes(state)),
+            Order::Load => Reply::Load(budget::Budgets::of(state).report()),
             Order::Take(take) => Reply::Batch(outbox::take(take, state)),
             Order::Fetch((worker, take)) => departures::fetch(*worker, take, books, state),
             Order::Letters(from) => Reply::Letters(outbox::letters(from, state)),
@@ -279,7 +279,7 @@ fn decoded(context: &Context, order: &[u8]) -> Option<Order> {
         Order::Ring(_) | Order::FailedAlarms | Order::Alarms(_) | Order::StageAlarms(_) => RULES_OF_ALARMS,
         Order::Adopt(_) | Order::Lineage | Order::InstallWithin(_) | Order::Read(_) => RULES_OF_LINEAGE,
         Order::Claim(_) | Order::Fetch(_) | Order::InstallWithMore(_) => RULES_OF_OUTCOMES,
-        Order::Reminders | Order::Leave(_) => RULES_OF_OUTCOMES,
+        Order::Load | Order::Leave(_) => RULES_OF_OUTCOMES,
         Order::Post(Post::Move(_) | Post::Rest(_) | Post::Press(_)) => RULES_OF_OUTCOMES,
         Order::Post(Post::Settle(Settlement { news: News::Wait(_), .. })) => RULES_OF_OUTCOMES,
         Order::InstallWith(_) | Order::Traced(_) | Order::Post(_) | Order::StageMail(_) => RULES_OF_MESSAGES,

@@ -238,8 +238,8 @@ async fn count_messages(gateway: &Gateway, deployed: &FunctionRecord) -> Option<
     if has_none {
         return Some(MessageCounts::default());
     }
-    match timeout(COUNTING, gateway.outbox(&deployed.name)).await {
-        Ok(Ok(outbox)) => Some(MessageCounts::of(&outbox.lanes)),
+    match timeout(COUNTING, gateway.lanes(&deployed.name)).await {
+        Ok(Ok(all)) => Some(MessageCounts::of(&all.lanes)),
         _ => (!may_have_sent).then(MessageCounts::default),
     }
 }

@@ -14,7 +14,7 @@ use quorate_formats::{
     hex,
     state::{
         Order, Reply,
-        outbox::{Death, Intervention, Letter, Post},
+        outbox::{Death, Intervention, Lanes, Letter, Post},
     },
     target::Target,
 };
@@ -122,7 +122,7 @@ pub(super) async fn change_outbox(
     }
     let lane =
         to.map(|to| Target::lane(&to)).transpose().map_err(|why| ProblemKind::MalformedBody.with(why))?;
-    let lanes = gateway.outbox(&name).await?.lanes;
+    let lanes = gateway.lanes(&name).await?.lanes;
     if let Some(lane) = lane.as_ref().filter(|lane| lanes.iter().all(|known| known.to != **lane)) {
         return Err(ProblemKind::UnknownMessage.with(format!("`{name}` sends nothing to `{lane}`")));
     }
@@ -154,19 +154,24 @@ pub(super) async fn change_outbox(
 }
 
 impl Gateway {
-    pub(super) async fn outbox(&self, name: &str) -> Result<OutboxStatus, Problem> {
+    pub(super) async fn lanes(&self, name: &str) -> Result<Lanes, Problem> {
         let (deployed, function) = self.state_of(name).await?;
-        let (Reply::Lanes(all), _) = self.ask(&deployed, function, &Order::Lanes).await? else {
-            return Err(no_outbox());
-        };
+        match self.ask(&deployed, function, &Order::Lanes).await? {
+            (Reply::Lanes(all), _) => Ok(all),
+            _ => Err(no_outbox()),
+        }
+    }
+
+    pub(super) async fn outbox(&self, name: &str) -> Result<OutboxStatus, Problem> {
+        let (all, (_, function)) = (self.lanes(name).await?, self.state_of(name).await?);
         let mut reminder_bytes = BTreeMap::new();
         // A worker of an earlier release refuses the question, and has one budget for all messages.
         if all.lanes.iter().any(|lane| lane.waiting + lane.delayed > 0)
             && let Ok(set) = newest_set(self.engine.store(), function).await
-            && let Ok((Reply::Reminders(bytes), _)) =
-                within(self.patience(), self.states.ask(&set, &Order::Reminders)).await
+            && let Ok((Reply::Load(load), _)) =
+                within(self.patience(), self.states.ask(&set, &Order::Load)).await
         {
-            reminder_bytes.extend(bytes);
+            reminder_bytes.extend(load.reminder_bytes);
         }
         Ok(OutboxStatus {
             reminder_bytes,

@@ -36,8 +36,6 @@ pub(super) const ROUND_FUEL: u64 = 10_000_000;
 const FAILURES_KEPT: u64 = 100;
 /// How much later an alarm rings again whose messages had no room.
 const AGAIN_MS: u64 = 5000;
-/// How much of its error the dead letter of an alarm keeps.
-const EXCERPT_BYTES: usize = 200;
 
 pub(super) fn failed(state: &State) -> Reply {
     let latest = FAILED.range(state, ..).rev().filter_map(|kept| Rung::from_slice(&kept.value()));
@@ -62,7 +60,7 @@ fn bury(alarm: &Alarm, cause: Cause, halt: &Halt, state: &mut State) {
         return;
     }
     let (kind, detail) = halt.reason();
-    let response = Response::new(Outcome::Refused, detail).within(EXCERPT_BYTES).of_kind(Some(&kind));
+    let response = Response::new(Outcome::Refused, detail).excerpt(Some(&kind));
     let message = Message {
         id: cause.request,
         due_ms: alarm.at_ms,

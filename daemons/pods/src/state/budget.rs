@@ -6,12 +6,18 @@
 //! for a fuller one, and no cycle of lanes can wait for itself.
 
 use super::mail::{Mail, lane_bytes_max, outbox_bytes_max};
-use quorate_formats::state::outbox::{ALARMS, fill_of};
+use quorate_formats::state::outbox::{ALARMS, Load, fill_of};
 use quorate_pbft::State;
 use std::collections::BTreeMap;
 
 /// How many times its limit an overdrawn lane or outbox may take.
 const OVERDRAFT: u64 = 2;
+
+pub(super) struct Budgets {
+    pub(super) reminders: Budget,
+    /// That of the messages and dead letters that are no reminders. Failed alarms leave them their room.
+    pub(super) others: Budget,
+}
 
 /// What the messages of one kind take.
 #[derive(Clone)]
@@ -39,24 +45,33 @@ pub(super) enum Room {
     Never(String),
 }
 
+impl Budgets {
+    pub(super) fn of(state: &State) -> Self {
+        let mail = Mail::live(state);
+        let reminders = Budget::new(mail.reminder_bytes(state).into_iter().collect(), state);
+        let others = mail.lanes(state).into_iter().filter(|(name, _)| name != ALARMS).map(|(name, lane)| {
+            let bytes = lane.bytes.saturating_sub(reminders.bytes(&name));
+            (name, bytes)
+        });
+        Self { others: Budget::new(others.collect(), state), reminders }
+    }
+
+    /// What operators see of both.
+    pub(super) fn report(self) -> Load {
+        let fill = |budget: &Budget| budget.lanes.keys().map(|lane| budget.fill(lane)).max().unwrap_or(0);
+        let fill = fill(&self.reminders).max(fill(&self.others));
+        Load { reminder_bytes: self.reminders.lanes.into_iter().collect(), fill }
+    }
+}
+
 impl Budget {
     fn new(lanes: BTreeMap<String, u64>, state: &State) -> Self {
         let (lane_max, all_max) = (lane_bytes_max(state), outbox_bytes_max(state));
         Self { all: lanes.values().sum(), lanes, lane_max, all_max }
     }
 
-    pub(super) fn of_reminders(state: &State) -> Self {
-        Self::new(Mail::live(state).reminder_bytes(state).into_iter().collect(), state)
-    }
-
-    /// That of the messages and dead letters that are no reminders. Failed alarms leave them their room.
     pub(super) fn of_others(state: &State) -> Self {
-        let (lanes, reminders) = (Mail::live(state).lanes(state), Self::of_reminders(state));
-        let others = lanes.into_iter().filter(|(name, _)| name != ALARMS).map(|(name, lane)| {
-            let bytes = lane.bytes.saturating_sub(reminders.bytes(&name));
-            (name, bytes)
-        });
-        Self::new(others.collect(), state)
+        Budgets::of(state).others
     }
 
     pub(super) fn bytes(&self, lane: &str) -> u64 {

@@ -27,10 +27,8 @@ use uuid::Uuid;
 const REPLY_BYTES: usize = 256 << 10;
 
 /// An exit status is how a program refuses its input. Any other export has `fail` for that.
-fn has_crashed(halt: &Halt, message: &Message) -> bool {
-    let is_program =
-        matches!(Target::parse(&message.target), Ok(Target::Function { export, .. }) if export == "_start");
-    !is_program && CallError::from_bytes(&halt.error).is_some_and(|error| error.is_exit())
+fn has_crashed(halt: &Halt, export: Option<&str>) -> bool {
+    export != Some("_start") && CallError::from_bytes(&halt.error).is_some_and(|error| error.is_exit())
 }
 
 impl Round<'_> {
@@ -93,14 +91,19 @@ impl Round<'_> {
             let late = Response::new(Outcome::Refused, "the deadline had passed when the message arrived");
             return Ok(late.of_kind(Some(kind::DEADLINE)));
         }
-        let response = match self.output_of(sender, message, fill) {
+        let target = Target::parse(&message.target);
+        let export = match &target {
+            Ok(Target::Function { export, .. }) if export != MIGRATE => Some(&**export),
+            _ => None,
+        };
+        let response = match self.output_of(sender, message, export, fill) {
             Ok(Output::Bytes(bytes)) => Response::new(Outcome::Ok, bytes),
             Ok(Output::Number(number)) => Response::new(Outcome::Ok, number.to_string()),
             Err(NotCalled::Waits(why)) => return Err(why),
             Err(NotCalled::Failed(halt)) => {
                 self.step();
                 let ((kind, detail), id) = (halt.reason(), Uuid::from_bytes(message.id));
-                let kind = if has_kinds && has_crashed(&halt, message) { kind::EXIT.into() } else { kind };
+                let kind = if has_kinds && has_crashed(&halt, export) { kind::EXIT.into() } else { kind };
                 let line = format!(
                     "refused the message {id} from {sender} to {}: {detail} ({kind})\n",
                     message.target
@@ -112,13 +115,16 @@ impl Round<'_> {
         Ok(response.within(MESSAGE_BYTES_MAX))
     }
 
-    fn output_of(&mut self, sender: &str, message: &Message, fill: u64) -> Result<Output, NotCalled> {
+    fn output_of(
+        &mut self,
+        sender: &str,
+        message: &Message,
+        export: Option<&str>,
+        fill: u64,
+    ) -> Result<Output, NotCalled> {
         let failed = |error: CallError| NotCalled::Failed(error.into());
-        let (module, target) = (self.module.clone(), Target::parse(&message.target));
-        let export = match &target {
-            Ok(Target::Function { export, .. }) if export != MIGRATE => module.export(export),
-            _ => None,
-        };
+        let module = self.module.clone();
+        let export = export.and_then(|name| module.export(name));
         let (export, signature) = export.ok_or_else(|| failed(CallError::UnknownFunction))?;
         let numbers;
         let input = if let Signature::Numbers { operands, .. } = signature {

@@ -372,6 +372,16 @@ impl Mail {
         }
     }
 
+    /// Changes a dead letter in its place.
+    pub(super) fn amend(self, dead: &mut Shelved, state: &mut State, change: impl FnOnce(&mut Message)) {
+        let before = dead.bytes();
+        change(&mut dead.message);
+        self.change_lane(&dead.lane, state, |lane| {
+            lane.bytes = (lane.bytes + dead.bytes()).saturating_sub(before)
+        });
+        self.0.insert(state, &dead.key, &(dead.message.clone(), dead.death.clone()).to_bytes());
+    }
+
     /// Whether both maps have a message in the same place and form.
     pub(super) fn shares(self, other: Self, shelved: &Shelved, state: &State) -> bool {
         self.0.get(state, &shelved.key) == other.0.get(state, &shelved.key)

@@ -16,8 +16,8 @@ use quorate_formats::{
     state::{
         RULES_OF_OUTCOMES, Reply,
         outbox::{
-            ALARMS, Action, BATCH_MAX, Batch, Death, Intervention, LaneStatus, Lanes, Letter, Message, Place,
-            Post, Progress, Response, Shelf, Take, kind,
+            ALARMS, Action, BATCH_MAX, Batch, Death, EXCERPT_BYTES, Intervention, LaneStatus, Lanes, Letter,
+            Message, Place, Post, Progress, Response, Shelf, Take, kind,
         },
     },
     target::is_function,
@@ -26,9 +26,8 @@ use quorate_pbft::{Context, State};
 
 /// Once a batch is this long, it has no more messages.
 const BATCH_BYTES: u64 = 256 << 10;
-/// How many messages an operator sees at once, and how much of each body.
+/// How many messages an operator sees at once.
 const LETTERS_MAX: usize = 100;
-const EXCERPT_BYTES: usize = 200;
 /// How many messages one intervention looks at.
 const LOOKS_MAX: usize = 10_000;
 
@@ -115,7 +114,7 @@ pub(super) fn letters(from: &[u8], state: &State) -> (Vec<Letter>, Option<Bytes>
         message.options.clear();
         let death = death.map(|Death { response, error }| {
             let kind = response.kind().filter(|_| error.is_none()).map(str::to_owned);
-            Death { response: response.within(EXCERPT_BYTES).of_kind(kind.as_deref()), error }
+            Death { response: response.excerpt(kind.as_deref()), error }
         });
         Letter { shelf, message, bytes, death, problem: None }
     };
@@ -162,18 +161,14 @@ impl Round<'_> {
     /// Lets a dead letter begin with the first generation again, because an operator has overruled the guard against cycles.
     fn forget_forks(&mut self, dead: &mut Shelved) {
         if dead.message.forks() > 0 {
-            let before = dead.message.bytes();
-            dead.message.options.retain(|(name, _)| name != FORKS);
-            let freed = before - dead.message.bytes();
-            self.mail
-                .change_lane(&dead.lane, self.state, |lane| lane.bytes = lane.bytes.saturating_sub(freed));
+            self.mail.amend(dead, self.state, |message| message.options.retain(|(name, _)| name != FORKS));
         }
     }
 
     /// Sets the alarm of a dead letter again, and returns whether the state had room.
     fn ring_again(&mut self, dead: &Shelved) -> bool {
         let Message { tag: name, due_ms, .. } = &dead.message;
-        // A restore of entries may have set it.
+        // A migration may have set it, which leaves its dead letter in place.
         let at_ms = self.books.live.alarms().time_of(name, self.state).unwrap_or(*due_ms);
         let effects = Effects { alarms: [(name.clone(), Some(at_ms))].into(), ..Effects::default() };
         let has_room = self.books.live.apply(&effects, self.state);

@@ -3,7 +3,7 @@
 use super::{
     adoption::epoch,
     books::{Books, bytes_max},
-    budget::{Budget, Room, Source},
+    budget::{Budgets, Room, Source},
     events, forks,
     mail::{Mail, Shelved, send_to},
 };
@@ -165,8 +165,8 @@ fn admitted(all: Vec<Sent>, occasion: Occasion<'_>, now_ms: u64, state: &State) 
     }
     unwanted.sort_unstable();
     unwanted.dedup();
-    let (allowed, before) = (send_to(state), Budget::of_others(state));
-    let (mut others, mut reminders) = (before.clone(), Budget::of_reminders(state));
+    let Budgets { mut reminders, others: before } = Budgets::of(state);
+    let (allowed, mut others) = (send_to(state), before.clone());
     let found = unwanted.iter().filter_map(|id| Mail::live(state).delayed(*id, state));
     let cancelled: Vec<_> = found.filter(|reminder| reminder.message.due_ms > now_ms).collect();
     cancelled.iter().for_each(|reminder| reminders.free(&reminder.lane, reminder.message.bytes()));

@@ -21,9 +21,6 @@ use quorate_request::ProblemKind;
 use quorate_wasm::{CallError, Handler};
 use uuid::Uuid;
 
-/// How much of a reply a dead letter keeps if its lane is full, or if there is no `_reply` to try again.
-const EXCERPT_BYTES: usize = 200;
-
 impl Reason {
     const fn as_str(self) -> &'static str {
         match self {
@@ -231,7 +228,7 @@ impl Round<'_> {
         let bytes = Budget::of_others(self.state).bytes(&lane) + message.bytes() + death.bytes();
         if death.error.is_none() || bytes > lane_bytes_max(self.state) {
             let kind = death.response.kind().filter(|_| self.rules() >= RULES_OF_OUTCOMES).map(str::to_owned);
-            death.response = death.response.within(EXCERPT_BYTES).of_kind(kind.as_deref());
+            death.response = death.response.excerpt(kind.as_deref());
         }
         self.mail.put((&lane, Shelf::Dead), (message, Some(death)), self.lineage.epoch, self.state);
     }

@@ -24,7 +24,7 @@ pub use report::{MessageCounts, RestoreReport};
 use crate::{encoded, encoding::Encoded, function::Answer};
 use bytes::Bytes;
 use outbox::{
-    Batch, Consignment, Events, Lanes, Letter, MoreTerms, News, Place, Post, Progress, Take, Terms,
+    Batch, Consignment, Events, Lanes, Letter, Load, MoreTerms, News, Place, Post, Progress, Take, Terms,
 };
 use quorate_request::{FunctionLimits, InputKind, Shape};
 use ring::digest::{Context, SHA256};
@@ -55,8 +55,8 @@ pub const RULES_OF_EDITS: u32 = 5;
 /// The first version of the service whose replicas take early checkpoints, which earlier releases cannot follow.
 pub const RULES_OF_CHECKPOINTS: u32 = 6;
 
-/// The first version of the service that knows which messages a former worker may have sent, and which calls a restore has
-/// left in doubt.
+/// The first version of the service that keeps track of doubt. It knows which messages a former worker may have sent, and which
+/// calls a restore may have kept. Its messages wait for room, and those that fail become dead letters.
 pub const RULES_OF_OUTCOMES: u32 = 6;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.
@@ -141,8 +141,8 @@ encoded! {
         Fetch(fetch: (u64, Take)) = 48,
         /// [`Order::InstallWith`] for a version with [`MoreTerms`].
         InstallWithMore(install: (Install, (Terms, MoreTerms))) = 49,
-        /// Asks what the reminders of each lane take.
-        Reminders = 50,
+        /// Asks for the [`Load`].
+        Load = 50,
         /// Ends the [claim](Order::Claim) of a worker that sends nothing more. In each lane, it can have sent the waiting messages
         /// up to this place.
         Leave(leave: (u64, Vec<(String, Place)>)) = 51,
@@ -491,8 +491,8 @@ encoded! {
         Migrating(progress: Migrating) = 37,
         /// Some messages to send, and how to send them.
         Consignment(consignment: Consignment) = 38,
-        /// The bytes of the messages that were sent with a later time and have not ended, by their lanes.
-        Reminders(bytes: Vec<(String, u64)>) = 39,
+        /// How full the outbox is.
+        Load(load: Load) = 39,
     }
 }
 

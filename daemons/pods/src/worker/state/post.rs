@@ -96,15 +96,12 @@ impl Keepers {
 
     /// See [`Backlog::full_percent`].
     async fn full_percent(&self, lanes: &Lanes) -> u64 {
-        let percent = |reminders: &[_]| {
-            Some(lanes.fill(reminders) * 10 / FILL_MAX * 10).filter(|percent| *percent >= 50)
-        };
-        // Neither budget is fuller than both together.
-        let Some(together) = percent(&[]) else { return 0 };
+        let percent = |fill: u64| Some(fill * 10 / FILL_MAX * 10).filter(|percent| *percent >= 50);
+        let Some(together) = percent(lanes.fill()) else { return 0 };
         if self.rules >= RULES_OF_OUTCOMES
-            && let Ok(Reply::Reminders(reminders)) = self.order(&Order::Reminders, true).await
+            && let Ok(Reply::Load(load)) = self.order(&Order::Load, true).await
         {
-            return percent(&reminders).unwrap_or(0);
+            return percent(load.fill).unwrap_or(0);
         }
         together
     }

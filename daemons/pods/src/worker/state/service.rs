@@ -39,9 +39,7 @@ impl States for StatesService {
         let _visit = match order {
             // The cluster service and the followers of events ask for these all the time.
             Some(Order::Lineage | Order::Events(_)) => None,
-            Some(Order::Status | Order::Lanes | Order::Reminders) => {
-                Some(self.0.activity.enter(Purpose::Look)?)
-            }
+            Some(Order::Status | Order::Lanes | Order::Load) => Some(self.0.activity.enter(Purpose::Look)?),
             _ => Some(self.0.activity.enter(Purpose::Use)?),
         };
         let mut reply = match order {
@@ -54,7 +52,7 @@ impl States for StatesService {
                 | Order::Alarms(_)
                 | Order::FailedAlarms
                 | Order::Lanes
-                | Order::Reminders
+                | Order::Load
                 | Order::Letters(_)
                 | Order::Events(_)),
             ) => self.0.explained(&order, true).await,

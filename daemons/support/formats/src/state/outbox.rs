@@ -56,6 +56,9 @@ pub mod kind {
     pub const CYCLE: &str = "cycle";
 }
 
+/// How much of a body an operator sees, and how much of a reply a dead letter keeps if no more is needed or has room.
+pub const EXCERPT_BYTES: usize = 200;
+
 /// The field of a reply with its [kind](Response::kind).
 const KIND: &str = ":kind";
 
@@ -216,6 +219,12 @@ impl Response {
     #[must_use]
     pub fn of_kind(self, kind: Option<&str>) -> Self {
         Self { headers: Vec::from_iter(kind.map(|kind| (KIND.into(), kind.into()))), ..self }
+    }
+
+    /// The same with the beginning of its body, and with this kind, or none, in place of its headers.
+    #[must_use]
+    pub fn excerpt(self, kind: Option<&str>) -> Self {
+        self.within(EXCERPT_BYTES).of_kind(kind)
     }
 
     /// The same with at most this much of its body.
@@ -453,19 +462,23 @@ encoded! {
 }
 
 impl Lanes {
-    /// The highest [fill](fill_of) of any budget, given what the reminders of each lane take.
+    /// The highest [fill](fill_of) if all messages share one budget, as they do before the rules for outcomes. No later budget is
+    /// fuller.
     #[must_use]
-    pub fn fill(&self, reminders: &[(String, u64)]) -> u64 {
-        let budgets = |lane: &LaneStatus| {
-            let delayed = reminders.iter().find(|(to, _)| *to == lane.to).map_or(0, |(_, bytes)| *bytes);
-            [delayed, lane.bytes.saturating_sub(delayed)]
-        };
-        let all: Vec<_> = self.lanes.iter().filter(|lane| lane.to != ALARMS).map(budgets).collect();
-        let fill = |budget: usize| {
-            let bytes = || all.iter().map(|lane| lane[budget]);
-            fill_of(bytes().max().unwrap_or(0), bytes().sum(), self.lane_bytes_max)
-        };
-        fill(0).max(fill(1))
+    pub fn fill(&self) -> u64 {
+        let bytes = || self.lanes.iter().filter(|lane| lane.to != ALARMS).map(|lane| lane.bytes);
+        fill_of(bytes().max().unwrap_or(0), bytes().sum(), self.lane_bytes_max)
+    }
+}
+
+encoded! {
+    /// How the messages of an outbox use its two budgets.
+    #[derive(Default)]
+    pub struct Load {
+        /// What the reminders of each lane take.
+        pub reminder_bytes: Vec<(String, u64)>,
+        /// The highest [fill](fill_of) of any lane in either budget.
+        pub fill: u64,
     }
 }
 

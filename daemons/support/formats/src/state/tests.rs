@@ -114,14 +114,14 @@ fn of_outcomes(install: Install) -> (Vec<Order>, Vec<Reply>) {
         Order::Post(Post::Move((settlement, Reach { worker: 99, last: place }))),
         Order::Post(Post::Rest(("a".into(), 100))),
         Order::Post(Post::Press((Batch::default(), 104))),
-        Order::Reminders,
+        Order::Load,
         Order::Leave((105, vec![("a".into(), place)])),
     ];
     let sender = Sender { version: 101, is_allowed: true, terms, variables: Some(([102; 32], "v".into())) };
     let consignment =
         Consignment { batch: Batch::default(), inherited: place, rest_until_ms: 103, fill: 106, sender };
-    let (wait, reminders) = (News::Wait("w".into()), vec![("a".into(), 107)]);
-    (orders, vec![Reply::Consignment(consignment), Reply::News(wait), Reply::Reminders(reminders)])
+    let (wait, load) = (News::Wait("w".into()), Load { reminder_bytes: vec![("a".into(), 107)], fill: 108 });
+    (orders, vec![Reply::Consignment(consignment), Reply::News(wait), Reply::Load(load)])
 }
 
 fn of_messages(install: Install, call: Call) -> (Vec<Order>, Vec<Reply>) {

@@ -2,7 +2,7 @@
 
 use super::*;
 use fastrand::Rng;
-use quorate_formats::state::outbox::Consignment;
+use quorate_formats::state::outbox::{Consignment, FILL_MAX, Load};
 
 const NAMES: [&str; 3] = ["shop", "stock", "mail"];
 const SEEDS: u64 = 8;
@@ -145,6 +145,23 @@ fn full_lanes_that_wait_for_one_another_lose_nothing_and_drain() {
     }
 }
 
+/// Both batches are under way at once, so each lane still has the messages that the other function has just executed.
+#[test]
+fn two_full_lanes_in_a_cycle_exchange_many_messages_at_once() {
+    let mut all = [Replica::postman("shop"), Replica::postman("stock")];
+    for (from, to) in [(0, 1), (1, 0)] {
+        let back = letter(&format!("{}.note", NAMES[from]), &"a".repeat(3000), &[]);
+        all[from].fill(&parcel(&format!("{}.send", NAMES[to]), &back, &[]));
+        assert!(carry(&mut all, from, to), "the receiver introduces itself");
+    }
+    let consignments = [all[1].consignment("shop"), all[0].consignment("stock")];
+    for (to, Consignment { batch, fill, .. }) in all.iter_mut().zip(consignments) {
+        let news = to.execute(&Order::Post(Post::Press((batch, fill))));
+        let count = if let Reply::News(News::Responses(responses)) = news { responses.len() } else { 0 };
+        assert!(count >= 8, "a batch ends after {count} messages");
+    }
+}
+
 #[test]
 fn a_trap_is_a_dead_letter_that_later_messages_pass_and_that_a_retry_brings_again() {
     let (mut shop, mut stock) = pair();
@@ -238,9 +255,11 @@ fn reminders_leave_urgent_messages_their_room_and_can_be_cancelled() {
     shop.post(Post::Advance);
     assert_eq!(shop.shelves(), vec![Shelf::Waiting; ids.len() - 1], "it was too late");
     assert_eq!(shop.fill(&large_request(&[])).len(), ids.len(), "due reminders keep their own budget");
+    let Reply::Load(Load { fill, .. }) = shop.read(&Order::Load) else { panic!("it has a state") };
+    assert!((FILL_MAX * 9 / 10..=FILL_MAX).contains(&fill), "each budget is nearly full: {fill}");
     (0..2).for_each(|_| shop.answer_requests());
     assert_eq!(shop.lines("heard").len(), 2 * ids.len() - 1);
-    assert_eq!(shop.read(&Order::Reminders), Reply::Reminders(Vec::new()));
+    assert_eq!(shop.read(&Order::Load), Reply::Load(Load::default()));
 }
 
 #[test]
