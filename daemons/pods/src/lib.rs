@@ -6,6 +6,7 @@ mod call;
 mod flow;
 pub mod liar;
 pub mod program;
+mod relay;
 mod remark;
 pub mod replica;
 mod room;

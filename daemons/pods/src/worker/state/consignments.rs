@@ -1,6 +1,7 @@
 //! Gets the messages of a lane from the replicas, and brings them the news, under the rules of any release.
 
 use super::{Keepers, post::AGAIN, running::Lane};
+use crate::relay::BACKOFF_MAX_MS;
 use quorate_formats::state::{
     Order, RULES_OF_OUTCOMES, Reply,
     outbox::{Consignment, News, Place, Post, Reach, Sender, Settlement, Take},
@@ -8,8 +9,8 @@ use quorate_formats::state::{
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The longest pause before a batch is brought to a function again, or a reply that has had no room.
-pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// The longest pause before a reply that has had no room is brought again.
+const BACKOFF_MAX: Duration = Duration::from_millis(BACKOFF_MAX_MS);
 
 impl Keepers {
     /// Tries once to become the worker that sends the messages. Those that are sent before it has count as inherited.
@@ -71,15 +72,15 @@ impl Keepers {
                 (Ok(Reply::Progress(done)), News::Responses(all)) if done.count < all.len() as u64 => {
                     all.drain(..usize::try_from(done.count).unwrap_or(0));
                     let why = done.next.filter(|_| done.count == 0);
-                    lane.batches().problem = why
-                        .as_ref()
-                        .map(|why| format!("`_reply` waits for room: {}", String::from_utf8_lossy(why)));
+                    let described =
+                        |why| format!("`_reply` waits for room: {}", String::from_utf8_lossy(why));
+                    lane.note_hindrance(why.as_deref().map(described));
                     if why.is_some() {
                         sleep(backoff).await;
                     }
                     backoff = if why.is_some() { BACKOFF_MAX.min(2 * backoff) } else { AGAIN };
                 }
-                (Ok(Reply::Progress(_)), _) => return lane.batches().problem = None,
+                (Ok(Reply::Progress(_)), _) => return lane.note_hindrance(None),
                 _ => sleep(AGAIN).await,
             }
         }
@@ -87,7 +88,7 @@ impl Keepers {
 
     /// The same for the news that a receiver has moved, with the last message that may have reached it.
     pub(super) async fn settle_move(&self, lane: &Lane, settlement: Settlement) {
-        let last = lane.batches().reached;
+        let last = lane.relay().reach();
         if !self.post_if_known(Post::Move((settlement.clone(), Reach { worker: self.number, last }))).await {
             self.settle(lane, settlement).await;
         }

@@ -3,20 +3,21 @@
 use super::{
     Keepers,
     alarms::now_ms,
-    consignments::BACKOFF_MAX,
     errands::PATIENCE,
-    post::AGAIN,
     requests::{Prepared, heard},
     running::Lane,
 };
-use crate::flow::{Attempt, Heard, SLOWED};
+use crate::{
+    flow::{Attempt, Heard},
+    relay::Step,
+};
 use futures::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use quorate_formats::{
     encoding::Encoded,
     hex,
     state::{
         Order, Reply,
-        outbox::{BATCH_MAX, Consignment, Message, News, Place, Post, Sender, Settlement, Take},
+        outbox::{Message, News, Place, Post, Sender, Settlement, Take},
     },
 };
 use quorate_transport::proto::Errand;
@@ -28,72 +29,38 @@ use uuid::Uuid;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 impl Keepers {
-    /// This may be dropped at any point, because a function recognises a batch that comes again.
+    /// Drives the lane's relay until it ends. This may be dropped at any point.
     pub(super) async fn send_to_function(&self, lane: &Lane) {
-        let mut take = Take { lane: lane.name.clone(), after: Place::default(), most: BATCH_MAX };
-        // Only a receiver that has said that it has no room is known to understand the order that presses it.
-        let (mut backoff, mut is_crowded) = (AGAIN, false);
         loop {
-            let Consignment { mut batch, fill, .. } = self.fetch(&take).await;
-            let now_ms = now_ms();
-            if let Some(rest_ms) =
-                batch.messages.first().map(|(_, first)| first.rest_ms(now_ms)).filter(|ms| *ms > 0)
-            {
-                lane.batches().problem = Some(SLOWED.into());
-                sleep(Duration::from_millis(rest_ms)).await;
+            let take = lane.relay().wanted();
+            let consignment = self.fetch(&take).await;
+            let mut step = lane.relay().fetched(consignment, now_ms());
+            if let Step::Send(post) = step {
+                let errand =
+                    Errand { target: take.lane, body: Order::Post(post).to_bytes(), ..Errand::default() };
+                let result = self.errands.run(errand, PATIENCE).await;
+                let news = match Reply::from_bytes(result.body) {
+                    _ if !result.problem.is_empty() => Err(result.problem),
+                    Some(Reply::News(news)) => Ok(news),
+                    _ => Err(format!("`{}` has no state yet, or the rules of an earlier release", lane.name)),
+                };
+                step = lane.relay().heard(news, result.is_certain);
             }
-            // Those whose rest would be over now go with the first one.
-            let due_ms = batch.messages.first().map_or(now_ms, |(_, first)| first.due_ms.max(now_ms));
-            let resting = batch.messages.iter().position(|(_, message)| message.rest_ms(due_ms) > 0);
-            batch.messages.truncate(resting.unwrap_or(usize::MAX));
-            let Some(&(last, _)) = batch.messages.last() else { return };
-            let (epoch, peer, count) = (batch.epoch, batch.peer, batch.messages.len());
-            let reached = lane.batches().reached;
-            lane.batches().reached = reached.max(last);
-            let body =
-                Order::Post(if is_crowded { Post::Press((batch, fill)) } else { Post::Deliver(batch) })
-                    .to_bytes();
-            let errand = Errand { target: lane.name.clone(), body, ..Errand::default() };
-            let result = self.errands.run(errand, PATIENCE).await;
-            let news = match Reply::from_bytes(result.body) {
-                _ if !result.problem.is_empty() => Err(result.problem),
-                Some(Reply::News(news)) => Ok(news),
-                _ => Err(format!("`{}` has no state yet, or the rules of an earlier release", lane.name)),
-            };
-            if result.is_certain && !matches!(news, Ok(News::Responses(_))) {
-                lane.batches().reached = reached;
-            }
-            let was_crowded = is_crowded;
-            is_crowded = news.as_ref().is_ok_and(|news| was_crowded || matches!(news, News::Wait(_)));
-            let news = match news {
-                Ok(News::Wait(_)) if !was_crowded => continue,
-                Ok(News::Wait(why)) => Err(format!("`{}` has no room: {why}", lane.name)),
-                news => news,
-            };
-            lane.batches().problem = news.as_ref().err().cloned();
-            let Ok(news) = news else {
-                let _ = timeout(backoff, self.fuller(lane, is_crowded.then_some(fill))).await;
-                backoff = BACKOFF_MAX.min(2 * backoff);
-                continue;
-            };
-            if let News::Responses(responses) = &news {
-                // A receiver with slow functions executes only a few messages of each batch.
-                let executed = u32::try_from(responses.len()).unwrap_or(BATCH_MAX);
-                take.most =
-                    2 * if responses.len() < count { executed.max(1) } else { take.most.min(BATCH_MAX) };
-            }
-            backoff = AGAIN;
-            let settlement = Settlement { lane: lane.name.clone(), epoch, peer, news };
-            if let News::Moved(_) = settlement.news {
-                self.settle_move(lane, settlement).await;
-            } else {
-                self.settle(lane, settlement).await;
+            match step {
+                Step::Settle(moved @ Settlement { news: News::Moved(_), .. }) => {
+                    self.settle_move(lane, moved).await
+                }
+                Step::Settle(settlement) => self.settle(lane, settlement).await,
+                Step::Pause { ms, fill } => {
+                    _ = timeout(Duration::from_millis(ms), self.fuller(lane, fill)).await
+                }
+                Step::End => return,
+                Step::Send(_) => unreachable!("only a consignment leads to a batch"),
             }
         }
     }
 
-    /// Returns when a lane is fuller than it was, because a receiver that has had no room may take its messages then. Without a
-    /// fill, it never does.
+    /// Returns when a lane is fuller than this. Without a fill, it never does.
     async fn fuller(&self, lane: &Lane, fill: Option<u64>) {
         let Some(fill) = fill else { return std::future::pending().await };
         let (take, mut changes) =

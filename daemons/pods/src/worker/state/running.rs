@@ -2,7 +2,10 @@
 //! another message nor makes its next attempt look like its first.
 
 use super::alarms::now_ms;
-use crate::flow::{Flow, Time};
+use crate::{
+    flow::{Flow, Time},
+    relay::Relay,
+};
 use quorate_formats::state::{
     Reply,
     outbox::{Action, Intervention, Place, Shelf},
@@ -28,21 +31,15 @@ pub(super) struct Lane {
     pub(super) name: String,
     /// Tells the task of a lane to a function to end. It has no receivers while there is no task.
     ending: watch::Sender<bool>,
-    batches: Mutex<Batches>,
+    /// The batches of a lane to a function.
+    relay: Mutex<Relay>,
     /// The requests of a lane to an origin or a queue.
     flow: Mutex<Flow>,
     /// Tell that the flow may have something for the replicas, and that it may have an attempt to begin.
     pub(super) has_news: Notify,
     pub(super) has_work: Notify,
-}
-
-/// The attempts at a function.
-#[derive(Default)]
-pub(super) struct Batches {
-    /// The last message that may have reached it.
-    pub(super) reached: Place,
-    /// Why the last batch has not, or why a reply has to wait.
-    pub(super) problem: Option<String>,
+    /// Why a reply has to wait.
+    hindrance: Mutex<Option<String>>,
 }
 
 fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -54,15 +51,20 @@ impl Lane {
         Self {
             name: name.to_owned(),
             ending: watch::Sender::default(),
-            batches: Mutex::default(),
+            relay: Mutex::new(Relay::new(name)),
             flow: Mutex::new(Flow::new(name)),
             has_news: Notify::new(),
             has_work: Notify::new(),
+            hindrance: Mutex::default(),
         }
     }
 
-    pub(super) fn batches(&self) -> MutexGuard<'_, Batches> {
-        locked(&self.batches)
+    pub(super) fn relay(&self) -> MutexGuard<'_, Relay> {
+        locked(&self.relay)
+    }
+
+    pub(super) fn note_hindrance(&self, why: Option<String>) {
+        *locked(&self.hindrance) = why;
     }
 
     pub(super) fn flow(&self) -> MutexGuard<'_, Flow> {
@@ -93,6 +95,8 @@ impl Running {
         (lane.ending.is_closed() && !self.is_closed()).then(|| {
             lane.ending.send_replace(false);
             lane.flow().restart();
+            lane.relay().restart();
+            lane.note_hindrance(None);
             (Arc::clone(lane), lane.ending.subscribe())
         })
     }
@@ -142,7 +146,7 @@ impl Running {
 
     /// The last message of each lane that may have left with an effect.
     pub(super) fn reach(&self) -> Vec<(String, Place)> {
-        let reach = |lane: &Arc<Lane>| (lane.name.clone(), lane.flow().reach().max(lane.batches().reached));
+        let reach = |lane: &Arc<Lane>| (lane.name.clone(), lane.flow().reach().max(lane.relay().reach()));
         locked(&self.lanes).values().map(reach).collect()
     }
 
@@ -154,7 +158,7 @@ impl Running {
             Reply::Lanes(all) => {
                 for status in all.lanes.iter_mut().filter(|status| status.has_work()) {
                     let Some(lane) = lanes.get(&status.to) else { continue };
-                    let problem = lane.batches().problem.clone();
+                    let problem = locked(&lane.hindrance).clone().or_else(|| lane.relay().problem());
                     let closed = self
                         .is_closed()
                         .then(|| "its worker is being replaced, and lets running requests end".into());
