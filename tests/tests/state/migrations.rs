@@ -81,3 +81,21 @@ async fn reads_go_on_and_writes_wait_until_a_migration_is_rolled_back_or_has_fai
     assert_digits(data, 0, r#"{"key":"~bad","value":"2"}"#).await;
     platform.stop().await;
 }
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn a_deployment_does_not_wait_for_a_dry_run() {
+    let platform = stocked().await;
+    let data = &platform.data;
+    let endless = data.place("endless.wasm");
+    std::fs::copy(shelf(data, ENDLESS), &endless).expect("the folder is ours");
+    let dry_run =
+        data.command(&["deploy", &endless, "--name", "shelf", "--dry-run"]).spawn().expect("it starts");
+    shows(&platform, "logs shelf", "a dry run has finished step").await;
+    data.answer(&["deploy", &shelf(data, STEPS), "--fuel", FUEL]).await;
+    shows(&platform, "logs shelf", "a dry run was interrupted").await;
+    assert_digits(data, 1, "").await;
+    process::signal(dry_run.id().expect("it runs"), Signal::TERM);
+    dry_run.wait_with_output().await.expect("it ends");
+    platform.stop().await;
+}

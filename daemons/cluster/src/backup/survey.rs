@@ -23,6 +23,9 @@ pub(super) struct Survey {
 
 pub(super) struct State {
     pub(super) function: Function,
+    /// Its current version, and the one that it is to switch to.
+    pub(super) current: u32,
+    pub(super) next: Option<u32>,
     pub(super) record: StateRecord,
     pub(super) holder: Holder,
 }
@@ -80,7 +83,10 @@ impl Survey {
                 }
                 (None, None) => continue, // it was never used
             };
-            survey.states.insert(name, State { function, record, holder });
+            survey.states.insert(
+                name,
+                State { function, current: deployed.current, next: deployed.next, record, holder },
+            );
         }
         for Journals { function, set, life: its_life, found, folder, .. } in journals {
             let is_known = sets
@@ -105,7 +111,7 @@ impl State {
         if let Holder::Group(set) = &self.holder { Some(set) } else { None }
     }
 
-    /// Whether nothing has replaced the state or its group between two surveys, and it has neither woken nor fallen asleep.
+    /// Whether nothing has replaced the state, its version or its group between two surveys, and it has neither woken nor fallen asleep.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let facts = |state: &Self| {
             let set = match &state.holder {
@@ -113,7 +119,7 @@ impl State {
                 Holder::Sleeper(set, _) => Some((set.name.clone(), Some(set.worker.incarnation))),
                 Holder::Backup | Holder::Nobody(_) => None,
             };
-            (state.function, state.record.life.epoch, set)
+            (state.function, state.current, state.record.life.epoch, set)
         };
         facts(self) == facts(other)
     }

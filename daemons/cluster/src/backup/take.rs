@@ -261,11 +261,17 @@ impl Taking<'_> {
                 },
                 (None, Holder::Group(_)) => (None, None),
             };
+            // The replicas switch to a version before the database names it as the current one.
+            let runs = saved.as_ref().and_then(|saved| Some(saved.as_ref().ok()?.origin.release.version));
+            let is_ahead = runs.is_some_and(|runs| runs != state.current && Some(runs) == state.next);
+            if is_ahead && !is_last {
+                return Ok(None);
+            }
             if saved.is_none() && doubt.is_none() && !is_last {
                 *self.skipped.entry(name.clone()).or_default() += 1;
                 return Ok(None);
             }
-            let is_unsteady = saved.is_none() || has_changed(name);
+            let is_unsteady = saved.is_none() || is_ahead || has_changed(name);
             let doubt = doubt.or_else(|| {
                 is_unsteady.then(|| "something has failed or changed during each attempt".into())
             });
@@ -318,7 +324,7 @@ impl Taking<'_> {
         Ok(Box::pin(async { Ok(copied.await.expect("copying does not panic").map(|()| Vec::new())?) }))
     }
 
-    /// The sets that work, each with only those replicas that respond. A deployment restarts a worker, so they get
+    /// The sets that work, each with only those replicas that respond. A worker may be restarting, so they get
     /// some time.
     async fn working_groups(&mut self, survey: &Survey) -> BTreeMap<String, SetRecord> {
         let probe = async |state: &State| {

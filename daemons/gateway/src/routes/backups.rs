@@ -225,7 +225,7 @@ pub(super) async fn restore(
         function: if how.new_group && !how.use_file { deployed.name } else { String::new() },
         ..RestorePart::default()
     };
-    // A deployment may have restarted the worker meanwhile.
+    // The worker may have restarted meanwhile.
     let is_same = |now: &SetRecord, _: &Status| now.name == set.name;
     let set = gateway.once_started(function, is_same, gateway.patience(), async |set| Ok(set)).await?;
     let (status, report) = match send(&gateway, &set, first, body).await? {

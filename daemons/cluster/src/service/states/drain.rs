@@ -5,6 +5,7 @@
 use super::{Finished, Stored};
 use crate::service::Cluster;
 use quorate_lifecycle::Action;
+use quorate_records::set::SetRecord;
 use std::sync::Arc;
 
 /// How far the worker with an incarnation has come.
@@ -15,6 +16,13 @@ pub(super) enum Drain {
 }
 
 impl Cluster {
+    /// Whether the worker of a set was asked to drain. It then ends soon.
+    pub(super) fn is_draining(&self, set: &SetRecord) -> bool {
+        let background = set.function.version().and_then(|(name, _)| self.states.functions.get(&name));
+        let drain = background.and_then(|background| background.drain);
+        matches!(drain, Some(Drain::Asked(worker) | Drain::Over(worker)) if worker == set.worker.incarnation)
+    }
+
     /// Whether an action has to wait for the worker that it would end. This asks the worker, once.
     pub(super) fn awaits_drain(&mut self, stored: &Stored, action: &Action) -> bool {
         let (Action::Install { group, .. } | Action::Restart(group, None)) = *action else { return false };

@@ -52,6 +52,7 @@ impl Cluster {
         self.states.running.get(pod) == Some(&(incarnation, false))
             && !self.states.due.contains_key(pod)
             && !set.is_waiting
+            && !self.is_draining(set)
             && self.last_report(set).is_some_and(|report| report.switches.is_some())
     }
 
@@ -75,6 +76,7 @@ impl Cluster {
                 async { states.deploy(&set, request?).await.map_err(|status| status.message().to_owned()) };
             let Err(why) = sent.await else { return (name, Finished::HandedOver) };
             tracing::info!(set = set.name, why, "restarting a worker that has not taken another version");
+            let _ = states.drain(&set).await;
             (name, Finished::NotHandedOver(set.worker.pod, set.worker.incarnation))
         });
     }

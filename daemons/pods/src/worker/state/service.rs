@@ -1,6 +1,6 @@
 //! The gRPC service `States`: what the control plane asks of a state besides calls.
 
-use super::{Keepers, UPKEEP, idle::Purpose, wanted::Wanted};
+use super::{Keepers, UPKEEP, idle::Purpose, versions::Successor, wanted::Wanted};
 use futures::{StreamExt, stream::BoxStream};
 use quorate_formats::{
     encoding::Encoded,
@@ -44,7 +44,10 @@ impl States for StatesService {
         };
         let mut reply = match order {
             // A migration may see the time, which is only fresh in an ordered operation.
-            Some(Order::Try(install)) => self.0.with_module(install, Order::Try, || true).await,
+            Some(Order::Try(install)) => {
+                // A deployment goes first, and the gateway then repeats the dry run.
+                self.0.with_module(install, Order::Try, &Successor(self.0.wanted.subscribe())).await
+            }
             Some(
                 order @ (Order::Status
                 | Order::Lineage

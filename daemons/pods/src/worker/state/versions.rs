@@ -20,11 +20,33 @@ const UPLOAD_BYTES: usize = 1 << 20;
 /// A reply with the reason of a refusal.
 type Explained = Result<(Reply, String), Failed>;
 
+/// Tells whether the worker was handed another version since some work has begun. Such work ends between two orders, because
+/// one that was broken off could still be executed after a later one.
+pub(super) struct Successor(pub(super) watch::Receiver<Arc<Wanted>>);
+
+impl Successor {
+    fn overtaken() -> Failed {
+        (Kind::Unavailable, "another version was deployed meanwhile".into())
+    }
+
+    fn check(&self) -> Result<(), Failed> {
+        if self.0.has_changed().unwrap_or(false) { Err(Self::overtaken()) } else { Ok(()) }
+    }
+
+    async fn arrival(&self) -> Failed {
+        let _ = self.0.clone().changed().await;
+        Self::overtaken()
+    }
+}
+
 impl Keepers {
-    /// Sends an order until the replicas have responded to it.
+    /// Sends an order until the replicas have responded to it. A backup holds it back like a call.
     async fn insist(&self, order: &Order) -> Explained {
         loop {
-            match self.explained(order, false).await {
+            let in_flight = self.calls.read().await;
+            let replied = self.explained(order, false).await;
+            drop(in_flight);
+            match replied {
                 end @ (Ok((
                     Reply::Done(_) | Reply::Refused(_) | Reply::Lineage(_) | Reply::Migrating(_),
                     _,
@@ -35,13 +57,13 @@ impl Keepers {
         }
     }
 
-    /// Gives an order with a module, until its migration has ended or is not wanted any more. If the module is too large for one
+    /// Gives an order with a module, until its migration has ended or it has a successor. If the module is too large for one
     /// operation, its parts are uploaded first.
     pub(super) async fn with_module(
         &self,
         mut install: Install,
         order: impl Fn(Install) -> Order,
-        is_wanted: impl Fn() -> bool,
+        successor: &Successor,
     ) -> Explained {
         let (is_large, release) = (install.module.len() > MODULE_PART_BYTES_MAX, install.release);
         let may_have_steps = release.rule >= Rule::Third.number();
@@ -49,38 +71,42 @@ impl Keepers {
             return Ok((Reply::Invalid, UPGRADING.into()));
         }
         if !is_large && !may_have_steps {
+            successor.check()?;
             return self.insist(&order(install)).await;
         }
-        let _spare = self.spare_side.lock().await;
+        let _spare = tokio::select! {
+            spare = self.spare_side.lock() => spare,
+            overtaken = successor.arrival() => return Err(overtaken),
+        };
         if is_large {
             let (module, whole) = (release.code.module, std::mem::take(&mut install.module));
             for (index, part) in (0..).zip(whole.chunks(UPLOAD_BYTES)) {
+                successor.check()?;
                 self.insist(&Order::Upload(ModulePart { module, index, bytes: whole.slice_ref(part) }))
                     .await?;
             }
         }
+        successor.check()?;
         let mut reply = self.insist(&order(install.clone())).await;
         if let Ok((Reply::Migrating(_), _)) = reply {
             // The replicas have kept the module.
             let order = order(Install { module: Bytes::new(), ..install });
-            reply = self.migrate(&order, release.version, is_wanted).await;
+            reply = self.migrate(&order, release.version, successor).await;
         }
         self.tidy().await;
         reply
     }
 
     /// Repeats an order until its migration has ended. Calls that only read are answered meanwhile.
-    async fn migrate(&self, order: &Order, version: u32, is_wanted: impl Fn() -> bool) -> Explained {
+    async fn migrate(&self, order: &Order, version: u32, successor: &Successor) -> Explained {
         let mut hold = Some(self.migrating.write().await);
         self.insist(&Order::Lineage).await?;
         self.opened.notify_one();
         let what = if matches!(order, Order::Try(_)) { "a dry run" } else { "a migration" };
         let mut progress = Progress::new(&self.bell, what, version);
         loop {
-            // An order that was broken off could still be executed after a later one.
-            let overtaken = || (Reply::Invalid, "another version was deployed meanwhile".into());
-            let replied = if is_wanted() { self.insist(order).await? } else { overtaken() };
-            let Migrating { steps, holds_writes } = match replied {
+            successor.check()?;
+            let Migrating { steps, holds_writes } = match self.insist(order).await? {
                 (Reply::Migrating(migrating), _) => migrating,
                 (reply, why) => {
                     progress.end(&why);
@@ -105,13 +131,12 @@ impl Keepers {
     }
 
     /// Asks the replicas to switch to a version, and returns the reason of a refusal.
-    async fn install(&self, wanted: &Wanted) -> Option<String> {
+    async fn install(&self, wanted: &Wanted, successor: &Successor) -> Option<String> {
         let order = match wanted.order(self.rules) {
             Ok(order) => order,
             Err(why) => return Some(why.into()),
         };
-        let is_wanted = || self.wanted.borrow().settings.switches == wanted.settings.switches;
-        match self.with_module(wanted.install.clone(), order, is_wanted).await {
+        match self.with_module(wanted.install.clone(), order, successor).await {
             Ok((Reply::Done(_), _)) => {
                 // The worker has learnt all this about the former version.
                 self.paths.lock().unwrap_or_else(PoisonError::into_inner).clear();
@@ -131,11 +156,12 @@ impl Keepers {
         }
     }
 
-    /// Installs a version if that is due, reports which one runs, and returns when the replicas have a state.
-    async fn switch_to(&self, wanted: &Wanted, send: impl Fn(&FromPod)) {
+    /// Installs the latest version if that is due, reports which one runs, and returns when the replicas have a state.
+    async fn switch(&self, latest: &mut watch::Receiver<Arc<Wanted>>, send: impl Fn(&FromPod)) {
+        let wanted = Arc::clone(&latest.borrow_and_update());
         let (mut status, mut refused) = (self.status().await, None);
         if status.release.is_none_or(|runs| wanted.is_due(runs)) {
-            refused = self.install(wanted).await;
+            refused = self.install(&wanted, &Successor(latest.clone())).await;
             status = self.status().await;
         }
         loop {
@@ -171,20 +197,17 @@ impl Keepers {
     /// first one. Never returns.
     pub(in crate::worker) async fn follow_versions(&self, send: impl Fn(&FromPod), duties: impl Future) {
         let mut latest = self.wanted.subscribe();
-        let first = Arc::clone(&latest.borrow_and_update());
-        self.switch_to(&first, &send).await;
-        drop(first);
+        self.switch(&mut latest, &send).await;
         self.opened.notify_one();
         let later = async {
             while latest.changed().await.is_ok() {
                 let _visit = self.activity.enter_to_call().await;
-                let wanted = Arc::clone(&latest.borrow_and_update());
                 // Calls go on, so the new version may send before the worker hears of the switch.
-                if !wanted.send_to.is_empty() {
+                if !latest.borrow().send_to.is_empty() {
                     self.may_send.store(true, Ordering::Relaxed);
                     self.claim().await;
                 }
-                self.switch_to(&wanted, &send).await;
+                self.switch(&mut latest, &send).await;
             }
         };
         tokio::join!(later, duties);
