@@ -3,15 +3,22 @@
 //! *Reminders*, the messages that were sent with a later time, have a budget of their own. All others share the second one.
 //!
 //! A call that a message or its reply makes may overdraw a lane that is no fuller than the message's own. So a lane only ever waits
-//! for a fuller one, and no cycle of lanes can wait for itself.
+//! for a fuller one, and no cycle of lanes can wait for itself. It may also go a little beyond its own lane's fill, because two equally
+//! full lanes in a cycle would otherwise take turns with single messages.
 
 use super::mail::{Mail, lane_bytes_max, outbox_bytes_max};
-use quorate_formats::state::outbox::{ALARMS, Load, fill_of};
+use quorate_formats::state::outbox::{ALARMS, FILL_MAX, Load, fill_of};
 use quorate_pbft::State;
 use std::collections::BTreeMap;
 
 /// How many times its limit an overdrawn lane or outbox may take.
 const OVERDRAFT: u64 = 2;
+
+/// The fill to which a message may bring any lane if its own has this one. Along a chain of lanes, it stays below one and a half
+/// times the limit.
+const fn leeway(fill: u64) -> u64 {
+    fill + (FILL_MAX * 3 / 2).saturating_sub(fill) / 4
+}
 
 pub(super) struct Budgets {
     pub(super) reminders: Budget,
@@ -118,7 +125,7 @@ impl Budget {
             Source::Foreign(fill) => fill,
         });
         match fill {
-            Some(fill) if before.fill(lane) > fill => Room::Later(why),
+            Some(fill) if before.fill(lane) > fill && self.fill(lane) > leeway(fill) => Room::Later(why),
             Some(_) if is_within(self.bytes(lane), self.all, OVERDRAFT) => Room::Enough,
             None if is_within(self.bytes(lane) - before.bytes(lane), self.all - before.all, 1) => {
                 Room::Later(why)
