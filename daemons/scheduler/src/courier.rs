@@ -253,3 +253,40 @@ impl Courier {
 fn has_never_connected(status: &tonic::Status) -> bool {
     causes(status).any(|cause| cause.is::<tonic::ConnectError>())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_config::{Durability, Replication};
+    use quorate_dag::BuiltIn;
+    use quorate_engines::sqlite;
+    use tokio::{io::AsyncReadExt, net::TcpListener};
+
+    /// Brings a batch to a function that was removed, and whose worker has had this address.
+    async fn deliver_to(address: String) -> ErrandResult {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let engine = sqlite::open(&folder.path().join("quorate.db"), Durability::Process).expect("it opens");
+        let courier = Courier::new(Arc::default(), engine, Network::plain(), mpsc::unbounded_channel().0);
+        let mut set = SetRecord::new("stock-s1-0", BuiltIn::Add.into(), Replication::None);
+        set.worker.address = Some(address);
+        locked(&courier.sets).insert("stock".into(), set.into());
+        courier.run(Errand { target: "stock".into(), body: "a batch".into(), ..Errand::default() }).await
+    }
+
+    #[tokio::test]
+    async fn a_batch_is_in_doubt_once_a_former_worker_may_have_read_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("it is bound").to_string();
+        let crash = async move {
+            let (mut stream, mut read) = (listener.accept().await.expect("it connects").0, Vec::new());
+            while !read.windows(7).any(|bytes| bytes == b"a batch") {
+                assert!(stream.read_buf(&mut read).await.expect("it writes") > 0);
+            }
+        };
+        let (read, ()) = tokio::join!(deliver_to(address), crash);
+        // No server listens on port 0.
+        let unread = deliver_to("127.0.0.1:0".into()).await;
+        assert_eq!([&read.problem, &unread.problem], ["`stock` is not deployed"; 2]);
+        assert_eq!([read.is_certain, unread.is_certain], [false, true]);
+    }
+}
