@@ -169,6 +169,9 @@ impl StateModule {
                 (Reply::Done(books.status()), Bytes::new())
             }
             Order::Try(install) => self.try_install(context, &install, &mut books, state),
+            Order::Post(post) if context.version >= RULES_OF_OUTCOMES && outbox::is_about_pauses(&post) => {
+                self.post(context, post, &mut books, state)
+            }
             Order::Post(_) | Order::Ring(_) if let Some(reply) = migration::holds_writes(state) => {
                 (reply, Bytes::new())
             }

@@ -134,14 +134,12 @@ async fn serve_with(
             send(&FromPod::Ready);
             return reporting.await;
         };
-        let calls = async {
+        let duties = async {
             keepers.opened.notified().await;
             send(&FromPod::Ready);
             send(&FromPod::CaughtUp);
-            reporting.await;
-        };
-        let duties = async {
             tokio::join!(
+                reporting,
                 keepers.keep_up(),
                 keepers.ring_alarms(),
                 keepers.report_failed_alarms(&send),
@@ -149,7 +147,8 @@ async fn serve_with(
             )
         };
         tokio::select! {
-            _ = async { tokio::join!(calls, keepers.follow_versions(&send, duties)) } => {}
+            _ = duties => {}
+            () = keepers.follow_versions(&send) => {}
             () = keepers.abandoned() => {}
         }
     };

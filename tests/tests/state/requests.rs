@@ -167,6 +167,42 @@ async fn the_key_reaches_the_terminal_although_ctrl_c_ends_the_reader_of_a_pipe(
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn requests_leave_and_can_be_paused_during_a_migration_that_outlasts_its_worker() {
+    const ENDLESS: &str = r#"(func (export "_migrate_step")
+        (drop (call $input (i32.const 16384) (i32.const 4)))
+        (i32.store (i32.const 16384) (i32.add (i32.load (i32.const 16384)) (i32.const 1)))
+        (call $output (i32.const 16384) (i32.const 4)))"#;
+    let partner = Partner::start().await;
+    let platform = Platform::up(&allowing(&[&partner], LOOPBACK)).await;
+    let data = &platform.data;
+    let shop = deploy(&platform, "shop", &["--send-to", &partner.origin]).await;
+    shop.call("send", letter(&format!("{}/503", partner.origin), "", &[])).await;
+    shows(&platform, "outbox shop", "status 503").await;
+    let (endless, source) = (
+        data.place("endless.wasm"),
+        postman::SOURCE.replace("(global $end", &format!("{ENDLESS} (global $end")),
+    );
+    fs::write(&endless, wat::parse_str(source).expect("it is a module")).expect("it is written");
+    let meanwhile = async {
+        shows(&platform, "logs shop", "a migration has finished step").await;
+        process::signal(platform.worker("shop-s1").await.process(), Signal::KILL);
+        eventually("an attempt of the next worker", async || (partner.requests().len() == 2).then_some(()))
+            .await;
+        let retry = data.run(&["outbox", "shop", "retry"]).await;
+        assert!(retry.code == Some(3) && retry.stderr.contains("is migrating its state"), "{retry:?}");
+        data.answer(&["outbox", "shop", "pause"]).await;
+        shows(&platform, "outbox shop", "paused").await;
+        data.answer(&["functions", "roll-back", "shop"]).await;
+    };
+    let arguments = ["deploy", &endless, "--name", "shop"];
+    let (cancelled, ()) = tokio::join!(data.run(&arguments), meanwhile);
+    assert!(cancelled.stderr.contains("was chosen meanwhile"), "{cancelled:?}");
+    assert_eq!(partner.requests().len(), 2, "the retry has had no effect");
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn deployments_and_a_stop_let_running_requests_end() {
     let (partner, ailing) = (Partner::start().await, Partner::start().await);
     let settings = allowing(&[&partner, &ailing], LOOPBACK);

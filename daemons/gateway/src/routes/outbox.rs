@@ -134,10 +134,15 @@ pub(super) async fn change_outbox(
         // A repeat could retry a dead letter twice.
         let set = gateway.once_running(&deployed, function, gateway.patience(), async |set| Ok(set)).await?;
         let posted = async { decoded(gateway.states.worker_of(&set)?.post(order).await?.into_inner()) };
-        let (Reply::Progress(progress), _) =
-            within(gateway.patience(), posted).await.map_err(|cause| of_replicas(&cause))?
-        else {
-            return Err(no_outbox());
+        let progress = match within(gateway.patience(), posted).await.map_err(|cause| of_replicas(&cause))? {
+            (Reply::Progress(progress), _) => progress,
+            (Reply::Migrating(_), _) => {
+                let why = format!(
+                    "`{name}` is migrating its state, so its messages can only be paused and resumed for now"
+                );
+                return Err(ProblemKind::Unavailable.with(why));
+            }
+            _ => return Err(no_outbox()),
         };
         (count, next) = (count + progress.count, progress.next);
     }

@@ -89,6 +89,14 @@ impl StateModule {
     }
 }
 
+/// Whether an order only begins or ends a pause. It calls no module, so it need not wait for a migration.
+pub(super) const fn is_about_pauses(post: &Post) -> bool {
+    matches!(
+        post,
+        Post::Rest(_) | Post::Intervene(Intervention { action: Action::Pause | Action::Resume, .. })
+    )
+}
+
 /// A lane that is paused yields nothing, nor does one whose first message was given up.
 pub(super) fn take(Take { lane: name, after, most }: &Take, state: &State) -> Batch {
     let (mail, lineage) = (Mail::live(state), lineage(state).unwrap_or_default());

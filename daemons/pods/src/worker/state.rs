@@ -389,6 +389,6 @@ fn described(refusal: &Refusal, status: &Status) -> String {
             "the entries would exceed the version's `state_mib` (`--state-mib`); the present state has {} bytes",
             status.bytes
         ),
-        Refusal::Interrupted => "another restore came between; try again".to_owned(),
+        Refusal::Interrupted => "a deployment or another restore came between; try again".to_owned(),
     }
 }

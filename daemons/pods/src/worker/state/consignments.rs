@@ -81,6 +81,10 @@ impl Keepers {
                     backoff = if why.is_some() { BACKOFF_MAX.min(2 * backoff) } else { AGAIN };
                 }
                 (Ok(Reply::Progress(_)), _) => return lane.note_hindrance(None),
+                (Ok(Reply::Migrating(_)), _) => {
+                    lane.note_hindrance(Some("replies wait for a migration".into()));
+                    sleep(AGAIN).await;
+                }
                 _ => sleep(AGAIN).await,
             }
         }

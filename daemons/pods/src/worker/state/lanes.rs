@@ -42,6 +42,7 @@ impl Keepers {
                 let news = match Reply::from_bytes(result.body) {
                     _ if !result.problem.is_empty() => Err(result.problem),
                     Some(Reply::News(news)) => Ok(news),
+                    Some(Reply::Migrating(_)) => Err(format!("`{}` is migrating its state", lane.name)),
                     _ => Err(format!("`{}` has no state yet, or the rules of an earlier release", lane.name)),
                 };
                 step = lane.relay().heard(news, result.is_certain);

@@ -146,7 +146,9 @@ impl Keepers {
 
     pub(super) async fn intervene(&self, intervention: Intervention) -> Result<Reply, Failed> {
         let reply = self.post(Post::Intervene(intervention.clone())).await;
-        self.running.restart(Some(&intervention));
+        if !matches!(reply, Ok(Reply::Migrating(_))) {
+            self.running.restart(Some(&intervention));
+        }
         reply
     }
 }

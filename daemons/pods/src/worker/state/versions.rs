@@ -193,24 +193,20 @@ impl Keepers {
         }
     }
 
-    /// Switches to the version that this worker was started with, and then to each one that it is handed. `duties` begin after the
-    /// first one. Never returns.
-    pub(in crate::worker) async fn follow_versions(&self, send: impl Fn(&FromPod), duties: impl Future) {
+    /// Switches to the version that this worker was started with, and then to each one that it is handed. Never returns.
+    pub(in crate::worker) async fn follow_versions(&self, send: impl Fn(&FromPod)) {
         let mut latest = self.wanted.subscribe();
         self.switch(&mut latest, &send).await;
         self.opened.notify_one();
-        let later = async {
-            while latest.changed().await.is_ok() {
-                let _visit = self.activity.enter_to_call().await;
-                // Calls go on, so the new version may send before the worker hears of the switch.
-                if !latest.borrow().send_to.is_empty() {
-                    self.may_send.store(true, Ordering::Relaxed);
-                    self.claim().await;
-                }
-                self.switch(&mut latest, &send).await;
+        while latest.changed().await.is_ok() {
+            let _visit = self.activity.enter_to_call().await;
+            // Calls go on, so the new version may send before the worker hears of the switch.
+            if !latest.borrow().send_to.is_empty() {
+                self.may_send.store(true, Ordering::Relaxed);
+                self.claim().await;
             }
-        };
-        tokio::join!(later, duties);
+            self.switch(&mut latest, &send).await;
+        }
     }
 
     /// Takes another version, unless a later one has overtaken it.
