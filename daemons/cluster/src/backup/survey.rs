@@ -111,7 +111,8 @@ impl State {
         if let Holder::Group(set) = &self.holder { Some(set) } else { None }
     }
 
-    /// Whether nothing has replaced the state, its version or its group between two surveys, and it has neither woken nor fallen asleep.
+    /// Whether nothing has replaced the state, its version or its group between two surveys, and it has neither woken nor fallen
+    /// asleep.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let facts = |state: &Self| {
             let set = match &state.holder {

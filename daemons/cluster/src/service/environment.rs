@@ -26,7 +26,7 @@ impl Cluster {
             self.backend.tell(pod, ToPod::Key(key.for_state(set.function.name()))).await?;
         }
         let Some(environment) = environment else { return Ok(()) };
-        match key.open(&environment.digest, &self.sealed(&code.version, &environment.sha256).await?) {
+        match key.open(&environment.digest, &self.content(&code.version, &environment.sha256).await?) {
             Ok(environment) => Ok(self.backend.tell(pod, ToPod::Environment(environment)).await?),
             Err(error) => failed(&error),
         }
@@ -37,12 +37,13 @@ impl Cluster {
         let Some(version) = set.deployed.as_ref().map(|code| &code.version) else { return false };
         let Some(environment) = &version.environment else { return false };
         // The start of a pod reports these errors, and a removed version has no variables any more.
-        let Ok(sealed) = self.sealed(version, &environment.sha256).await else { return false };
+        let Ok(sealed) = self.content(version, &environment.sha256).await else { return false };
         let key = self.backend.private_key(&self.identities).await;
         key.is_ok_and(|key| EnvironmentKey::new(&key).open(&environment.digest, &sealed).is_err())
     }
 
-    async fn sealed(&self, version: &Version, sha256: &str) -> Result<Vec<u8>, ClusterError> {
+    /// The module or the encrypted variables of a version.
+    pub(super) async fn content(&self, version: &Version, sha256: &str) -> Result<Vec<u8>, ClusterError> {
         // Another cluster service may have started the pod.
         self.provide(version).await?;
         tokio::fs::read(self.content_file(sha256))

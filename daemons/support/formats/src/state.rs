@@ -55,8 +55,11 @@ pub const RULES_OF_EDITS: u32 = 5;
 /// The first version of the service whose replicas take early checkpoints, which earlier releases cannot follow.
 pub const RULES_OF_CHECKPOINTS: u32 = 6;
 
-/// The first version of the service that keeps track of doubt. It knows which messages a former worker may have sent, and which
-/// calls a restore may have kept. Its messages wait for room, and those that fail become dead letters.
+/// The first version of the service in which:
+///
+/// - the replicas know which messages may have been sent, and which calls a restore may have kept;
+/// - a message waits for room in a full outbox;
+/// - traps and failed alarms become dead letters.
 pub const RULES_OF_OUTCOMES: u32 = 6;
 
 /// The most bytes of a module in one operation. The genesis of every group with state has room for them.

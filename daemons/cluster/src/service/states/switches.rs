@@ -83,10 +83,7 @@ impl Cluster {
 
     async fn deploy_request(&self, set: &SetRecord) -> Result<DeployRequest, String> {
         let version = &set.deployed.as_ref().ok_or("its set has no module")?.version;
-        self.provide(version).await.map_err(|error| error.to_string())?;
-        let read = async |sha256| {
-            tokio::fs::read(self.content_file(sha256)).await.map_err(|error| error.to_string())
-        };
+        let read = async |sha256| self.content(version, sha256).await.map_err(|error| error.to_string());
         let mut variables = Bytes::new();
         if let Some(stored) = &version.environment {
             let key = self.backend.private_key(&self.identities).await.map_err(|error| error.to_string())?;
