@@ -193,7 +193,9 @@ async fn requests_leave_and_can_be_paused_during_a_migration_that_outlasts_its_w
         assert!(retry.code == Some(3) && retry.stderr.contains("is migrating its state"), "{retry:?}");
         data.answer(&["outbox", "shop", "pause"]).await;
         shows(&platform, "outbox shop", "paused").await;
+        let worker = platform.worker("shop-s1").await.process();
         data.answer(&["functions", "roll-back", "shop"]).await;
+        assert_eq!(platform.worker("shop-s1").await.process(), worker, "the rollback restarts it");
     };
     let arguments = ["deploy", &endless, "--name", "shop"];
     let (cancelled, ()) = tokio::join!(data.run(&arguments), meanwhile);

@@ -468,6 +468,9 @@ pub enum FromPod {
         /// The [`StateSettings::switches`] that this answers; `None` if the worker takes no other version while it runs.
         #[serde(default)]
         switches: Option<u64>,
+        /// Whether that switch is still under way. This is no answer then, but says that the worker would take a later one.
+        #[serde(default)]
+        is_pending: bool,
     },
     /// A pod that executes a module has learnt whether that stays in the interpreter.
     Interprets {

@@ -18,18 +18,22 @@ pub(super) struct Installed {
     pub(super) version: u32,
     pub(super) refused: Option<String>,
     switches: Option<u64>,
-    /// The last switch that this service has brought to it since.
+    is_pending: bool,
+    /// The last switch that it is known to have.
     handed: u64,
 }
 
 impl Observations {
     pub(in crate::service) fn on_report(&mut self, event: &PodEvent) {
         let PodEvent::Message { pod, incarnation, message } = event else { return };
-        if let FromPod::Installed { version, ref refused, switches, .. } = *message {
+        if let FromPod::Installed { version, ref refused, switches, is_pending, .. } = *message {
             let (incarnation, refused) = (*incarnation, refused.clone());
             let former = self.reports.get(pod).filter(|former| former.incarnation == incarnation);
-            let handed = former.map_or(0, |former| former.handed);
-            self.reports.insert(pod.clone(), Installed { incarnation, version, refused, switches, handed });
+            let handed = former.map(|former| former.handed).max(switches).unwrap_or(0);
+            self.reports.insert(
+                pod.clone(),
+                Installed { incarnation, version, refused, switches, is_pending, handed },
+            );
         }
     }
 }
@@ -42,8 +46,9 @@ impl Cluster {
     /// What the worker of a set has reported, unless it still owes the answer to a switch.
     pub(super) fn report_of(&self, set: &SetRecord) -> Option<&Installed> {
         let asked = set.deployed.as_ref().filter(|code| code.switch.is_some()).map(|code| code.switches);
-        self.last_report(set)
-            .filter(|report| report.switches.zip(asked).is_none_or(|(own, asked)| own == asked))
+        self.last_report(set).filter(|report| {
+            !report.is_pending && report.switches.zip(asked).is_none_or(|(own, asked)| own == asked)
+        })
     }
 
     /// Whether the worker of a set can switch to another version without a restart.

@@ -160,7 +160,16 @@ impl Keepers {
     async fn switch(&self, latest: &mut watch::Receiver<Arc<Wanted>>, send: impl Fn(&FromPod)) {
         let wanted = Arc::clone(&latest.borrow_and_update());
         let (mut status, mut refused) = (self.status().await, None);
+        // With earlier rules, a worker can send only with the variables that it was started with.
+        let switches = (self.rules >= RULES_OF_OUTCOMES).then_some(wanted.settings.switches);
+        let report = |status: &Status, refused, is_pending| {
+            let (version, is_waiting) = (status.release.map_or(0, |runs| runs.version), status.is_waiting);
+            send(&FromPod::Installed { version, refused, is_waiting, switches, is_pending });
+        };
         if status.release.is_none_or(|runs| wanted.is_due(runs)) {
+            if status.release.is_some() && switches.is_some() {
+                report(&status, None, true);
+            }
             refused = self.install(&wanted, &Successor(latest.clone())).await;
             status = self.status().await;
         }
@@ -174,13 +183,7 @@ impl Keepers {
             if may_send {
                 self.claim().await;
             }
-            send(&FromPod::Installed {
-                version: status.release.map_or(0, |runs| runs.version),
-                refused: refused.clone(),
-                is_waiting: status.is_waiting,
-                // With earlier rules, a worker can send only with the variables that it was started with.
-                switches: (self.rules >= RULES_OF_OUTCOMES).then_some(wanted.settings.switches),
-            });
+            report(&status, refused.clone(), false);
             if !status.is_waiting {
                 if status.is_untidy {
                     self.untidy.notify_one();
