@@ -231,14 +231,15 @@ async fn count_messages(gateway: &Gateway, deployed: &FunctionRecord) -> Option<
     let may_have_sent =
         !has_all_versions || deployed.versions.iter().any(|version| !version.settings.send_to.is_empty());
     // A sleeper's record has the time of its next delayed message, and a backlog if it has any other one.
-    let has_none = match newest_set(gateway.engine.store(), deployed.function()?).await {
+    let function = deployed.function()?;
+    let has_none = match newest_set(gateway.engine.store(), function).await {
         Ok(set) => set.sleep.is_some_and(|sleep| sleep.alarm_ms.is_none()) && set.backlog.is_none(),
         Err(_) => !may_have_sent,
     };
     if has_none {
         return Some(MessageCounts::default());
     }
-    match timeout(COUNTING, gateway.lanes(&deployed.name)).await {
+    match timeout(COUNTING, gateway.lanes(deployed, function)).await {
         Ok(Ok(all)) => Some(MessageCounts::of(&all.lanes)),
         _ => (!may_have_sent).then(MessageCounts::default),
     }

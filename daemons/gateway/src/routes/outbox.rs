@@ -11,6 +11,7 @@ use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
+    function::Function,
     hex,
     state::{
         Order, Reply,
@@ -18,7 +19,10 @@ use quorate_formats::{
     },
     target::Target,
 };
-use quorate_records::states::{decoded, newest_set, within};
+use quorate_records::{
+    deployed::FunctionRecord,
+    states::{decoded, newest_set, within},
+};
 use quorate_request::ProblemKind;
 use quorate_transport::proto::StateOrder;
 use std::{collections::BTreeMap, sync::Arc};
@@ -122,11 +126,11 @@ pub(super) async fn change_outbox(
     }
     let lane =
         to.map(|to| Target::lane(&to)).transpose().map_err(|why| ProblemKind::MalformedBody.with(why))?;
-    let lanes = gateway.lanes(&name).await?.lanes;
+    let (deployed, function) = gateway.state_of(&name).await?;
+    let lanes = gateway.lanes(&deployed, function).await?.lanes;
     if let Some(lane) = lane.as_ref().filter(|lane| lanes.iter().all(|known| known.to != **lane)) {
         return Err(ProblemKind::UnknownMessage.with(format!("`{name}` sends nothing to `{lane}`")));
     }
-    let (deployed, function) = gateway.state_of(&name).await?;
     let (mut count, mut next) = (0, Some(Bytes::new()));
     while let Some(from) = next {
         let intervention = Intervention { action, lane: lane.clone(), id: id.map(Uuid::into_bytes), from };
@@ -159,16 +163,20 @@ pub(super) async fn change_outbox(
 }
 
 impl Gateway {
-    pub(super) async fn lanes(&self, name: &str) -> Result<Lanes, Problem> {
-        let (deployed, function) = self.state_of(name).await?;
-        match self.ask(&deployed, function, &Order::Lanes).await? {
+    pub(super) async fn lanes(
+        &self,
+        deployed: &FunctionRecord,
+        function: Function,
+    ) -> Result<Lanes, Problem> {
+        match self.ask(deployed, function, &Order::Lanes).await? {
             (Reply::Lanes(all), _) => Ok(all),
             _ => Err(no_outbox()),
         }
     }
 
     pub(super) async fn outbox(&self, name: &str) -> Result<OutboxStatus, Problem> {
-        let (all, (_, function)) = (self.lanes(name).await?, self.state_of(name).await?);
+        let (deployed, function) = self.state_of(name).await?;
+        let all = self.lanes(&deployed, function).await?;
         let mut reminder_bytes = BTreeMap::new();
         // A worker of an earlier release refuses the question, and has one budget for all messages.
         if all.lanes.iter().any(|lane| lane.waiting + lane.delayed > 0)
