@@ -10,17 +10,24 @@ use quorate_formats::state::outbox::{BATCH_MAX, Consignment, News, Peer, Place, 
 const BACKOFF_MS: u64 = 200;
 pub(crate) const BACKOFF_MAX_MS: u64 = 5000;
 
-/// What the owner has to do before it fetches again.
+/// What the owner has to do after it has fetched.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum Start {
     /// Bring this to the receiver, for [`Relay::heard`].
     Send(Post),
+    /// Wait for this many milliseconds, and fetch again.
+    Rest(u64),
+    /// End, because the lane has nothing to send.
+    End,
+}
+
+/// What the owner has to do after the receiver's news, before it fetches again.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
     /// Bring this to its own replicas.
     Settle(Settlement),
     /// Wait. The pause ends early if the lane gets fuller than `fill`, because the receiver may take its messages then.
     Pause { ms: u64, fill: Option<u64> },
-    /// End, because the lane has nothing to send.
-    End,
 }
 
 /// What is known about the batch that is under way.
@@ -82,15 +89,15 @@ impl Relay {
     }
 
     /// `now_ms` counts from 1970.
-    pub(crate) fn fetched(&mut self, Consignment { mut batch, fill, .. }: Consignment, now_ms: u64) -> Step {
+    pub(crate) fn fetched(&mut self, Consignment { mut batch, fill, .. }: Consignment, now_ms: u64) -> Start {
         let Some((place, first)) = batch.messages.first() else {
             self.problem = None;
-            return Step::End;
+            return Start::End;
         };
         // A message rests once, also if this clock is behind the agreed time.
         if first.rest_ms(now_ms) > 0 && std::mem::replace(&mut self.rested, *place) != *place {
             self.problem = Some(SLOWED.into());
-            return Step::Pause { ms: first.rest_ms(now_ms), fill: None };
+            return Start::Rest(first.rest_ms(now_ms));
         }
         // Those whose rest is over by then go with the first one.
         let due_ms = first.due_ms.max(now_ms);
@@ -98,7 +105,7 @@ impl Relay {
         batch.messages.truncate(resting.unwrap_or(usize::MAX));
         let (last, _) = *batch.messages.last().expect("the first one is due");
         self.open = Open { epoch: batch.epoch, peer: batch.peer, count: batch.messages.len(), last, fill };
-        Step::Send(if self.is_crowded { Post::Press((batch, fill)) } else { Post::Deliver(batch) })
+        Start::Send(if self.is_crowded { Post::Press((batch, fill)) } else { Post::Deliver(batch) })
     }
 
     /// Takes the receiver's news, or why there are none. `is_certain` says that nothing has happened besides them.
@@ -205,7 +212,7 @@ mod tests {
         let mut relay = Relay::new("stock");
         let mut bring = |news| {
             let is_pressed =
-                matches!(relay.fetched(consignment(&[0]), 0), Step::Send(Post::Press((_, FILL))));
+                matches!(relay.fetched(consignment(&[0]), 0), Start::Send(Post::Press((_, FILL))));
             (is_pressed, relay.heard(news, true))
         };
         let full = || Ok(News::Wait("full".into()));
@@ -222,9 +229,9 @@ mod tests {
     #[test]
     fn a_slowed_message_rests_once_and_takes_no_later_one_along() {
         let (mut relay, slowed) = (Relay::new("stock"), || consignment(&[9000, 0, 9000, 9001]));
-        assert_eq!(relay.fetched(slowed(), 8600), Step::Pause { ms: 400, fill: None });
+        assert_eq!(relay.fetched(slowed(), 8600), Start::Rest(400));
         assert_eq!((relay.problem().as_deref(), relay.reach()), (Some(SLOWED), Place::default()));
-        assert!(matches!(relay.fetched(slowed(), 8700), Step::Send(_)), "the clock is behind");
+        assert!(matches!(relay.fetched(slowed(), 8700), Start::Send(_)), "the clock is behind");
         assert_eq!(relay.reach(), place(3));
     }
 

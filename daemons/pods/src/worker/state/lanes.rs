@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     flow::{Attempt, Heard},
-    relay::Step,
+    relay::{Start, Step},
 };
 use futures::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use quorate_formats::{
@@ -34,30 +34,33 @@ impl Keepers {
         loop {
             let take = lane.relay().wanted();
             let consignment = self.fetch(&take).await;
-            let mut step = lane.relay().fetched(consignment, now_ms());
-            if let Step::Send(post) = step {
-                let errand =
-                    Errand { target: take.lane, body: Order::Post(post).to_bytes(), ..Errand::default() };
-                let result = self.errands.run(errand, PATIENCE).await;
-                let news = match Reply::from_bytes(result.body) {
-                    _ if !result.problem.is_empty() => Err(result.problem),
-                    Some(Reply::News(news)) => Ok(news),
-                    Some(Reply::Migrating(_)) => Err(format!("`{}` is migrating its state", lane.name)),
-                    _ => Err(format!("`{}` has no state yet, or the rules of an earlier release", lane.name)),
-                };
-                step = lane.relay().heard(news, result.is_certain);
+            let start = lane.relay().fetched(consignment, now_ms());
+            match start {
+                Start::Send(post) => self.deliver(lane, post).await,
+                Start::Rest(ms) => sleep(Duration::from_millis(ms)).await,
+                Start::End => return,
             }
-            match step {
-                Step::Settle(moved @ Settlement { news: News::Moved(_), .. }) => {
-                    self.settle_move(lane, moved).await
-                }
-                Step::Settle(settlement) => self.settle(lane, settlement).await,
-                Step::Pause { ms, fill } => {
-                    _ = timeout(Duration::from_millis(ms), self.fuller(lane, fill)).await
-                }
-                Step::End => return,
-                Step::Send(_) => unreachable!("only a consignment leads to a batch"),
+        }
+    }
+
+    /// Brings a batch to its receiver, and acts on the news.
+    async fn deliver(&self, lane: &Lane, post: Post) {
+        let errand =
+            Errand { target: lane.name.clone(), body: Order::Post(post).to_bytes(), ..Errand::default() };
+        let result = self.errands.run(errand, PATIENCE).await;
+        let news = match Reply::from_bytes(result.body) {
+            _ if !result.problem.is_empty() => Err(result.problem),
+            Some(Reply::News(news)) => Ok(news),
+            Some(Reply::Migrating(_)) => Err(format!("`{}` is migrating its state", lane.name)),
+            _ => Err(format!("`{}` has no state yet, or the rules of an earlier release", lane.name)),
+        };
+        let step = lane.relay().heard(news, result.is_certain);
+        match step {
+            Step::Settle(moved @ Settlement { news: News::Moved(_), .. }) => {
+                self.settle_move(lane, moved).await
             }
+            Step::Settle(settlement) => self.settle(lane, settlement).await,
+            Step::Pause { ms, fill } => _ = timeout(Duration::from_millis(ms), self.fuller(lane, fill)).await,
         }
     }
 
