@@ -25,7 +25,7 @@ use super::{
     outcome::{failure, outcome_of},
     replicated::{Agreed, Proof, Replicas},
 };
-use crate::{call::reason, state::kind_of};
+use crate::{call::reason, program::module_of, state::kind_of};
 use alarms::Bell;
 use bytes::Bytes;
 use errands::Errands;
@@ -50,7 +50,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -81,8 +81,6 @@ pub(super) struct Keepers {
     wanted: watch::Sender<Arc<Wanted>>,
     /// Tells that the replicas have switched to another version.
     switched: watch::Sender<()>,
-    /// False only if the version that runs is known to send no messages.
-    may_send: AtomicBool,
     /// Opens the variables that come with messages.
     key: Option<EnvironmentKey>,
     /// What tells this worker from others in its claim on the outbox.
@@ -134,9 +132,13 @@ impl Keepers {
         let started_ms = alarms::now_ms();
         Ok(Self {
             replicas,
-            wanted: watch::Sender::new(Arc::new(Wanted::of(spec, variables, uses_outbox)?)),
+            wanted: watch::Sender::new(Arc::new(Wanted::of(
+                &spec.set,
+                module_of(spec)?,
+                variables,
+                uses_outbox,
+            ))),
             switched: watch::Sender::default(),
-            may_send: AtomicBool::new(true),
             key,
             number: uuid::Uuid::now_v7().as_u64_pair().1,
             changes: watch::Sender::new(started_ms << 20),
@@ -286,7 +288,7 @@ impl Keepers {
         let (attempt, order) = if is_stale {
             let last = Call { attempt: Attempt::Last, content: None, ..call };
             (last.attempt, Order::Call(last).to_bytes())
-        } else if self.may_send.load(Ordering::Relaxed)
+        } else if self.wanted.borrow().may_send()
             && self.rules >= RULES_OF_MESSAGES
             && !asked.traceparent.is_empty()
             && !asked.receipt

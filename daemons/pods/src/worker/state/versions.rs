@@ -8,7 +8,7 @@ use quorate_formats::state::{
 };
 use quorate_transport::{pod::FromPod, proto::failure::Kind};
 use quorate_wasm::Rule;
-use std::sync::{Arc, PoisonError, atomic::Ordering};
+use std::sync::{Arc, PoisonError};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -178,9 +178,8 @@ impl Keepers {
                 // This also waits until the replicas have agreed on the newest rules.
                 let _ = self.insist(&Order::Lineage).await;
             }
-            let may_send = !wanted.send_to.is_empty() || status.release != Some(wanted.install.release);
-            self.may_send.store(may_send, Ordering::Relaxed);
-            if may_send {
+            wanted.note_running(status.release);
+            if wanted.may_send() {
                 self.claim().await;
             }
             report(&status, refused.clone(), false);
@@ -204,10 +203,7 @@ impl Keepers {
         while latest.changed().await.is_ok() {
             let _visit = self.activity.enter_to_call().await;
             // Calls go on, so the new version may send before the worker hears of the switch.
-            if !latest.borrow().send_to.is_empty() {
-                self.may_send.store(true, Ordering::Relaxed);
-                self.claim().await;
-            }
+            self.claim().await;
             self.switch(&mut latest, &send).await;
         }
     }

@@ -13,23 +13,30 @@ use quorate_formats::{
     },
 };
 use quorate_transport::{
-    pod::{PodSpec, SpecError, StateSettings},
+    pod::{ModuleFile, PodSpec, StateSettings},
     proto::DeployRequest,
 };
-use quorate_wasm::Module;
+use quorate_wasm::{Module, Rule};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) struct Wanted {
     pub(super) install: Install,
     pub(super) settings: StateSettings,
-    pub(super) send_to: Vec<String>,
+    send_to: Vec<String>,
     /// Whether its module can send messages or emit events.
     uses_outbox: bool,
+    /// Whether the replicas are known to run it.
+    runs: AtomicBool,
 }
 
 impl Wanted {
-    /// `variables` are encrypted with the key of the state.
-    pub(super) fn of(spec: &PodSpec, variables: Bytes, uses_outbox: bool) -> Result<Self, SpecError> {
-        let (file, module, rule) = module_of(spec)?;
+    /// Takes what [`module_of`] has returned. `variables` are encrypted with the key of the state.
+    pub(super) fn of(
+        set: &str,
+        (file, module, rule): (&ModuleFile, Bytes, Rule),
+        variables: Bytes,
+        uses_outbox: bool,
+    ) -> Self {
         let digest = |text: &String| hex::decode(text).and_then(|digest| digest.try_into().ok());
         let code = Code {
             module: digest(&file.sha256).expect("it is the module's"),
@@ -42,9 +49,9 @@ impl Wanted {
             module,
             variables,
             is_forced: settings.switch.is_some_and(|switch| switch.is_forced),
-            is_successor: set_number(&spec.set) > 0,
+            is_successor: set_number(set) > 0,
         };
-        Ok(Self { install, settings, send_to: file.send_to.clone(), uses_outbox })
+        Self { install, settings, send_to: file.send_to.clone(), uses_outbox, runs: AtomicBool::new(false) }
     }
 
     /// This reads the whole module, so it blocks.
@@ -53,9 +60,18 @@ impl Wanted {
     ) -> Result<Self, String> {
         let mut spec: PodSpec = serde_json::from_str(&spec).map_err(|error| error.to_string())?;
         spec.module.as_mut().ok_or("the specification has no module")?.received = Some(module);
-        let (_, bytes, rule) = module_of(&spec).map_err(|error| error.to_string())?;
+        let (file, bytes, rule) = module_of(&spec).map_err(|error| error.to_string())?;
         let module = Module::with_rule(&bytes, rule).map_err(|error| error.to_string())?;
-        Self::of(&spec, variables, module.uses_outbox()).map_err(|error| error.to_string())
+        Ok(Self::of(&spec.set, (file, bytes, rule), variables, module.uses_outbox()))
+    }
+
+    pub(super) fn note_running(&self, release: Option<Release>) {
+        self.runs.store(release == Some(self.install.release), Ordering::Relaxed);
+    }
+
+    /// False only if the version that runs is known to send no messages.
+    pub(super) fn may_send(&self) -> bool {
+        !self.send_to.is_empty() || !self.runs.load(Ordering::Relaxed)
     }
 
     /// Whether replicas that run this release have to be asked for it.
