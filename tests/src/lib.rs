@@ -24,6 +24,7 @@ pub mod kubernetes;
 pub mod ledger;
 mod load;
 mod parties;
+pub mod partner;
 mod platform;
 pub mod postman;
 pub mod process;

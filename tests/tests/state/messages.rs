@@ -4,19 +4,14 @@ use super::sleep::{DROWSY, asleep};
 use crate::environment::files_with;
 use quorate_tests::{
     Data, NONE, Platform, eventually,
+    partner::{Partner, header},
     postman::{self, Postman, letter},
     process,
 };
 use rustix::process::Signal;
 use std::{
     fs,
-    sync::{Arc, Mutex},
     time::{SystemTime, UNIX_EPOCH},
-};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
-    task::JoinSet,
 };
 
 pub(crate) fn module(data: &Data) -> String {
@@ -229,77 +224,6 @@ async fn one_id_leads_through_the_logs_of_a_loop_that_is_slowed_down() {
     platform.stop().await;
 }
 
-/// A web server. It responds with the status in the path, to `/flaky` first with 503, and to `/silent` never. To `/held` it
-/// responds with 200 when it gets another request, and 429 and 503 ask for a long pause. The first request to `/lost` gets no
-/// response, and later ones get 404.
-pub(super) struct Partner {
-    pub(super) origin: String,
-    requests: Arc<Mutex<Vec<String>>>,
-    _tasks: JoinSet<()>,
-}
-
-impl Partner {
-    pub(super) async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let origin = format!("http://localhost:{}", listener.local_addr().expect("it is bound").port());
-        let (requests, mut tasks) = (Arc::new(Mutex::new(Vec::<String>::new())), JoinSet::new());
-        let seen = Arc::clone(&requests);
-        tasks.spawn(async move {
-            let (mut open, mut held) = (Vec::new(), None::<TcpStream>);
-            while let Ok((mut stream, _)) = listener.accept().await {
-                let mut head = Vec::new();
-                while !head.ends_with(b"\r\n\r\n")
-                    && let Ok(byte) = stream.read_u8().await
-                {
-                    head.push(byte);
-                }
-                let head = String::from_utf8(head).expect("it is a text");
-                let path = head.split([' ', '/']).nth(2).unwrap_or_default().to_owned();
-                let key = header(&head, "authorization").to_owned();
-                let is_first = {
-                    let mut seen = seen.lock().expect("nobody panics with it");
-                    seen.push(head);
-                    seen.iter().filter(|head| head.contains(&format!(" /{path} "))).count() == 1
-                };
-                let status = match (&*path, is_first) {
-                    ("flaky", true) => "503",
-                    ("flaky", false) => "200",
-                    ("lost", true) => continue,
-                    ("lost", false) => "404",
-                    (status, _) => status,
-                };
-                if let Some(mut held) = held.take() {
-                    let _ = held
-                        .write_all(b"HTTP/1.1 200 \r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
-                        .await;
-                }
-                if path == "held" {
-                    held = Some(stream);
-                    continue;
-                }
-                if path != "silent" {
-                    let pause = if ["429", "503"].contains(&&*path) { "Retry-After: 3000\r\n" } else { "" };
-                    let response = format!(
-                        "HTTP/1.1 {status} \r\n{pause}Connection: close\r\nContent-Length: {}\r\n\r\n{key}",
-                        key.len()
-                    );
-                    let _ = stream.write_all(response.as_bytes()).await;
-                }
-                open.push(stream);
-            }
-        });
-        Self { origin, requests, _tasks: tasks }
-    }
-
-    pub(super) fn requests(&self) -> Vec<String> {
-        self.requests.lock().expect("nobody panics with it").clone()
-    }
-}
-
-pub(super) fn header<'a>(head: &'a str, name: &str) -> &'a str {
-    head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
-}
-
 pub(super) fn allowing(partners: &[&Partner], ranges: &str) -> String {
     let origins = Vec::from_iter(partners.iter().map(|partner| &partner.origin));
     format!("{NONE}[outbound]\nallow = {origins:?}\nprivate_ranges = \"{ranges}\"\n")
@@ -350,12 +274,11 @@ async fn commands_break_off_no_request_and_hurry_only_what_they_name() {
     let busy = send("503").await;
     shows(&platform, "outbox shop list", "status 503 (next attempt in 29").await;
     send("held").await;
-    eventually("a request under way", async || (seen(" /held ") == 1).then_some(())).await;
+    partner.held(1).await;
     for command in ["outbox shop resume", "outbox shop discard --all", "outbox shop pause"] {
         shows(&platform, command, "").await;
     }
-    let mut release = TcpStream::connect(&partner.origin["http://".len()..]).await.expect("it listens");
-    release.write_all(b"GET /200 HTTP/1.1\r\n\r\n").await.expect("it is sent");
+    partner.release().await;
     assert_eq!(shop.lines("heard", 1).await, [" ok 200 "], "its response counts during the pause");
 
     platform.data.answer(&["outbox", "shop", "resume"]).await;

@@ -1,9 +1,10 @@
 //! The outcomes and the pace of requests and messages, after lost responses, refused deployments and restarts.
 
-use super::messages::{LOOPBACK, Partner, allowing, at, deploy, header, shows};
+use super::messages::{LOOPBACK, allowing, at, deploy, shows};
 use crate::environment::files_with;
 use quorate_tests::{
     NONE, Platform, eventually,
+    partner::{Partner, header},
     postman::{self, letter, parcel},
     process,
 };
@@ -19,6 +20,18 @@ async fn is_one_accepted(platform: &Platform) -> bool {
 fn failing_module(platform: &Platform) -> String {
     let path = platform.data.place("failing.wasm");
     let source = postman::SOURCE.replace(r#""bounce""#, r#""migrate""#);
+    fs::write(&path, wat::parse_str(source).expect("it is a module")).expect("it is written");
+    path
+}
+
+/// The path of a module whose migration in steps goes on for minutes.
+fn endless_module(platform: &Platform) -> String {
+    const STEP: &str = r#"(func (export "_migrate_step")
+        (drop (call $input (i32.const 16384) (i32.const 4)))
+        (i32.store (i32.const 16384) (i32.add (i32.load (i32.const 16384)) (i32.const 1)))
+        (call $output (i32.const 16384) (i32.const 4)))"#;
+    let path = platform.data.place("endless.wasm");
+    let source = postman::SOURCE.replace("(global $end", &format!("{STEP} (global $end"));
     fs::write(&path, wat::parse_str(source).expect("it is a module")).expect("it is written");
     path
 }
@@ -169,21 +182,13 @@ async fn the_key_reaches_the_terminal_although_ctrl_c_ends_the_reader_of_a_pipe(
 #[tokio::test]
 #[ignore = "slow: tests/all slow"]
 async fn requests_leave_and_can_be_paused_during_a_migration_that_outlasts_its_worker() {
-    const ENDLESS: &str = r#"(func (export "_migrate_step")
-        (drop (call $input (i32.const 16384) (i32.const 4)))
-        (i32.store (i32.const 16384) (i32.add (i32.load (i32.const 16384)) (i32.const 1)))
-        (call $output (i32.const 16384) (i32.const 4)))"#;
     let partner = Partner::start().await;
     let platform = Platform::up(&allowing(&[&partner], LOOPBACK)).await;
     let data = &platform.data;
     let shop = deploy(&platform, "shop", &["--send-to", &partner.origin]).await;
     shop.call("send", letter(&format!("{}/503", partner.origin), "", &[])).await;
     shows(&platform, "outbox shop", "status 503").await;
-    let (endless, source) = (
-        data.place("endless.wasm"),
-        postman::SOURCE.replace("(global $end", &format!("{ENDLESS} (global $end")),
-    );
-    fs::write(&endless, wat::parse_str(source).expect("it is a module")).expect("it is written");
+    let endless = endless_module(&platform);
     let meanwhile = async {
         shows(&platform, "logs shop", "a migration has finished step").await;
         process::signal(platform.worker("shop-s1").await.process(), Signal::KILL);
@@ -205,6 +210,29 @@ async fn requests_leave_and_can_be_paused_during_a_migration_that_outlasts_its_w
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn a_stop_stores_the_replies_that_wait_for_a_migration() {
+    let partner = Partner::start().await;
+    let settings = allowing(&[&partner], LOOPBACK);
+    let platform = Platform::up(&settings).await;
+    let shop = deploy(&platform, "shop", &["--send-to", &partner.origin]).await;
+    shop.call("send", letter(&format!("{}/held", partner.origin), "", &[])).await;
+    partner.held(1).await;
+    let mut command = platform.data.command(&["deploy", &endless_module(&platform), "--name", "shop"]);
+    let _deployment = command.stderr(Stdio::null()).kill_on_drop(true).spawn().expect("it starts");
+    shows(&platform, "logs shop", "a migration has finished step").await;
+    partner.release().await;
+    shows(&platform, "outbox shop", "replies wait for a migration").await;
+
+    let platform = Platform::up_on(platform.stop().await, &settings).await;
+    assert_eq!(at(&platform, "shop").call("heard", "").await, " ok 200 \n");
+    shows(&platform, "functions show shop", "next").await;
+    platform.data.answer(&["functions", "roll-back", "shop"]).await;
+    partner.held(1).await;
+    platform.stop().await;
+}
+
+#[tokio::test]
 async fn deployments_and_a_stop_let_running_requests_end() {
     let (partner, ailing) = (Partner::start().await, Partner::start().await);
     let settings = allowing(&[&partner, &ailing], LOOPBACK);
@@ -212,16 +240,10 @@ async fn deployments_and_a_stop_let_running_requests_end() {
     let origins = ["--send-to", &partner.origin, "--send-to", &ailing.origin];
     let shop = deploy(&platform, "shop", &[&origins[..], &["--requests-at-once", "1"]].concat()).await;
     let request = |path| letter(&format!("{}/{path}", partner.origin), "", &[]);
-    let held = async |count| {
-        let is_there = || partner.requests().iter().filter(|head| head.contains(" /held ")).count() == count;
-        eventually("a request under way", async || is_there().then_some(())).await;
-    };
-    let release =
-        async || platform.http.post(&format!("{}/200", partner.origin)).send().await.expect("it answers");
 
     let paused = letter(&format!("{}/503", ailing.origin), "", &[]);
     shop.call("send", [request("held"), request("404"), paused].concat()).await;
-    held(1).await;
+    partner.held(1).await;
     shows(&platform, "outbox shop", "status 503 (next attempt in ").await;
     let worker = platform.worker("shop-s1").await.process();
     let refused = platform.data.run(&["deploy", &failing_module(&platform), "--name", "shop"]).await;
@@ -231,20 +253,20 @@ async fn deployments_and_a_stop_let_running_requests_end() {
     platform.data.answer(&["set", "shop", "--env", "A=b"]).await;
     let is_repeated = async || (ailing.requests().len() == 2).then_some(());
     eventually("an attempt with the new version", is_repeated).await;
-    release().await;
+    partner.release().await;
     assert_eq!(shop.lines("heard", 2).await, [" ok 200 ", " refused 404 "]);
     assert_eq!(platform.worker("shop-s1").await.process(), worker);
 
     shop.call("send", request("held")).await;
-    held(2).await;
+    partner.held(2).await;
     process::signal(platform.supervisor(), Signal::INT);
     let is_closed =
         async || platform.http.get(&format!("{}/readyz", platform.url)).send().await.err().map(drop);
     eventually("the end of the gateway", is_closed).await;
-    release().await;
+    partner.release().await;
     let platform = Platform::up_on(platform.gone().await.0, &settings).await;
     assert_eq!(at(&platform, "shop").lines("heard", 3).await[2], " ok 200 ");
-    held(2).await;
+    partner.held(2).await;
     platform.stop().await;
 }
 

@@ -81,6 +81,10 @@ impl Keepers {
                     backoff = if why.is_some() { BACKOFF_MAX.min(2 * backoff) } else { AGAIN };
                 }
                 (Ok(Reply::Progress(_)), _) => return lane.note_hindrance(None),
+                // The replies would be lost with this worker, whereas its successor can begin the migration again.
+                (Ok(Reply::Migrating(_)), _) if self.running.is_closed() => {
+                    _ = self.order(&Order::Tidy, false).await
+                }
                 (Ok(Reply::Migrating(_)), _) => {
                     lane.note_hindrance(Some("replies wait for a migration".into()));
                     sleep(AGAIN).await;

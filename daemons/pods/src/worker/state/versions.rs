@@ -106,6 +106,10 @@ impl Keepers {
         let mut progress = Progress::new(&self.bell, what, version);
         loop {
             successor.check()?;
+            if self.running.is_closed() {
+                // This worker is about to end, and may have to give the migration up for its last replies.
+                return std::future::pending().await;
+            }
             let Migrating { steps, holds_writes } = match self.insist(order).await? {
                 (Reply::Migrating(migrating), _) => migrating,
                 (reply, why) => {
