@@ -71,7 +71,7 @@ struct Incarnation {
     messages: Vec<FromPod>,
     /// The latest message of each kind to the pod.
     to_pod: watch::Sender<Vec<ToPod>>,
-    /// The file with the module that it needs to start.
+    /// The file with the module that it needs to start, until it listens. A deployment may delete the file afterwards.
     module: watch::Sender<Option<PathBuf>>,
     /// Whether it answers.
     answers: bool,
@@ -117,6 +117,10 @@ impl Incarnation {
 
     fn is_over(&self) -> bool {
         matches!(self.state, State::Ended(_))
+    }
+
+    fn listens(&self) -> bool {
+        self.messages.iter().any(|message| matches!(message, FromPod::Listening { .. }))
     }
 }
 
@@ -268,6 +272,9 @@ impl Incarnations {
                 let kind = std::mem::discriminant(&message);
                 entry.messages.retain(|before| std::mem::discriminant(before) != kind);
                 entry.messages.push(message.clone());
+                if entry.listens() {
+                    entry.module.send_replace(None);
+                }
                 let (pod, incarnation) = (entry.pod.clone(), entry.incarnation);
                 self.tell_of(PodEvent::Message { pod, incarnation, message });
             }
@@ -339,9 +346,11 @@ impl Incarnations {
         of_pod.max_by_key(|entry| entry.incarnation)
     }
 
-    /// Sends a module to the latest incarnation of a pod, unless it was started with one.
+    /// Sends a module to the latest incarnation of a pod, unless it was started with one or has it already.
     pub(super) fn send_module(&self, pod: &str, file: &Path) {
-        if let Some(entry) = self.latest(pod).filter(|entry| entry.module.borrow().is_none()) {
+        if let Some(entry) =
+            self.latest(pod).filter(|entry| entry.module.borrow().is_none() && !entry.listens())
+        {
             entry.module.send_replace(Some(file.into()));
         }
     }

@@ -186,6 +186,19 @@ async fn a_pod_that_a_list_lacks_has_ended_unless_it_is_new() {
 }
 
 #[tokio::test]
+async fn a_pod_that_listens_is_not_sent_its_module_again() {
+    let mut stage = Stage::new();
+    stage.incarnations.made("a", ("add-0-worker", 1), Some("first.wasm".into()), stage.now);
+    stage.show(&running("a", 1));
+    let module = stage.incarnations.incarnations["a"].module.subscribe();
+    assert_eq!(module.borrow().as_deref(), Some(Path::new("first.wasm")));
+    let listening = FromPod::Listening { address: "127.0.0.1:7401".into(), transport: None };
+    stage.on_event("a", ConnectionEvent::Message(listening));
+    stage.incarnations.send_module("add-0-worker", Path::new("next.wasm"));
+    assert_eq!(*module.borrow(), None);
+}
+
+#[tokio::test]
 async fn the_later_of_two_incarnations_stays() {
     let mut stage = Stage::new();
     stage.show(&running("a", 1));
