@@ -292,7 +292,11 @@ impl Cluster {
             self.search_disks().await?;
             let facts = self.facts(&stored).await?;
             match quorate_lifecycle::next(&facts).filter(is_allowed) {
-                Some(action) if self.awaits_drain(&stored, &action) => break,
+                Some(action)
+                    if self.awaits_report(&stored, &action) || self.awaits_drain(&stored, &action) =>
+                {
+                    break;
+                }
                 Some(action) => self.carry_out(&mut stored, action).await?,
                 None => {
                     self.hand_over(&stored, &facts).await;

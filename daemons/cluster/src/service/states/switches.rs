@@ -6,9 +6,9 @@
 use super::{Finished, Observations, Stored};
 use crate::{backend::PodEvent, service::Cluster};
 use bytes::Bytes;
-use quorate_formats::environment::EnvironmentKey;
-use quorate_lifecycle::Facts;
-use quorate_records::set::SetRecord;
+use quorate_formats::{environment::EnvironmentKey, state::RULES_OF_OUTCOMES};
+use quorate_lifecycle::{Action, Facts};
+use quorate_records::set::{MemberState, SetRecord};
 use quorate_transport::{pod::FromPod, proto::DeployRequest};
 use std::sync::Arc;
 
@@ -51,14 +51,30 @@ impl Cluster {
         })
     }
 
-    /// Whether the worker of a set can switch to another version without a restart.
-    pub(super) fn takes_versions(&self, set: &SetRecord) -> bool {
+    /// Whether the worker of a set runs with its state, and is not about to end.
+    fn is_staying(&self, set: &SetRecord) -> bool {
         let (pod, incarnation) = (&set.worker.pod, set.worker.incarnation);
         self.states.running.get(pod) == Some(&(incarnation, false))
             && !self.states.due.contains_key(pod)
             && !set.is_waiting
             && !self.is_draining(set)
-            && self.last_report(set).is_some_and(|report| report.switches.is_some())
+    }
+
+    /// Whether the worker of a set can switch to another version without a restart.
+    pub(super) fn takes_versions(&self, set: &SetRecord) -> bool {
+        self.is_staying(set) && self.last_report(set).is_some_and(|report| report.switches.is_some())
+    }
+
+    /// Whether a deployment has to wait until it is known if the worker takes versions. A worker that has outlived another cluster
+    /// service repeats its last report soon.
+    pub(super) fn awaits_report(&self, stored: &Stored, action: &Action) -> bool {
+        let Action::Install { group, .. } = *action else { return false };
+        self.sets.get(&stored.set(group)).is_some_and(|set| {
+            set.deployed.as_ref().is_some_and(|code| code.rules >= RULES_OF_OUTCOMES)
+                && set.worker.state == MemberState::Ready
+                && self.is_staying(set)
+                && self.last_report(set).is_none()
+        })
     }
 
     /// Brings the keeper's worker the version of its record, once.
@@ -68,18 +84,19 @@ impl Cluster {
             return;
         };
         let asked = set.deployed.as_ref().map_or(0, |code| code.switches);
-        let Some(report) = self.states.reports.get_mut(&set.worker.pod) else { return };
-        if report.incarnation != set.worker.incarnation
-            || std::mem::replace(&mut report.handed, asked) == asked
-        {
+        if self.last_report(&set).is_none_or(|report| report.handed == asked) {
             return;
         }
+        let request = match self.deploy_request(&set).await {
+            Ok(request) => request,
+            // Another worker would lack the same. The next comparison comes back to it.
+            Err(why) => return tracing::warn!(set = set.name, why, "can't hand a version to a worker yet"),
+        };
+        self.states.reports.entry(set.worker.pod.clone()).and_modify(|report| report.handed = asked);
         let (name, states) = (stored.name.clone(), Arc::clone(&self.states.copies.states));
-        let request = self.deploy_request(&set).await;
         self.states.tasks.spawn(async move {
-            let sent =
-                async { states.deploy(&set, request?).await.map_err(|status| status.message().to_owned()) };
-            let Err(why) = sent.await else { return (name, Finished::HandedOver) };
+            let Err(status) = states.deploy(&set, request).await else { return (name, Finished::HandedOver) };
+            let why = status.message();
             tracing::info!(set = set.name, why, "restarting a worker that has not taken another version");
             let _ = states.drain(&set).await;
             (name, Finished::NotHandedOver(set.worker.pod, set.worker.incarnation))
