@@ -35,6 +35,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::Arc,
+    time::Instant,
 };
 use switches::Installed;
 use tokio::task::JoinSet;
@@ -50,6 +51,8 @@ pub(super) struct Observations {
     pub(super) copies: CopyService,
     /// See [`Facts::run`].
     run: u64,
+    /// When this service began to lead.
+    since: Instant,
     /// The functions whose facts may have changed.
     changed: BTreeSet<String>,
     functions: BTreeMap<String, Background>,
@@ -121,6 +124,7 @@ impl Observations {
         Ok(Self {
             copies,
             run,
+            since: Instant::now(),
             changed,
             functions,
             tasks,

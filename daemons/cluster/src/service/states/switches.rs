@@ -6,11 +6,14 @@
 use super::{Finished, Observations, Stored};
 use crate::{backend::PodEvent, service::Cluster};
 use bytes::Bytes;
-use quorate_formats::{environment::EnvironmentKey, state::RULES_OF_OUTCOMES};
+use quorate_formats::environment::EnvironmentKey;
 use quorate_lifecycle::{Action, Facts};
 use quorate_records::set::{MemberState, SetRecord};
 use quorate_transport::{pod::FromPod, proto::DeployRequest};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+
+/// How long a new cluster service may need to hear from the pods that run already.
+const ATTACH: Duration = Duration::from_secs(10);
 
 /// The last [`FromPod::Installed`] of a worker.
 pub(super) struct Installed {
@@ -51,30 +54,27 @@ impl Cluster {
         })
     }
 
-    /// Whether the worker of a set runs with its state, and is not about to end.
-    fn is_staying(&self, set: &SetRecord) -> bool {
+    /// Whether the worker of a set can switch to another version without a restart.
+    pub(super) fn takes_versions(&self, set: &SetRecord) -> bool {
         let (pod, incarnation) = (&set.worker.pod, set.worker.incarnation);
         self.states.running.get(pod) == Some(&(incarnation, false))
             && !self.states.due.contains_key(pod)
             && !set.is_waiting
             && !self.is_draining(set)
-    }
-
-    /// Whether the worker of a set can switch to another version without a restart.
-    pub(super) fn takes_versions(&self, set: &SetRecord) -> bool {
-        self.is_staying(set) && self.last_report(set).is_some_and(|report| report.switches.is_some())
+            && self.last_report(set).is_some_and(|report| report.switches.is_some())
     }
 
     /// Whether a deployment has to wait until it is known if the worker takes versions. A worker that has outlived another cluster
     /// service repeats its last report soon.
     pub(super) fn awaits_report(&self, stored: &Stored, action: &Action) -> bool {
         let Action::Install { group, .. } = *action else { return false };
-        self.sets.get(&stored.set(group)).is_some_and(|set| {
-            set.deployed.as_ref().is_some_and(|code| code.rules >= RULES_OF_OUTCOMES)
-                && set.worker.state == MemberState::Ready
-                && self.is_staying(set)
+        let is_silent = |set: &SetRecord| {
+            set.worker.state == MemberState::Ready
+                && self.states.running.contains_key(&set.worker.pod)
+                && !self.states.due.contains_key(&set.worker.pod)
                 && self.last_report(set).is_none()
-        })
+        };
+        self.states.since.elapsed() < ATTACH && self.sets.get(&stored.set(group)).is_some_and(is_silent)
     }
 
     /// Brings the keeper's worker the version of its record, once.

@@ -106,11 +106,12 @@ impl Keepers {
         let mut progress = Progress::new(&self.bell, what, version);
         loop {
             successor.check()?;
-            if self.running.is_closed() {
-                // This worker is about to end, and may have to give the migration up for its last replies.
+            let replied = self.insist(order).await;
+            if self.running.is_closed() && !matches!(replied, Ok((Reply::Done(_), _))) {
+                // This worker is about to end. It may give the migration up for its last replies, which is no refusal.
                 return std::future::pending().await;
             }
-            let Migrating { steps, holds_writes } = match self.insist(order).await? {
+            let Migrating { steps, holds_writes } = match replied? {
                 (Reply::Migrating(migrating), _) => migrating,
                 (reply, why) => {
                     progress.end(&why);
