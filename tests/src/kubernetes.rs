@@ -5,13 +5,16 @@ pub mod api_server;
 mod install;
 
 use crate::{
-    Http, Status, binary,
+    Http, NONE, Status, binary,
     boto::Boto,
     command::{kubectl, run},
-    data, process,
+    data,
+    partner::Partner,
+    process,
 };
 use api_server::Stopped;
-use install::{IMAGE, Installation, NAMESPACES, Overlay, take, text};
+use install::{IMAGE, Installation, NAMESPACES, Overlay, VPC, take, text};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::{
     env,
@@ -79,6 +82,19 @@ impl Deployed {
     /// When it does not answer.
     pub async fn start_alone(config: &str) -> Self {
         Self::deploy(Overlay::Eks, config, None, File::lock).await
+    }
+
+    /// Installs the manifests for EKS, with a web server outside the cluster to which functions may send.
+    ///
+    /// # Panics
+    /// When it does not answer.
+    pub async fn start_with_partner() -> (Self, Partner) {
+        let partner = Partner::on(VPC, &format!("{VPC}:0")).await;
+        let (_, port) = partner.origin.rsplit_once(':').expect("it has a port");
+        let outbound = format!("[outbound]\nallow = [{:?}]\n", partner.origin);
+        let deployed = Self::start(&format!("{NONE}{outbound}"), None).await;
+        install::allow_schedulers_to_reach(port.parse().expect("it is a number"));
+        (deployed, partner)
     }
 
     /// Prepares the cluster and AWS for [`helm`].
@@ -223,9 +239,17 @@ impl Deployed {
     /// # Panics
     /// When it is not running.
     pub fn kill_process(&self, object: &str) {
+        self.signal_process(object, Signal::KILL);
+    }
+
+    /// Sends any signal to the process of a pod.
+    ///
+    /// # Panics
+    /// When it is not running.
+    pub fn signal_process(&self, object: &str, signal: Signal) {
         let found = process::of(&format!("HOSTNAME={object}"), object);
         let found = found.iter().find(|process| process.command.contains("--spec"));
-        process::kill(found.unwrap_or_else(|| panic!("no process is {object}")).pid);
+        process::signal(found.unwrap_or_else(|| panic!("no process is {object}")).pid, signal);
     }
 
     /// Stops the API server until the result is dropped. No other test may use the cluster.

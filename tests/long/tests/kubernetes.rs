@@ -4,6 +4,7 @@
 
 mod check;
 mod guide;
+mod requests;
 mod state;
 mod tour;
 mod upgrade;

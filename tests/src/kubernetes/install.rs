@@ -13,7 +13,7 @@ use std::{fs, path::Path, sync::OnceLock};
 use tempfile::TempDir;
 
 /// The address at which pods reach the tests.
-const VPC: &str = "10.80.0.1";
+pub(super) const VPC: &str = "10.80.0.1";
 
 /// The image with the real binary.
 pub(super) const IMAGE: &str = "quorate:local";
@@ -172,6 +172,20 @@ fn apply(objects: &[Value]) {
         &["apply", "-f", "-"],
         &json!({ "apiVersion": "v1", "kind": "List", "items": objects }).to_string(),
     );
+}
+
+/// Adds the policy that an operator needs for an origin with another port than 443.
+pub(super) fn allow_schedulers_to_reach(port: u16) {
+    apply(&[json!({
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": { "name": "partner", "namespace": "quorate" },
+        "spec": {
+            "podSelector": { "matchLabels": { "app.kubernetes.io/component": "scheduler" } },
+            "policyTypes": ["Egress"],
+            "egress": [{ "ports": [{ "protocol": "TCP", "port": port }] }],
+        },
+    })]);
 }
 
 /// Deletes a platform with its volumes, and waits until it is gone. It may belong to an aborted run.
