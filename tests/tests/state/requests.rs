@@ -9,7 +9,7 @@ use quorate_tests::{
     process,
 };
 use rustix::process::Signal;
-use std::{fs, process::Stdio};
+use std::{fs, process::Stdio, time::Duration};
 use tokio::io::AsyncWriteExt;
 
 async fn is_one_accepted(platform: &Platform) -> bool {
@@ -228,6 +228,35 @@ async fn a_stop_stores_the_replies_that_wait_for_a_migration() {
     assert_eq!(at(&platform, "shop").call("heard", "").await, " ok 200 \n");
     shows(&platform, "functions show shop", "next").await;
     platform.data.answer(&["functions", "roll-back", "shop"]).await;
+    partner.held(1).await;
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn a_stop_waits_for_replicas_that_are_slow_to_store_a_reply() {
+    let partner = Partner::start().await;
+    let settings = allowing(&[&partner], LOOPBACK);
+    let platform = Platform::up(&settings).await;
+    let shop = deploy(&platform, "shop", &["--send-to", &partner.origin]).await;
+    shop.call("send", letter(&format!("{}/held", partner.origin), "", &[])).await;
+    partner.held(1).await;
+    let replicas = platform.replicas("shop-s1").await;
+    let control = platform.find("the scheduler", |one| one.daemon == "scheduler").await.process();
+    let signal_replicas = |signal| replicas.iter().for_each(|one| process::signal(one.process(), signal));
+    signal_replicas(Signal::STOP);
+    process::signal(platform.supervisor(), Signal::INT);
+    partner.release().await;
+    eventually("the end of the control plane", async || process::state(control).is_none().then_some(()))
+        .await;
+    // Nothing happens meanwhile. Other pods would have been killed by then.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let worker = |one: &process::Process| one.command.contains("shop-s1-0-worker");
+    assert!(platform.data.processes().iter().any(worker), "the worker still has its reply");
+    signal_replicas(Signal::CONT);
+
+    let platform = Platform::up_on(platform.gone().await.0, &settings).await;
+    assert_eq!(at(&platform, "shop").call("heard", "").await, " ok 200 \n");
     partner.held(1).await;
     platform.stop().await;
 }

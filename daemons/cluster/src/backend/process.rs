@@ -6,6 +6,7 @@
 
 use super::{Backend, BackendError, PodDaemon, PodEvent, RunningPod, Stop};
 use async_trait::async_trait;
+use quorate_formats::state::outbox::DRAIN;
 use quorate_records::set::pod_name;
 use quorate_transport::{
     pod::{FromPod, PodSpec, ToPod},
@@ -393,7 +394,12 @@ impl PodProcesses {
         }
         // A worker that outlived its replicas would warn that it has lost them.
         for daemon in [PodDaemon::Worker, PodDaemon::Replica] {
-            self.pods.values_mut().filter(|pod| pod.daemon == daemon).for_each(|pod| pod.stop(Stop::Gently));
+            for pod in self.pods.values_mut().filter(|pod| pod.daemon == daemon) {
+                // The worker of a state first brings the replies that it has to its replicas.
+                let has_state =
+                    pod.running.messages.iter().any(|said| matches!(said, FromPod::Installed { .. }));
+                pod.end_within(if has_state { DRAIN + GRACE } else { GRACE });
+            }
             while self.pods.values().any(|pod| pod.daemon == daemon) {
                 self.next_event().await;
             }
@@ -430,20 +436,24 @@ impl PodProcesses {
 impl Pod {
     /// Starts to end it. [`PodEvent::Ended`] follows.
     fn stop(&mut self, how: Stop) {
+        if how == Stop::Gently {
+            return self.end_within(GRACE);
+        }
         self.lines = None;
         if let Some(kill) = self.kill.take() {
-            match how {
-                Stop::Now => {
-                    // The child's task may already have noticed its end.
-                    let _ = kill.send(());
-                }
-                Stop::Gently => {
-                    tokio::spawn(async move {
-                        tokio::time::sleep(GRACE).await;
-                        let _ = kill.send(());
-                    });
-                }
-            }
+            // The child's task may already have noticed its end.
+            let _ = kill.send(());
+        }
+    }
+
+    /// Asks it to end, and kills it after a time limit.
+    fn end_within(&mut self, limit: Duration) {
+        self.lines = None;
+        if let Some(kill) = self.kill.take() {
+            tokio::spawn(async move {
+                tokio::time::sleep(limit).await;
+                let _ = kill.send(());
+            });
         }
     }
 }
