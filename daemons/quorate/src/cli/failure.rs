@@ -173,7 +173,7 @@ pub(crate) enum Failure {
     Undecided { cause: Box<Self>, fate: &'static str, id: String, path: Option<PathBuf> },
     /// The outcome of a request that may have been accepted has not reached the user.
     #[error(
-        "{cause}. The request may take effect, or may have. To get its outcome without executing it twice, repeat the \
+        "{cause}. The request may take effect, or may have done so. To get its outcome without executing it twice, repeat the \
          command with --idempotency-key {}", request.key
     )]
     Unsettled { cause: Box<Self>, request: Unsettled },
@@ -536,7 +536,7 @@ fn unconfirmed(cause: &Failure, Change { inquiry, is_made }: &Change) -> String 
     match (is_made, cause.is_cut_off()) {
         (true, _) => format!("{why}. A change was made before that; `{inquiry}` shows it"),
         (false, true) => {
-            format!("{why}. The change may take effect, or may have; `{inquiry}` shows the outcome")
+            format!("{why}. The change may take effect, or may have done so; `{inquiry}` shows the outcome")
         }
         (false, false) => format!("{why}. `{inquiry}` shows whether anything has changed"),
     }
