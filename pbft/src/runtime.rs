@@ -54,7 +54,10 @@ pub use self::{
     identities::generate_identities,
     metrics::{Histogram, Metrics},
     secure::{Broken, Protection, Secure, Session},
-    serve::{Exclusive, LocalState, ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed},
+    serve::{
+        Exclusive, LocalState, ReplicaDetails, ReplicaHandle, ReplicaSetup, ReplicaStatus, ServeFailed,
+        WallClock,
+    },
 };
 #[cfg(feature = "node")]
 pub(crate) use self::{frame::aside, serve::Inquiries};
@@ -155,12 +158,20 @@ struct Clock {
 
 impl Clock {
     fn new() -> Self {
-        Self { start: tokio::time::Instant::now(), unix_at_start: Self::unix() }
+        Self::at_time(std::time::SystemTime::now())
+    }
+
+    fn at_time(time: std::time::SystemTime) -> Self {
+        Self { start: tokio::time::Instant::now(), unix_at_start: Self::unix_of(time) }
     }
 
     /// What the system's clock shows, in nanoseconds since the Unix epoch. It can be set at any time.
     fn unix() -> u64 {
-        let unix = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+        Self::unix_of(std::time::SystemTime::now())
+    }
+
+    fn unix_of(time: std::time::SystemTime) -> u64 {
+        let unix = time.duration_since(std::time::UNIX_EPOCH);
         u64::try_from(unix.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
     }
 

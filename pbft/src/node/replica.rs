@@ -173,7 +173,7 @@ impl<M> Replica<M> {
         let (visits, visitors) = mpsc::unbounded_channel();
         let host = host::Node { directory: Arc::clone(&directory), log: Arc::clone(&log), visits, lock };
         let versions = service.versions();
-        let handle = setup.start_in(Some(Arc::new(host)), service).await.map_err(|failed| match failed {
+        let handle = setup.start_in(Some(Arc::new(host)), None, service).await.map_err(|failed| match failed {
             ServeFailed::Recovery(RecoveryFailed::Version { version }) if versions.contains(&version) => {
                 Error::Setup(format!("the group has ordered the switch to version {version}, but its migration panics; start a mended build"))
             }

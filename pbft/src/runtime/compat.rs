@@ -39,7 +39,7 @@ pub fn serve(
     service: impl Service + Send + 'static,
 ) -> Result<ReplicaHandle, ServeFailed> {
     let (out, began) = mpsc::channel();
-    let handle = launch(setup, Exclusive::new(service), None, move |outcome| drop(out.send(outcome)))?;
+    let handle = launch(setup, Exclusive::new(service), None, None, move |outcome| drop(out.send(outcome)))?;
     began.recv().map_err(|_| ServeFailed::Panicked)??;
     Ok(handle)
 }

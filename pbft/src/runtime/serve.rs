@@ -19,6 +19,7 @@ pub use self::{
     handle::ReplicaHandle,
     inquiries::LocalState,
     status::{ReplicaDetails, ReplicaStatus},
+    wall::WallClock,
 };
 use std::{
     cell::RefCell, collections::BTreeMap, io, path::PathBuf, rc::Rc, sync::Arc, thread, time::Duration,
@@ -163,16 +164,29 @@ impl ReplicaSetup {
         self,
         service: impl Service + Send + Sync + 'static,
     ) -> Result<ReplicaHandle, ServeFailed> {
-        self.start_in(None, service).await
+        self.start_in(None, None, service).await
+    }
+
+    /// [`start`](Self::start) for a replica that goes on from the time of an older clock, and not from the system's.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub async fn start_with_clock(
+        self,
+        clock: WallClock,
+        service: impl Service + Send + Sync + 'static,
+    ) -> Result<ReplicaHandle, ServeFailed> {
+        self.start_in(None, Some(clock), service).await
     }
 
     pub(crate) async fn start_in(
         self,
         host: Option<Arc<dyn Host>>,
+        older: Option<WallClock>,
         service: impl Service + Send + Sync + 'static,
     ) -> Result<ReplicaHandle, ServeFailed> {
         let (out, began) = oneshot::channel();
-        let handle = launch(self, service, host, move |outcome| drop(out.send(outcome)))?;
+        let handle = launch(self, service, host, older, move |outcome| drop(out.send(outcome)))?;
         began.await.map_err(|_| ServeFailed::Panicked)??;
         Ok(handle)
     }
@@ -228,6 +242,7 @@ pub(super) fn launch(
     setup: ReplicaSetup,
     service: impl Service + Send + Sync + 'static,
     host: Option<Arc<dyn Host>>,
+    older: Option<WallClock>,
     began: impl FnOnce(Result<(), ServeFailed>) + Send + 'static,
 ) -> Result<ReplicaHandle, ServeFailed> {
     if cfg!(panic = "abort") {
@@ -256,7 +271,7 @@ pub(super) fn launch(
     let thread = thread::Builder::new().name(format!("pbft-replica-{index}")).spawn(move || {
         let _alive = alive;
         let service = Arc::new(service);
-        match Shared::recover(setup, &chain, Arc::clone(&service), host, status_out, details_out) {
+        match Shared::recover(setup, &chain, Arc::clone(&service), host, older, status_out, details_out) {
             Ok((shared, listener, peers)) => {
                 began(Ok(()));
                 run(&Rc::new(shared), service, listener, &peers, stopped, asked)
@@ -359,6 +374,7 @@ impl<S: Service> Shared<S> {
         chain: &Chain,
         service: S,
         host: Option<Arc<dyn Host>>,
+        older: Option<WallClock>,
         status: watch::Sender<ReplicaStatus>,
         details: watch::Sender<ReplicaDetails>,
     ) -> Result<(Self, std::net::TcpListener, watch::Receiver<AddressBook>), ServeFailed> {
@@ -373,7 +389,7 @@ impl<S: Service> Shared<S> {
         let opened = journal
             .map(|setup| Journal::open_with_pages(&setup, owner, configuration.scope()))
             .transpose()?;
-        let clock = Clock::new();
+        let clock = older.map_or_else(Clock::new, |mut older| Clock::at_time(older.now()));
         let mut rng = SeedRng::new(setup.seed);
         let me = Principal::Replica(index);
         let mut keychain = Keychain::new(configuration.scope(), configuration.public_keys(), me, identity);
@@ -394,6 +410,7 @@ impl<S: Service> Shared<S> {
             tracing::warn!(replica = %index, cut_bytes, "ignoring an incomplete record at the end of the journal");
         }
         let count = records.len();
+        let copied = replay::last_copy(&records);
         let records = (first.0..).map(JournalPosition).zip(records);
         let began = std::time::Instant::now();
         let start = Start::new(chain.clone(), index, keychain, records).settings(settings).synced(is_synced);
@@ -405,7 +422,7 @@ impl<S: Service> Shared<S> {
         let replayed = began.elapsed();
         replica.rehearse_step();
         let (executed, view) = (replica.executed(), replica.view());
-        tracing::info!(replica = %index, %executed, %view, records = count, took = ?replayed, "starting the replica");
+        tracing::info!(replica = %index, %copied, %executed, %view, records = count, took = ?replayed, "starting the replica");
         if replica.readiness(clock.now()) == Readiness::Diverged {
             tracing::warn!(replica = %index, condition = replica.condition(clock.now()), "this replica needs the state of the others");
         }
@@ -430,7 +447,7 @@ impl<S: Service> Shared<S> {
             entries: Vec::new(),
             watched: None,
             meter: Meter::default(),
-            replay: Replay::new(setup.replay_max, replayed),
+            replay: Replay::new(setup.replay_max, replayed, copied),
             wall: Wall::new(crate::Instant::default(), clock.unix_at_start, wall::suspended()),
             is_handling: false,
             records: Vec::new(),
@@ -502,6 +519,7 @@ async fn drive<S: Service + Send + Sync + 'static>(
             let Progress { durable, stored, is_damaged, .. } = *progress.borrow_and_update();
             inner.replica.handle(shared.clock.now(), Input::Stored(stored));
             inner.feed(&shared.clock, Input::Durable(durable));
+            inner.replay.on_durable(durable);
             if !std::mem::replace(&mut was_damaged, is_damaged) && is_damaged {
                 tracing::warn!(replica = %inner.replica.id(), "repairing damaged pages; check this machine's disk");
             }
@@ -521,6 +539,10 @@ async fn drive<S: Service + Send + Sync + 'static>(
             inner.replica.handle(now, input);
         }
         inner.step(now)?.into_iter().for_each(|task| crew.take(task));
+        while let Some(input) = inner.replay.serve_waiting(inner.replica.stable()) {
+            inner.replica.handle(now, input);
+            inner.step(now)?.into_iter().for_each(|task| crew.take(task));
+        }
         if let Some(directory) = shared.directory.as_ref().filter(|_| inner.replica.is_rewound()) {
             inner.publish(now);
             return Err(rewound::mark(directory).into());
@@ -674,7 +696,7 @@ impl<S: Service> Inner<S> {
                     let replica = self.replica.id();
                     tracing::error!(%replica, %batch, "the migration has panicked, so the service keeps its former version");
                 }
-                self.replay.note(&record);
+                self.replay.note(position, &record);
                 self.records.push((position, record));
             }
             Action::Truncate { before } => {

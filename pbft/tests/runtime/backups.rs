@@ -141,6 +141,25 @@ async fn a_restart_repeats_few_operations_if_they_are_slow() {
     assert_eq!(add(&client, 1).await, 6, "it is needed");
 }
 
+#[tokio::test]
+async fn a_restart_after_a_copy_of_the_state_repeats_only_what_follows_the_checkpoint() {
+    let mut cluster = Cluster::start(true).await;
+    let client = cluster.client(0);
+    cluster.replicas[0].as_ref().unwrap().copy_state().await; // there is no checkpoint yet
+    super::count(&client, 1..=20).await;
+    for (index, copies) in [(0, 2), (1, 0)] {
+        cluster.until(index, |status| status.stable >= Sequence(16)).await;
+        for _ in 0..copies {
+            cluster.replicas[index].as_ref().unwrap().copy_state().await;
+        }
+        cluster.stop(index).await;
+        cluster.start_replica(u32::try_from(index).unwrap(), false).await;
+        let repeated = cluster.executed[index].load(Ordering::Relaxed);
+        assert_eq!(repeated <= 4, copies > 0, "{repeated} operations were executed again");
+    }
+    assert_eq!(add(&client, 1).await, 21);
+}
+
 /// The replica writes such a record together with the next one, but an idle replica has no next one.
 #[tokio::test]
 async fn an_idle_replica_records_what_was_committed() {

@@ -47,6 +47,13 @@ impl ReplicaHandle {
         self.inquiries.metrics().await
     }
 
+    /// Writes the state at the last stable checkpoint to the disk, unless it is there, so that the next start executes only the
+    /// operations after it. Returns when that is durable, or the replica has stopped. Use it before a planned
+    /// [`shutdown`](Self::shutdown), with a time limit.
+    pub async fn copy_state(&self) {
+        self.inquiries.copy_state().await;
+    }
+
     /// Waits until the replica stops by itself, because writing to its disk has failed, its journal has turned out to be an
     /// [old copy](crate::Replica::is_rewound), or one of its tasks has panicked.
     ///

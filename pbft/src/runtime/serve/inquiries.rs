@@ -30,6 +30,7 @@ pub(super) enum Inquiry {
     Backup(oneshot::Sender<Option<Backup>>),
     State(oneshot::Sender<watch::Receiver<LocalState>>),
     Metrics(oneshot::Sender<Metrics>),
+    CopyState(oneshot::Sender<()>),
     Incarnation(ClientId, oneshot::Sender<Incarnation>),
     HurryCheckpoint(oneshot::Sender<()>),
 }
@@ -62,6 +63,10 @@ impl Inquiries {
         self.ask(Inquiry::Metrics).await
     }
 
+    pub(super) async fn copy_state(&self) -> Option<()> {
+        self.ask(Inquiry::CopyState).await
+    }
+
     /// The highest incarnation of a client that is connected, or whose request was executed.
     #[cfg(feature = "node")]
     pub(crate) async fn incarnation(&self, client: ClientId) -> Option<Incarnation> {
@@ -81,6 +86,10 @@ impl<S: Service> Shared<S> {
         match inquiry {
             Inquiry::Backup(out) => _ = out.send(inner.replica.backup()),
             Inquiry::Metrics(out) => _ = out.send(inner.metrics(self.clock.now())),
+            Inquiry::CopyState(out) => {
+                inner.replay.ask(out);
+                self.fed.notify_one();
+            }
             Inquiry::State(out) => {
                 inner.show_state();
                 let current = inner.local_state();

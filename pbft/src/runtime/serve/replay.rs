@@ -8,9 +8,11 @@
 
 use std::time::Duration;
 
+use tokio::sync::oneshot;
+
 use crate::{
     group::Sequence,
-    journal::Record,
+    journal::{JournalPosition, Record},
     replica::{Input, Replica},
     service::Service,
 };
@@ -26,12 +28,56 @@ pub(super) struct Replay {
     copying: Option<Duration>,
     /// The last stable checkpoint, and the value of `work` at that time.
     stable: (Sequence, Duration),
+    /// The checkpoint in the last complete copy, or of which one was last asked for.
+    copied: Sequence,
+    /// The end of the last complete copy, until that is durable.
+    unsynced: Option<JournalPosition>,
+    /// Those who wait for a copy of the last stable checkpoint.
+    waiting: Vec<oneshot::Sender<()>>,
+}
+
+/// The checkpoint in the last complete copy of a journal.
+pub(super) fn last_copy(records: &[Record]) -> Sequence {
+    let end =
+        |record: &Record| if let Record::SnapshotEnd(proof) = record { Some(proof.sequence) } else { None };
+    records.iter().rev().find_map(end).unwrap_or(Sequence(0))
 }
 
 impl Replay {
-    /// A replica that needed `work` for replaying its journal.
-    pub(super) fn new(max: Duration, work: Duration) -> Self {
-        Self { max, work, copying: None, stable: (Sequence(0), work) }
+    /// A replica that needed `work` for replaying its journal from the copy of a checkpoint.
+    pub(super) fn new(max: Duration, work: Duration, copied: Sequence) -> Self {
+        Self {
+            max,
+            work,
+            copying: None,
+            stable: (Sequence(0), work),
+            copied,
+            unsynced: None,
+            waiting: Vec::new(),
+        }
+    }
+
+    /// Asks for a copy of the last stable checkpoint.
+    pub(super) fn ask(&mut self, done: oneshot::Sender<()>) {
+        self.waiting.retain(|earlier| !earlier.is_closed());
+        self.waiting.push(done);
+    }
+
+    /// Notes how far the journal is durable.
+    pub(super) fn on_durable(&mut self, durable: JournalPosition) {
+        self.unsynced.take_if(|end| *end <= durable);
+    }
+
+    /// The input for a copy that was asked for, once no other one is under way. If none is needed, this tells those who wait.
+    pub(super) fn serve_waiting(&mut self, stable: Sequence) -> Option<Input> {
+        if self.waiting.is_empty() || self.copying.is_some() || self.unsynced.is_some() {
+            return None;
+        }
+        if std::mem::replace(&mut self.copied, stable) < stable {
+            return Some(Input::CopyStateNow);
+        }
+        self.waiting.drain(..).for_each(|done| _ = done.send(()));
+        None
     }
 
     /// Adds the time for executing operations.
@@ -40,10 +86,11 @@ impl Replay {
     }
 
     /// Notes a record that the replica appends to its journal.
-    pub(super) fn note(&mut self, record: &Record) {
+    pub(super) fn note(&mut self, position: JournalPosition, record: &Record) {
         match record {
             Record::SnapshotBegin { .. } => self.copying = Some(self.work),
-            Record::SnapshotEnd(_) => {
+            Record::SnapshotEnd(proof) => {
+                (self.copied, self.unsynced) = (proof.sequence, Some(position));
                 let copied = self.copying.take().unwrap_or_default();
                 self.work -= copied;
                 self.stable.1 = self.stable.1.saturating_sub(copied);

@@ -2,19 +2,46 @@
 //!
 //! The agreed time never goes back, so one operation under clocks that are a day ahead stops it for a day. A clock
 //! that jumps forward is therefore believed only after a minute, unless the machine was suspended for so long. Until
-//! then, the replica goes on from the time before. It can't notice a clock that is wrong from its start.
+//! then, the replica goes on from the time before. It can't notice a clock that is wrong from its start, unless an older process
+//! hands it a [`WallClock`].
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::time::Instant;
+use crate::{runtime::Clock, time::Instant};
 
 /// Smaller jumps are believed at once. Time stands still for no longer if they are taken back.
 const JUMP_MIN: Duration = Duration::from_secs(10);
 /// How long a clock has to stay ahead.
 const PROBATION: Duration = Duration::from_secs(60);
 
+/// The system's clock as replicas read it: a jump forward of 10 s or more counts only after it has lasted for a minute.
+///
+/// A process that starts replicas on demand keeps one, and reads it every few seconds. It passes the time on with
+/// [`ReplicaSetup::start_with_clock`](super::ReplicaSetup::start_with_clock), so that a replica that starts during a jump
+/// doubts it like one that was running.
+#[derive(Clone, Debug)]
+pub struct WallClock {
+    start: std::time::Instant,
+    wall: Wall,
+}
+
+impl WallClock {
+    /// A clock that goes on from a time that is known to be right.
+    #[must_use]
+    pub fn at(time: SystemTime) -> Self {
+        let wall = Wall::new(Instant::default(), Clock::unix_of(time), suspended());
+        Self { start: std::time::Instant::now(), wall }
+    }
+
+    /// The time to believe.
+    pub fn now(&mut self) -> SystemTime {
+        let now = Instant::default() + self.start.elapsed();
+        UNIX_EPOCH + Duration::from_nanos(self.wall.read(now, Clock::unix(), suspended))
+    }
+}
+
 /// What is believed of the system's clock.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Wall {
     /// The last believed Unix time in nanoseconds, and when that was.
     believed: (u64, Instant),
@@ -90,6 +117,13 @@ mod tests {
     #[test]
     fn a_jump_that_is_taken_back_within_a_minute_is_never_believed() {
         check(&[(1, DAY, 0), (59, DAY, 0), (60, 0, 0), (61, DAY, 0), (120, DAY, 0)], &[0; 5]);
+    }
+
+    #[test]
+    fn a_clock_that_was_handed_over_doubts_a_system_clock_that_is_far_ahead_of_it() {
+        let (now, day) = (SystemTime::now(), Duration::from_hours(24));
+        assert!(WallClock::at(now - 2 * day).now() < now - day);
+        assert!(WallClock::at(now + 2 * day).now() < now + day);
     }
 
     #[test]
