@@ -153,8 +153,8 @@ fn daemons_read_the_system_clock_only_for_dates() {
     const DATES: [&str; 17] = [
         "daemons/cluster/src/backup/schedule.rs",
         "daemons/cluster/src/backup/take.rs",
-        "daemons/cluster/src/service/states/sleep.rs", // alarms have its times
-        "daemons/gateway/src/metrics.rs",              // messages have the agreed time
+        "daemons/support/transport/src/calendar.rs",
+        "daemons/gateway/src/metrics.rs", // messages have the agreed time
         "daemons/gateway/src/recent.rs",
         "daemons/pods/src/worker/state/requests.rs", // servers name dates
         "daemons/quorate/src/cli/outbox.rs",         // messages have the agreed time

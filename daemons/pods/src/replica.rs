@@ -19,7 +19,7 @@ use quorate_pbft::{
 use quorate_process::shutdown::Running;
 use quorate_request::Durability;
 use quorate_transport::{
-    build_info, identity,
+    build_info, calendar, identity,
     pod::{self, Attachment, FromPod, PodSpec, Predecessor, SpecError},
     proto::{
         BackupPart, BackupRequest, ReplicaStatusRequest, ReplicaStatusResponse,
@@ -189,7 +189,7 @@ async fn serve_as(
             setup.state = cache.inspect_err(|error| tracing::debug!(%error, "starting without a cache")).ok();
         }
         adjust(&mut setup);
-        Ok::<_, ReplicaError>(setup.start(service).await?)
+        Ok::<_, ReplicaError>(setup.start_with_clock(calendar::clock(), service).await?)
     };
     let mut handle = match started.await {
         Err(error) => return Err(report_damage(error, &send, &mut ended).await),
@@ -238,6 +238,10 @@ async fn serve_as(
         // A journal that fails while it is written may be whole, unlike one that has turned out to be an old copy.
         let is_outdated = handle.details().borrow().is_rewound;
         return Err(if is_outdated { report_damage(error, &send, &mut ended).await } else { error });
+    }
+    if program.as_ref().is_some_and(|program| program.function().keeps_state()) {
+        // Otherwise, each wake would execute the last calls again.
+        let _ = tokio::time::timeout(pod::LAST_COPY, handle.copy_state()).await;
     }
     handle.shutdown().await.map_err(ReplicaError::Served)
 }

@@ -62,7 +62,7 @@ pub use platform::Up;
 use crate::{
     control::{self, Daemon},
     log,
-    process::open_many_files,
+    process::{open_many_files, take_name},
 };
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use failure::Failure;
@@ -212,6 +212,7 @@ enum Command {
 pub fn main() -> ExitCode {
     let features: Vec<_> = env!("BUILT_WITH_FEATURES").split_terminator(',').collect();
     BuildInfo::init(option_env!("BUILT_FROM_COMMIT"), &features);
+    take_name();
     open_many_files();
     let parsed =
         help::grouped(Cli::command()).try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));

@@ -1,4 +1,4 @@
-//! What concerns the process as a whole: the limit of open files, permissions of files, and the service manager.
+//! What concerns the process as a whole: its name, the limit of open files, permissions of files, and the service manager.
 
 use std::{io, path::Path};
 
@@ -12,6 +12,16 @@ pub(crate) fn open_many_files() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     let _ = setrlimit(Resource::Nofile, limit); // without permission the limit stays as it is
+}
+
+/// Gives this process the name in its command line. Linux names it after its file, which is `exe` for the children of a platform.
+pub(crate) fn take_name() {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = std::env::args_os().next().as_deref().and_then(|path| Path::new(path).file_name())
+        && let Ok(name) = std::ffi::CString::new(name.as_encoded_bytes())
+    {
+        let _ = rustix::thread::set_name(&name); // only `ps` and its like show it
+    }
 }
 
 /// Tells systemd that this service is ready, if it is one of the type `notify`.

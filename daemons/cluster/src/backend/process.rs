@@ -9,7 +9,8 @@ use async_trait::async_trait;
 use quorate_formats::state::outbox::DRAIN;
 use quorate_records::set::pod_name;
 use quorate_transport::{
-    pod::{FromPod, PodSpec, ToPod},
+    calendar,
+    pod::{FromPod, LAST_COPY, PodSpec, ToPod},
     tls::{Authority, Name, TlsError},
 };
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,7 @@ use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     process::{Child, ChildStdin, ChildStdout, Command},
     sync::{mpsc, oneshot, watch},
+    time::Instant,
 };
 
 /// The time limit for a pod to end after its standard input was closed.
@@ -257,12 +259,28 @@ pub struct Program {
     pub arguments: Vec<String>,
 }
 
+/// The file of this process on Linux. It stays the same when an installer removes or replaces the program.
+const OWN_FILE: &str = "/proc/self/exe";
+
 impl Program {
+    /// The program that this process runs.
+    ///
+    /// # Errors
+    /// When the system does not tell its file.
+    pub fn own(arguments: Vec<String>) -> std::io::Result<Self> {
+        let path = std::env::current_exe()?;
+        Ok(Self { binary: if cfg!(target_os = "linux") { OWN_FILE.into() } else { path }, arguments })
+    }
+
     /// The command for a child process with pipes for standard input and output. It does not receive Ctrl-C
     /// from the terminal, because the supervisor ends its children in order.
     pub fn command(&self, subcommand: &str) -> Command {
         let mut command = Command::new(&self.binary);
+        if let Some(name) = std::env::args_os().next().filter(|_| self.binary == Path::new(OWN_FILE)) {
+            command.arg0(name);
+        }
         command.args(&self.arguments).arg(subcommand).env(MEMORY_RETURNED_FROM.0, MEMORY_RETURNED_FROM.1);
+        command.envs([calendar::variable()]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         command.process_group(0);
         command
@@ -277,6 +295,8 @@ pub struct PodProcesses {
     event_receiver: mpsc::UnboundedReceiver<ProcessEvent>,
     /// The start of a successor, which is reported after the end of its predecessor.
     next: Option<PodEvent>,
+    /// When the time that pods start with was last read.
+    clock_read: Instant,
 }
 
 struct Pod {
@@ -313,7 +333,15 @@ impl PodProcesses {
     #[must_use]
     pub fn new(program: Program) -> Self {
         let (event_sender, event_receiver) = mpsc::unbounded_channel();
-        Self { program, pods: HashMap::new(), event_sender, event_receiver, next: None }
+        let _ = calendar::now(); // only a later jump can be noticed
+        Self {
+            program,
+            pods: HashMap::new(),
+            event_sender,
+            event_receiver,
+            next: None,
+            clock_read: Instant::now(),
+        }
     }
 
     /// Executes a command and returns its immediate results.
@@ -363,7 +391,14 @@ impl PodProcesses {
             return event;
         }
         loop {
-            let event = self.event_receiver.recv().await.expect("`self` holds a sender itself");
+            let event = tokio::select! {
+                event = self.event_receiver.recv() => event.expect("`self` holds a sender itself"),
+                () = tokio::time::sleep_until(self.clock_read + calendar::READ_EVERY) => {
+                    let _ = calendar::now();
+                    self.clock_read = Instant::now();
+                    continue;
+                }
+            };
             match event {
                 ProcessEvent::Message { pod, incarnation, message } => {
                     let Some(known) =
@@ -437,7 +472,9 @@ impl Pod {
     /// Starts to end it. [`PodEvent::Ended`] follows.
     fn stop(&mut self, how: Stop) {
         if how == Stop::Gently {
-            return self.end_within(GRACE);
+            let has_state =
+                self.daemon == PodDaemon::Replica && self.running.messages.contains(&FromPod::CaughtUp);
+            return self.end_within(if has_state { LAST_COPY + GRACE } else { GRACE });
         }
         self.lines = None;
         if let Some(kill) = self.kill.take() {

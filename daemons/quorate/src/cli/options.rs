@@ -36,10 +36,9 @@ pub(crate) struct GlobalOptions {
 impl GlobalOptions {
     /// This binary as a child process runs it, with the same log options.
     pub(crate) fn program(&self) -> Result<Program, Failure> {
-        let binary = std::env::current_exe().map_err(Failure::Runtime)?;
         let log = self.log.iter().flat_map(|filter| ["--log".to_owned(), filter.clone()]);
         let format = ["--log-format".to_owned(), self.log_format.to_string()];
-        Ok(Program { binary, arguments: log.chain(format).collect() })
+        Program::own(log.chain(format).collect()).map_err(Failure::Runtime)
     }
 }
 

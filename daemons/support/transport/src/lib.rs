@@ -5,6 +5,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod build_info;
+pub mod calendar;
 mod file_backed;
 pub mod identity;
 pub mod network;

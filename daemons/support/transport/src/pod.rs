@@ -33,13 +33,19 @@ use quorate_pbft::{
 };
 use quorate_request::{Durability, FunctionLimits};
 use serde::{Deserialize, Serialize};
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpListener,
     sync::watch,
 };
 use zeroize::Zeroizing;
+
+/// How long a replica that has to end may take to write its state to its disk.
+pub const LAST_COPY: Duration = Duration::from_secs(10);
 
 /// The settings of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

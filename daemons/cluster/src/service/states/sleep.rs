@@ -6,7 +6,7 @@
 use super::{Background, Finished, Observations, Stored};
 use crate::service::{COMPARE, Cluster, ClusterError, TICK, members::reincarnate};
 use quorate_config::Scaling;
-use quorate_engines::clock::{self, millis};
+use quorate_engines::clock::millis;
 use quorate_formats::{
     encoding::Encoded,
     function::Function,
@@ -14,7 +14,10 @@ use quorate_formats::{
 };
 use quorate_lifecycle::{Cause, Facts, Group, GroupId, Rest};
 use quorate_records::set::{SetRecord, Sleep};
-use quorate_transport::proto::{CloseRequest, CloseResponse};
+use quorate_transport::{
+    calendar,
+    proto::{CloseRequest, CloseResponse},
+};
 use std::{
     ops::Bound,
     sync::Arc,
@@ -100,7 +103,7 @@ impl Cluster {
 
     /// The latest alarm for which a set has to wake now.
     fn alarm_horizon_ms(&self) -> u64 {
-        clock::epoch_ms().saturating_add(millis(self.config.timeouts.pod_start + COMPARE))
+        calendar::now_ms().saturating_add(millis(self.config.timeouts.pod_start + COMPARE))
     }
 
     /// Marks the functions that may be idle by now, and the sleepers whose alarm is near. This does not wait for a tick,

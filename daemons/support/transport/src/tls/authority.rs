@@ -106,7 +106,7 @@ impl Authority {
     /// # Errors
     /// When the certificate can't be created.
     pub fn issue(&self, role: Role, own: Option<&Name>) -> Result<IssuedCertificate, TlsError> {
-        self.issue_until(role, own, SystemTime::now() + VALID)
+        self.issue_until(role, own, crate::calendar::now() + VALID)
     }
 
     pub(super) fn issue_until(
