@@ -4,6 +4,7 @@ mod accidents;
 mod alarms;
 mod backups;
 mod counter;
+mod crowd;
 mod edits;
 mod events;
 mod members;
@@ -18,6 +19,7 @@ mod runbook;
 mod saved;
 mod sizes;
 mod sleep;
+mod twins;
 mod unreadable;
 mod versions;
 

@@ -23,7 +23,7 @@ pub use error::BackupError;
 pub use files::{PLACE, state_folder};
 pub use manifest::{Manifest, SavedState};
 
-pub(crate) use restore::{remove_snapshots, restore};
+pub(crate) use restore::{await_states, remove_snapshots, restore};
 pub use schedule::upload;
 pub(crate) use schedule::{take_regularly, upload_regularly};
 pub use start::{check_finished, is_backup, prepare_folder, prepare_store};

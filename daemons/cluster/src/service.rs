@@ -231,15 +231,16 @@ async fn work(mut setup: Setup) -> Result<(), ClusterError> {
     cluster.load(setup.fresh).await?;
     // A temporary platform has its state elsewhere.
     if cluster.state == backup::state_folder(&cluster.config.data) {
-        server.spawn(backup::take_regularly(Arc::clone(&cluster.config)));
         let (config, engine, backend) =
             (cluster.config.clone(), cluster.engine.clone(), cluster.backend.clone());
-        let pause = if snapshots.is_empty() { Duration::ZERO } else { config.timeouts.pod_start };
         server.spawn(backup::remove_snapshots(Arc::clone(&engine), snapshots));
         server.spawn(async move {
             // A backup would be incomplete while groups take over their states.
-            tokio::time::sleep(pause).await;
-            backup::upload_regularly(config, engine, backend).await;
+            let _ = tokio::time::timeout(config.backup.every, backup::await_states(engine.store())).await;
+            tokio::join!(
+                backup::take_regularly(Arc::clone(&config)),
+                backup::upload_regularly(config, engine, backend)
+            );
         });
     }
     cluster

@@ -3,7 +3,10 @@
 use super::sleep::{DROWSY, asleep};
 use quorate_tests::{Data, NONE, Platform, eventually, process};
 use rustix::process::Signal;
-use std::fs;
+use std::{
+    fs,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 /// Writes a module whose `soon` and `late` set the alarm with the name in their input, to one second and to a century from now.
 /// An alarm adds 1 to the digit in the entry with its name, and then fails if that name has two bytes.
@@ -30,6 +33,15 @@ pub(super) fn module(data: &Data) -> String {
     let path = data.place("clock.wasm");
     fs::write(&path, wat::parse_str(text).expect("it is a module")).expect("is written");
     path
+}
+
+/// Gives a function with that module nothing but the alarm `later`, which is due in 30 days.
+pub(super) async fn set_next_month(data: &Data, name: &str) {
+    let due =
+        SystemTime::now().duration_since(UNIX_EPOCH).expect("it is later") + Duration::from_hours(30 * 24);
+    let file = format!("{name}.jsonl");
+    data.file(&file, &format!("{{\"alarm\":\"later\",\"at_ms\":{}}}\n", due.as_millis()));
+    data.answer(&["functions", "restore", name, &file]).await;
 }
 
 async fn lines(platform: &Platform) -> Vec<String> {

@@ -26,7 +26,7 @@ pub(super) async fn asleep(platform: &Platform, name: &str) {
         .await;
 }
 
-fn processes(platform: &Platform, function: &str) -> Vec<u32> {
+pub(super) fn processes(platform: &Platform, function: &str) -> Vec<u32> {
     let all = platform.data.processes().into_iter();
     all.filter(|process| process.command.contains(function)).map(|process| process.pid).collect()
 }
@@ -44,7 +44,7 @@ fn incarnation(data: &Data) -> u64 {
     set["worker"]["incarnation"].as_u64().expect("a worker has one")
 }
 
-fn stored(data: &Data, key: &str) -> Value {
+pub(super) fn stored(data: &Data, key: &str) -> Value {
     serde_json::from_slice(&record(data, key)).expect("it is JSON")
 }
 

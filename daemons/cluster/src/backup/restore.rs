@@ -135,10 +135,15 @@ async fn end_groups(saved: &dyn Store, volumes: &BTreeSet<(String, String)>) -> 
     Ok(())
 }
 
-/// Removes the fetched snapshots once no group waits for one. S3 keeps the originals.
-pub(crate) async fn remove_snapshots(engine: Arc<Engine>, files: Vec<PathBuf>) {
-    while !files.is_empty() && needs_snapshots(engine.store()).await.unwrap_or(true) {
+/// Returns when each state has left the backup on which the platform has started, or has stopped.
+pub(crate) async fn await_states(store: &dyn Store) {
+    while needs_snapshots(store).await.unwrap_or(true) {
         tokio::time::sleep(LOOK_EVERY).await;
     }
+}
+
+/// Removes the fetched snapshots once no group waits for one. S3 keeps the originals.
+pub(crate) async fn remove_snapshots(engine: Arc<Engine>, files: Vec<PathBuf>) {
+    await_states(engine.store()).await;
     files.iter().for_each(|file| _ = fs::remove_file(file));
 }

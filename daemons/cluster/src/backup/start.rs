@@ -149,12 +149,15 @@ pub async fn prepare_store(store: &dyn Store, state: &Path) -> Result<(), StoreE
     let sets = SetRecord::table(store).list().await?.readable;
     for deployed in deployed::all(store).await? {
         let Some(function) = deployed.function().filter(|function| function.keeps_state()) else { continue };
-        let has_set = sets.values().any(|set| set.function == function);
+        let set = sets.values().find(|set| set.function == function);
         let mark = |record: &mut Option<StateRecord>| {
             let mut marked =
                 record.take().filter(|record| record.life.since == deployed.state()).unwrap_or_default();
             (marked.life.since, marked.stopped) = (deployed.state(), None);
-            marked.life.is_backup |= has_set || marked.life.next_number > 0;
+            marked.life.is_backup |= set.is_some() || marked.life.next_number > 0;
+            if let Some(set) = set {
+                marked.backup_alarm_ms = set.sleep.map_or(Some(0), |sleep| sleep.alarm_ms);
+            }
             *record = Some(marked);
         };
         let _ = catch_unreadable(StateRecord::table(store).update(&deployed.name, mark).await)?; // its function stops

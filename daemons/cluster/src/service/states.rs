@@ -1,13 +1,14 @@
 //! Drives the life cycle of each state (`quorate_lifecycle`), which makes all decisions about stateful sets.
 //!
 //! `facts` collects its inputs, `effects` carries out its actions, `sleep` does both for idle sets, `switches` does both for
-//! deployments, and `advice` tells operators what it has found. Events only note what has happened, and mark their function as
-//! changed.
+//! deployments, `room` limits how many sets run unasked, and `advice` tells operators what it has found. Events only note what has
+//! happened, and mark their function as changed.
 
 mod advice;
 mod drain;
 mod effects;
 mod facts;
+mod room;
 mod sleep;
 mod switches;
 
@@ -24,12 +25,14 @@ use quorate_formats::{
     state::{Lineage, Order, RULES_OF_LINEAGE, Reply},
 };
 use quorate_lifecycle::{Action, Facts, GroupId};
+use quorate_process::machine::memory_bytes;
 use quorate_records::{
     deployed::{self, FunctionRecord},
     states::{CHECKPOINT, StateRecord, within},
     table::catch_unreadable,
 };
 use quorate_transport::identity;
+use room::Room;
 use sleep::{Closing, Slumber};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,6 +45,9 @@ use tokio::task::JoinSet;
 
 /// The most actions for one function before the service turns to its other work.
 const ACTIONS_MAX: usize = 256;
+
+/// The memory that a machine is taken to have if it does not tell.
+const MEMORY_BYTES: u64 = 4 << 30;
 
 /// A worker that merely restarts misses fewer questions than this.
 const UNANSWERED_MAX: u32 = 6;
@@ -73,6 +79,7 @@ pub(super) struct Observations {
     unwritable: BTreeSet<String>,
     /// The sleeping function that was looked at last.
     last_sleeper: String,
+    room: Room,
 }
 
 /// The background work for one function.
@@ -136,6 +143,7 @@ impl Observations {
             liars,
             unwritable,
             last_sleeper: String::new(),
+            room: Room::new(memory_bytes().unwrap_or(MEMORY_BYTES)),
         })
     }
 
@@ -160,7 +168,10 @@ impl Observations {
     pub(super) fn on_finished(&mut self, name: String, finished: Finished) {
         let background = self.functions.entry(name.clone()).or_default();
         match finished {
-            Finished::Closing(closing) => background.on_closing(closing),
+            Finished::Closing(closing) => {
+                closing.tell(&name, &mut self.room);
+                background.on_closing(closing, self.room.is_hurried(&name));
+            }
             Finished::Drained(worker) if background.drain == Some(Drain::Asked(worker)) => {
                 background.drain = Some(Drain::Over(worker));
             }
@@ -261,6 +272,12 @@ impl Cluster {
     pub(super) async fn advance_states(&mut self) -> Result<(), ClusterError> {
         self.search_disks().await?;
         self.touch_due();
+        self.advance_changed().await?;
+        self.touch_admitted();
+        self.advance_changed().await
+    }
+
+    async fn advance_changed(&mut self) -> Result<(), ClusterError> {
         while let Some(name) = self.states.next_changed() {
             self.advance(name, |_| true).await?;
         }

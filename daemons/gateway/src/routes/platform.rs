@@ -20,6 +20,7 @@ use quorate_records::{
 };
 use quorate_request::ProblemKind;
 use quorate_transport::{
+    calendar,
     proto::{ReplicaStatusResponse, ScaleRequest, cluster_client::ClusterClient},
     tls::Role,
 };
@@ -29,6 +30,9 @@ use tonic::transport::Channel;
 
 /// Time limit for the cluster service to accept a number of worker sets. It starts and stops them later.
 const SCALE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The agreed time may be so far ahead of a clock that is right.
+const AHEAD_MIN_S: u64 = 10;
 
 /// The most dead letters in one response.
 const DEAD_LETTERS: usize = 100;
@@ -141,6 +145,10 @@ fn of_sleeper(set: &SetRecord) -> ProcessStatus {
         backlog: set.backlog,
         state_bytes: set.sleep.map(|sleep| sleep.bytes),
         answer_bytes: set.sleep.map(|sleep| sleep.answer_bytes),
+        time_ahead_s: set
+            .sleep
+            .map(|sleep| sleep.time_ms.saturating_sub(calendar::now_ms()) / 1000)
+            .filter(|seconds| *seconds >= AHEAD_MIN_S),
         answer_bytes_max: set.deployed.as_ref().map(|code| code.version.settings.answer_bytes_max()),
         ..of_member("worker", set, &set.worker)
     }

@@ -29,7 +29,7 @@ use crate::{call::reason, program::module_of, state::kind_of};
 use alarms::Bell;
 use bytes::Bytes;
 use errands::Errands;
-use idle::Activity;
+use idle::{Activity, Purpose};
 use quorate_formats::{
     encoding::Encoded,
     environment::EnvironmentKey,
@@ -228,7 +228,7 @@ impl Keepers {
 
     /// The outcome of a call.
     pub(super) async fn call(&self, asked: &proto::Operation) -> proto::Outcome {
-        let _visit = self.activity.enter_to_call().await;
+        let _visit = self.activity.enter_to_call(Purpose::Use).await;
         self.answer(asked).await.unwrap_or_else(|(kind, detail)| failure(asked.tag, kind, detail))
     }
 

@@ -12,7 +12,7 @@ pub enum Action {
     /// Replaces the record.
     Store(Record),
     /// Generates keys for the group with this number, and then stores its record. All its members are due then.
-    Create(u64),
+    Create(u64, Cause),
     /// Reserves the name of a group, which never executes a call again.
     Retire(GroupId),
     /// Deletes the record of a group, and leaves its journals.
@@ -64,12 +64,14 @@ pub enum Action {
     },
 }
 
-/// Why a group wakes.
+/// Why a group is created, or wakes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// Somebody waits for it.
     Need,
-    /// Its journals have to be checked, or its members changed. It may sleep again soon after that.
+    /// Its alarm is near.
+    Alarm,
+    /// Its journals have to be checked, its members changed, or its state taken from a backup. It may sleep soon after that.
     Upkeep,
 }
 

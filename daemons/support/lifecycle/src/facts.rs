@@ -26,9 +26,11 @@ pub struct Facts {
     pub has_snapshot: bool,
     /// Whether the service can read and stamp journals. Otherwise, only running replicas can hand over their state.
     pub reads_journals: bool,
-    /// Whether a request, a command, an alarm or a setting needs a group that would otherwise sleep.
+    /// Whether a request, a command or a setting needs a group that would otherwise sleep, or wait for its turn.
     pub is_needed: bool,
-    /// Whether few enough groups are awake only for their upkeep, so that another one may wake for it.
+    /// Whether a sleeper's earliest alarm is near.
+    pub is_alarm_near: bool,
+    /// Whether the machine has room for the group although nobody needs it: for its alarm if that is near, and else for upkeep.
     pub has_room: bool,
     /// Whether a backup fixes its moment just now.
     pub is_paused: bool,

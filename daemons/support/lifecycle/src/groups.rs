@@ -1,7 +1,7 @@
 //! Which group has the state: the first one, or a successor for which an operator or a backup has asked.
 
 use crate::{
-    action::Action,
+    action::{Action, Cause},
     facts::{Backup, Deployed, Facts, Group, Process},
     members::{halt, start_replica},
     record::{GroupId, Record, Stop},
@@ -107,11 +107,16 @@ pub(crate) fn begin(facts: &Facts) -> Option<Action> {
         let is_ready = keeper.is_waiting && keeper.report.is_some() && stop.is_none();
         return (is_ready && facts.backup == Backup::Present).then_some(Action::Restore(keeper.id));
     }
-    let is_wanted = match stop {
-        None => wish.is_used || facts.has_backup(),
-        Some(stop) => *stop == Stop::NoState && is_asked_for(facts, *next_number),
+    let cause = match stop {
+        // A machine can hold more sleepers than it could run.
+        None if facts.has_backup() && !facts.is_needed && wish.next.is_none() => {
+            facts.has_room.then_some(Cause::Upkeep)?
+        }
+        None if facts.has_backup() || wish.is_used => Cause::Need,
+        Some(Stop::NoState) if is_asked_for(facts, *next_number) => Cause::Need,
+        _ => return None,
     };
     let has_no_worker = |group: &Group| group.worker.process == Process::Ended;
-    (is_wanted && !facts.is_creating && facts.groups.iter().all(has_no_worker))
-        .then_some(Action::Create(*next_number))
+    (!facts.is_creating && facts.groups.iter().all(has_no_worker))
+        .then_some(Action::Create(*next_number, cause))
 }

@@ -14,8 +14,9 @@
 //! 6. The current version is one that the replicas have reported.
 //! 7. New rules of execution begin only when no member with older ones runs.
 //! 8. A group sleeps only if no call can have changed its state since its worker has described it.
-//! 9. Once faults end, the function reaches its size and version, or names why it has stopped, even if it sleeps. A recovery
-//!    then works. An idle group ends all its processes, and one that is needed wakes.
+//! 9. A group that nobody needs wakes, or takes its state from a backup, only if the machine has room for it.
+//! 10. Once faults end, the function reaches its size and version, or names why it has stopped, even if it sleeps. A recovery
+//!     then works. An idle group ends all its processes, and one that is needed wakes.
 
 mod action;
 mod check;

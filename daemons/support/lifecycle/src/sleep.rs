@@ -58,7 +58,9 @@ pub(crate) fn wake(facts: &Facts) -> Option<Action> {
         None => Cause::Need,
         Some(_) if facts.is_paused => return None,
         Some(wish) if is_awaited(facts, group, wish) => Cause::Need,
-        Some(wish) if facts.has_room && (group.is_check_due || needs_upkeep(group, wish)) => Cause::Upkeep,
+        Some(_) if !facts.has_room => return None,
+        Some(_) if facts.is_alarm_near => Cause::Alarm,
+        Some(wish) if group.is_check_due || needs_upkeep(group, wish) => Cause::Upkeep,
         Some(_) => return None,
     };
     Some(Action::Wake(group.id, cause))

@@ -153,6 +153,21 @@ fn a_disk_that_is_lost_during_sleep_is_replaced_when_there_is_room() {
 }
 
 #[test]
+fn an_alarm_waits_for_room_and_a_call_does_not() {
+    let mut world = sleeping_world();
+    let mut rings_with = |is_crowded, is_called| {
+        check_sleep(&mut world).expect("it falls asleep");
+        (world.has_alarm, world.is_crowded, world.is_called) = (true, is_crowded, is_called);
+        come_to_rest(&mut world).expect("nothing fails");
+        !world.has_alarm
+    };
+    assert_eq!(
+        [rings_with(true, false), rings_with(true, true), rings_with(false, false)],
+        [false, true, true]
+    );
+}
+
+#[test]
 fn a_mistake_is_noticed_for_each_invariant() {
     use Invariant::*;
     fn replicas(facts: &mut Facts) -> impl Iterator<Item = &mut quorate_lifecycle::Replica> {
@@ -162,7 +177,7 @@ fn a_mistake_is_noticed_for_each_invariant() {
         let starting = replicas(facts).filter(|replica| replica.pod.process == Process::Starting);
         starting.for_each(|replica| replica.pod.process = Process::CaughtUp);
     }
-    let mistakes: [(&str, Invariant, Mistake); 21] = [
+    let mistakes: [(&str, Invariant, Mistake); 23] = [
         ("a retired worker is left running", OneGroup, |facts| {
             facts.groups.retain(|group| !group.is_retired)
         }),
@@ -216,6 +231,10 @@ fn a_mistake_is_noticed_for_each_invariant() {
         }),
         ("a sleeper's members start", TrueSleep, |facts| {
             facts.groups.iter_mut().filter(|it| it.rest == Rest::Asleep).for_each(|it| it.rest = Rest::Awake)
+        }),
+        ("sleepers wake without room", WithinRoom, |facts| facts.has_room |= !facts.record.is_backup),
+        ("all states of a backup start at once", WithinRoom, |facts| {
+            facts.has_room |= facts.record.is_backup
         }),
         ("a call wakes nobody", Progress, |facts| facts.is_needed = false),
         ("a backup's pause never ends", Progress, |facts| facts.is_paused = true),

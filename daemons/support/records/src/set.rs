@@ -120,6 +120,9 @@ pub struct Sleep {
     pub alarm_ms: Option<u64>,
     /// The agreed time of the last change.
     pub changed_ms: u64,
+    /// The agreed time of the last order. It is ahead of the clocks if they were set back.
+    #[serde(default)]
+    pub time_ms: u64,
     /// The length of the keys, values and alarms.
     pub bytes: u64,
     /// The bytes of the kept answers.

@@ -51,10 +51,12 @@ impl Cluster {
                 state.lineage =
                     reported.into_iter().chain(state.lineage).find(|lineage| lineage.epoch == life.epoch);
                 state.is_lineage_stale &= (life.since, life.epoch) == (state.life.since, state.life.epoch);
+                state.backup_alarm_ms.take_if(|_| !life.is_backup);
                 state.life = life;
                 self.store_state(stored, state).await?;
             }
-            Action::Create(number) => {
+            Action::Create(number, cause) => {
+                self.admit(stored, None, cause);
                 let function = stored.function().expect("only a stateful function gets groups");
                 self.set_desired(function, 1).await?;
                 self.begin_creation(function, format!("{}-{number}", function.name()));

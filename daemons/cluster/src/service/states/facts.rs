@@ -43,9 +43,11 @@ impl Cluster {
         let files = stored.snapshots.as_deref().unwrap_or_default(); // `publish` reports the error
         let latest = files.iter().filter_map(|file| Some(state_in(file)?.1)).max();
         let may_pause = groups.iter().any(|group| matches!(group.rest, Rest::Quiet | Rest::Asleep));
+        let claim = self.claim(stored, groups.first().map(|group| group.id));
         Ok(Facts {
-            is_needed: self.is_needed(stored, &groups),
-            has_room: self.has_room(),
+            is_needed: self.is_needed(stored),
+            is_alarm_near: claim.is_for_alarm,
+            has_room: self.states.room.admits(claim),
             is_paused: may_pause && Pause::exists(self.engine.store()).await?,
             has_snapshot: since.is_some() && latest >= since,
             record: stored.state.life.clone(),

@@ -3,8 +3,14 @@
 //! A platform may have thousands of sleepers. So the service looks at only a few of them at a time, and at those whose alarm
 //! is near.
 
-use super::{Background, Finished, Observations, Stored};
-use crate::service::{COMPARE, Cluster, ClusterError, TICK, members::reincarnate};
+use super::{
+    Background, Finished, Observations, Stored,
+    room::{Claim, Room},
+};
+use crate::{
+    disks::size,
+    service::{COMPARE, Cluster, ClusterError, TICK, members::reincarnate},
+};
 use quorate_config::Scaling;
 use quorate_engines::clock::millis;
 use quorate_formats::{
@@ -12,11 +18,11 @@ use quorate_formats::{
     function::Function,
     state::{Lineage, Status},
 };
-use quorate_lifecycle::{Cause, Facts, Group, GroupId, Rest};
+use quorate_lifecycle::{Cause, Facts, Group, GroupId, Process, Rest};
 use quorate_records::set::{SetRecord, Sleep};
 use quorate_transport::{
     calendar,
-    proto::{CloseRequest, CloseResponse},
+    proto::{CloseRequest, CloseResponse, ClosedState},
 };
 use std::{
     ops::Bound,
@@ -28,9 +34,6 @@ use std::{
 const IDLE_MIN: Duration = Duration::from_secs(1);
 /// After this much sleep, a set wakes so that its replicas read their journals.
 const CHECK_EVERY_MS: u64 = 24 * 3_600_000;
-/// The most sets that are awake only for their upkeep, and for how long one that does not finish it counts.
-const UPKEEP_MAX: usize = 2;
-const UPKEEP_TIME: Duration = Duration::from_secs(120);
 /// The number of sleepers whose disks are compared with the store in each [`COMPARE`].
 const LOOKS_MAX: usize = 32;
 
@@ -44,10 +47,10 @@ pub(super) struct Slumber {
     closed: Option<(u64, Sleep)>,
     /// Whether somebody has asked for it since it began to fall asleep.
     is_wanted: bool,
-    /// Since when it is awake only for its upkeep.
-    upkeep: Option<Instant>,
-    /// Its sleep, if nothing was left to do at the last look.
-    resting: Option<Sleep>,
+    /// Whether it sleeps, and nothing was left to do at the last look.
+    is_resting: bool,
+    /// The room that it needs for its next alarm, or for taking its state from a backup.
+    claim: Option<Claim>,
     /// Whether it sleeps during the pause of a backup, whose end nobody reports.
     is_paused: bool,
 }
@@ -57,26 +60,39 @@ pub(in crate::service) struct Closing {
     group: GroupId,
     incarnation: u64,
     now_ms: u64,
+    /// Whether it was asked to hurry.
+    was_hurried: bool,
     response: Option<CloseResponse>,
+}
+
+impl Closing {
+    pub(super) fn tell(&self, name: &str, room: &mut Room) {
+        if let Some(refusal) = self.response.as_ref().filter(|it| self.was_hurried && it.closed.is_none()) {
+            room.on_refusal(name, Duration::from_millis(refusal.again_ms), calendar::now_ms());
+        }
+    }
 }
 
 impl Background {
     pub(super) fn is_resting(&self) -> bool {
-        self.slumber.resting.is_some()
+        self.slumber.is_resting
     }
 
     /// It does not count as resting until a look has ended.
     pub(super) fn stir(&mut self) {
-        self.slumber.resting = None;
+        (self.slumber.is_resting, self.slumber.claim) = (false, None);
     }
 
-    pub(super) fn on_closing(&mut self, Closing { group, incarnation, now_ms, response }: Closing) {
+    pub(super) fn on_closing(&mut self, closing: Closing, is_hurried: bool) {
+        let Closing { group, incarnation, now_ms, was_hurried, response } = closing;
         let again = response.as_ref().map_or(COMPARE, |response| Duration::from_millis(response.again_ms));
+        let again = if is_hurried && !was_hurried { Duration::ZERO } else { again };
         let closed = response.and_then(|response| {
             let closed = response.closed?;
             let Status { changed_ms, bytes, answer_bytes, .. } = Status::from_bytes(closed.status)?;
             self.lineage = Some((group, Lineage::from_bytes(closed.lineage)?));
-            Some(Sleep { since_ms: now_ms, alarm_ms: closed.alarm_ms, changed_ms, bytes, answer_bytes })
+            let ClosedState { alarm_ms, time_ms, .. } = closed;
+            Some(Sleep { since_ms: now_ms, alarm_ms, changed_ms, time_ms, bytes, answer_bytes })
         });
         let slumber = &mut self.slumber;
         (slumber.is_closing, slumber.busy_until) = (false, Instant::now().checked_add(again.max(TICK)));
@@ -106,18 +122,27 @@ impl Cluster {
         calendar::now_ms().saturating_add(millis(self.config.timeouts.pod_start + COMPARE))
     }
 
-    /// Marks the functions that may be idle by now, and the sleepers whose alarm is near. This does not wait for a tick,
-    /// which comes late while pods send many events.
+    /// Marks the functions that may be idle by now. This does not wait for a tick, which comes late while pods send many events.
     pub(super) fn touch_due(&mut self) {
-        let (now, horizon_ms) = (Instant::now(), self.alarm_horizon_ms());
+        let now = Instant::now();
         for (name, Background { slumber, .. }) in &mut self.states.functions {
-            let alarm_ms = slumber.resting.and_then(|sleep| sleep.alarm_ms);
-            if slumber.busy_until.take_if(|until| *until <= now).is_some()
-                || slumber.is_paused
-                || alarm_ms.is_some_and(|at_ms| at_ms <= horizon_ms)
-            {
+            if slumber.busy_until.take_if(|until| *until <= now).is_some() || slumber.is_paused {
                 self.states.changed.insert(name.clone());
             }
+        }
+    }
+
+    /// Marks the functions whose turn has come for an alarm or a backup's snapshot, and those that have to make room.
+    pub(super) fn touch_admitted(&mut self) {
+        let horizon_ms = self.alarm_horizon_ms();
+        let Observations { functions, changed, room, .. } = &mut self.states;
+        let claims = functions.iter().filter_map(|(name, of)| Some((name, of.slumber.claim?)));
+        let waiting = claims.filter(|(_, claim)| !claim.is_for_alarm || claim.alarm_ms <= Some(horizon_ms));
+        let (chosen, hurried) = room.choose(waiting.collect(), Instant::now());
+        changed.extend(chosen.into_iter().cloned());
+        for name in hurried {
+            functions.entry(name.clone()).or_default().slumber.busy_until = None;
+            changed.insert(name);
         }
     }
 
@@ -136,10 +161,10 @@ impl Cluster {
     /// Somebody needs the set of a state.
     pub(in crate::service) fn want(&mut self, function: Function) {
         let Some((name, _)) = function.version().filter(|_| function.keeps_state()) else { return };
-        let is_asleep = self.keepers().any(|set| set.function == function && set.sleep.is_some());
+        let is_awake = self.keepers().any(|set| set.function == function && set.sleep.is_none());
+        self.states.room.leave(&name);
         let slumber = &mut self.states.functions.entry(name).or_default().slumber;
-        slumber.is_wanted |= is_asleep || slumber.is_closing || slumber.closed.is_some();
-        slumber.upkeep = None;
+        slumber.is_wanted |= !is_awake || slumber.is_closing || slumber.closed.is_some();
         self.states.touch(function);
     }
 
@@ -165,26 +190,63 @@ impl Cluster {
     }
 
     /// See [`Facts::is_needed`].
-    pub(super) fn is_needed(&self, stored: &Stored, groups: &[Group]) -> bool {
-        let sleep = groups.iter().find_map(|group| self.sets.get(&stored.set(group.id))?.sleep);
+    pub(super) fn is_needed(&self, stored: &Stored) -> bool {
         self.states.functions[&stored.name].slumber.is_wanted
             || stored.function().is_some_and(|function| !self.may_sleep(function))
-            || sleep.and_then(|sleep| sleep.alarm_ms).is_some_and(|at_ms| at_ms <= self.alarm_horizon_ms())
     }
 
-    /// See [`Facts::has_room`].
-    pub(super) fn has_room(&self) -> bool {
-        let since = self.states.functions.values().filter_map(|background| background.slumber.upkeep);
-        since.filter(|since| since.elapsed() < UPKEEP_TIME).count() < UPKEEP_MAX
+    /// The room that a sleeping group needs now, or else the one that takes the function's state from a backup.
+    pub(super) fn claim(&self, stored: &Stored, group: Option<GroupId>) -> Claim {
+        let version = stored.deployed.as_ref().and_then(|deployed| deployed.version(deployed.current));
+        let module_bytes = version.map_or(0, |version| version.bytes as u64);
+        match group.and_then(|group| self.sets.get(&stored.set(group))?.sleep) {
+            Some(Sleep { alarm_ms, bytes, answer_bytes, .. }) => Claim {
+                is_for_alarm: alarm_ms.is_some_and(|at_ms| at_ms <= self.alarm_horizon_ms()),
+                bytes: module_bytes + bytes + answer_bytes,
+                alarm_ms,
+            },
+            None => {
+                let file = stored
+                    .function()
+                    .filter(|_| stored.state.life.is_backup)
+                    .and_then(|it| self.backup_of(it));
+                let bytes = module_bytes + file.map_or(0, |file| size(&file));
+                Claim { is_for_alarm: false, bytes, alarm_ms: stored.state.backup_alarm_ms }
+            }
+        }
+    }
+
+    /// Counts a group that is about to start, unless somebody needs it.
+    pub(super) fn admit(&mut self, stored: &Stored, group: Option<GroupId>, cause: Cause) {
+        let claim = Claim { is_for_alarm: cause == Cause::Alarm, ..self.claim(stored, group) };
+        let due_ms = claim.alarm_ms.filter(|_| claim.is_for_alarm).unwrap_or(0);
+        let lead = Duration::from_millis(due_ms.saturating_sub(calendar::now_ms()));
+        match cause {
+            Cause::Need => self.states.room.leave(&stored.name),
+            Cause::Alarm | Cause::Upkeep => self.states.room.enter(&stored.name, claim, Instant::now(), lead),
+        }
     }
 
     /// The life cycle has nothing more to do with these facts.
     pub(super) fn note_rest(&mut self, stored: &Stored, facts: &Facts) {
-        let resting = facts.keeper().filter(|keeper| keeper.is_at_rest());
-        let resting = resting.and_then(|keeper| self.sets.get(&stored.set(keeper.id))?.sleep);
+        let (keeper, runs) = (facts.keeper(), facts.record.stop.is_none());
+        let is_resting = keeper.is_some_and(Group::is_at_rest);
+        let has_no_group = keeper.is_none() && !facts.is_creating;
+        let claim = self.claim(stored, keeper.map(|keeper| keeper.id));
+        let claim = if is_resting {
+            claim.alarm_ms.map(|_| Claim { is_for_alarm: true, ..claim })
+        } else {
+            (has_no_group && runs && facts.record.is_backup).then_some(claim)
+        };
+        if is_resting || has_no_group || !runs {
+            self.states.room.leave(&stored.name);
+        } else if keeper.is_some_and(|keeper| keeper.worker.process == Process::CaughtUp) {
+            self.states.room.on_ready(&stored.name);
+        }
         let is_asleep = facts.keeper().is_some_and(|keeper| keeper.rest == Rest::Asleep);
         let slumber = &mut self.states.functions.entry(stored.name.clone()).or_default().slumber;
-        (slumber.resting, slumber.is_paused) = (resting, is_asleep && facts.is_paused);
+        (slumber.is_resting, slumber.claim, slumber.is_paused) =
+            (is_resting, claim, is_asleep && facts.is_paused);
         // A closed worker has led to an action by now.
         slumber.closed = None;
         slumber.is_wanted &= is_asleep || slumber.is_closing;
@@ -196,8 +258,8 @@ impl Cluster {
         let alarms_after_ms = self.alarm_horizon_ms().saturating_add(millis(IDLE_MIN));
         let slumber = &mut self.states.functions.entry(name.clone()).or_default().slumber;
         slumber.is_closing = true;
-        let request =
-            CloseRequest { idle_ms: millis(idle), was_not_wanted: slumber.upkeep.is_some(), alarms_after_ms };
+        let was_hurried = self.states.room.is_hurried(&name);
+        let request = CloseRequest { idle_ms: millis(idle), was_not_wanted: was_hurried, alarms_after_ms };
         let (states, now_ms) = (Arc::clone(&self.states.copies.states), self.engine.records().now_ms());
         self.states.tasks.spawn(async move {
             let response = states.close(&set, request).await;
@@ -208,7 +270,13 @@ impl Cluster {
                 .ok();
             (
                 name,
-                Finished::Closing(Closing { group, incarnation: set.worker.incarnation, now_ms, response }),
+                Finished::Closing(Closing {
+                    group,
+                    incarnation: set.worker.incarnation,
+                    now_ms,
+                    was_hurried,
+                    response,
+                }),
             )
         });
     }
@@ -229,7 +297,7 @@ impl Cluster {
         })
         .await?;
         let slumber = &mut self.states.functions.entry(stored.name.clone()).or_default().slumber;
-        (slumber.closed, slumber.upkeep, slumber.busy_until) = (None, None, None);
+        (slumber.closed, slumber.busy_until) = (None, None);
         tracing::info!(set = name, "an idle worker set sleeps");
         Ok(())
     }
@@ -241,13 +309,12 @@ impl Cluster {
         cause: Cause,
     ) -> Result<(), ClusterError> {
         let name = stored.set(group);
+        self.admit(stored, Some(group), cause);
         for member in self.sets[&name].members() {
             self.states.due.entry(member.pod.clone()).or_insert(member.incarnation);
         }
         self.update(&name, |set| set.sleep = None).await?;
-        let upkeep = (cause == Cause::Upkeep).then(Instant::now);
-        self.states.functions.entry(stored.name.clone()).or_default().slumber =
-            Slumber { upkeep, ..Slumber::default() };
+        self.states.functions.entry(stored.name.clone()).or_default().slumber = Slumber::default();
         tracing::info!(set = name, ?cause, "a worker set wakes");
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Tells the replicas when to look for an alarm that is due. They decide by the agreed time, and ring each one once.
 
-use super::{Keepers, PATIENCE, UPKEEP};
+use super::{Keepers, PATIENCE, UPKEEP, idle::Purpose};
 use crate::{call::reason, remark::Spent};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -118,7 +118,7 @@ impl Keepers {
 
     /// Whether an alarm has rung.
     async fn ring(&self, round: u64) -> bool {
-        let in_flight = (self.activity.enter_to_call().await, self.calls.read().await);
+        let in_flight = (self.activity.enter_to_call(Purpose::Duty).await, self.calls.read().await);
         let submitted = Instant::now();
         let replied = self.submit(Order::Ring(round).to_bytes(), Options::default(), PATIENCE).await;
         drop(in_flight);

@@ -1,6 +1,6 @@
 //! Reports the alarms that have failed. No caller hears of them, so monitoring has to.
 
-use super::{Keepers, UPKEEP};
+use super::{Keepers, UPKEEP, idle::Purpose};
 use quorate_formats::{
     alarms::FailedAlarms,
     state::{Order, Reply},
@@ -35,7 +35,7 @@ impl Keepers {
             // A restore, or an order whose reply was lost, can change the count, too.
             if timeout(UPKEEP, failed_ms.changed()).await.is_ok() {
                 // The record of a sleeper has to be true.
-                awake = Some(self.activity.enter_to_call().await);
+                awake = Some(self.activity.enter_to_call(Purpose::Duty).await);
             }
         }
     }

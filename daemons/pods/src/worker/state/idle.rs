@@ -26,8 +26,10 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// Why something needs the replicas.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// A call, an alarm, a message, or a command on the entries.
+    /// A call, a message from another function, or a command on the entries.
     Use,
+    /// What nobody waits for: an alarm, the outbox, or the snapshot of the backup on which the platform has started.
+    Duty,
     /// A question about the status, or a checkpoint. Regular backups must not keep a state awake.
     Look,
 }
@@ -42,7 +44,8 @@ struct Visits {
     /// How many have begun, and how many of these go on.
     begun: u64,
     open: u64,
-    started: Instant,
+    /// The start counts as a duty and as a look.
+    worked: Instant,
     used: Option<Instant>,
     looked: Instant,
     is_closed: bool,
@@ -54,7 +57,7 @@ pub(super) struct Visit<'a>(&'a Activity, Purpose);
 impl Default for Activity {
     fn default() -> Self {
         let now = Instant::now();
-        let visits = Visits { begun: 0, open: 0, started: now, used: None, looked: now, is_closed: false };
+        let visits = Visits { begun: 0, open: 0, worked: now, used: None, looked: now, is_closed: false };
         Self { visits: Mutex::new(visits), closed: Notify::new() }
     }
 }
@@ -76,8 +79,8 @@ impl Activity {
 
     /// At a closed worker, this waits for the end of the process. A scheduler then sends its call to the successor, whereas
     /// failures would use up the call's attempts.
-    pub(super) async fn enter_to_call(&self) -> Visit<'_> {
-        match self.enter(Purpose::Use) {
+    pub(super) async fn enter_to_call(&self, purpose: Purpose) -> Visit<'_> {
+        match self.enter(purpose) {
             Ok(visit) => visit,
             Err(_) => std::future::pending().await,
         }
@@ -86,8 +89,10 @@ impl Activity {
     /// The number of visits so far if the state is idle, and otherwise how long that takes at least.
     fn idle(&self, now: Instant, request: &CloseRequest) -> Result<u64, Duration> {
         let (visits, idle) = (self.visits(), Duration::from_millis(request.idle_ms));
-        let used = visits.used.or(Some(visits.started).filter(|_| !request.was_not_wanted));
-        let end = (visits.looked + idle.min(AFTER_LOOK)).max(used.map_or(now, |used| used + idle));
+        let (after_duty, after_look) =
+            if request.was_not_wanted { (AGAIN, AGAIN) } else { (idle, AFTER_LOOK) };
+        let end = (visits.worked + idle.min(after_duty)).max(visits.looked + idle.min(after_look));
+        let end = visits.used.map_or(end, |used| end.max(used + idle));
         match end.saturating_duration_since(now) {
             left if visits.open > 0 || visits.is_closed => Err(left.max(AGAIN)),
             Duration::ZERO => Ok(visits.begun),
@@ -117,6 +122,7 @@ impl Drop for Visit<'_> {
         visits.open -= 1;
         match self.1 {
             Purpose::Use => visits.used = Some(Instant::now()),
+            Purpose::Duty => visits.worked = Instant::now(),
             Purpose::Look => visits.looked = Instant::now(),
         }
     }
@@ -159,6 +165,7 @@ impl Keepers {
             status: status.to_bytes(),
             lineage: lineage.to_bytes(),
             alarm_ms,
+            time_ms: alarms.time_ms,
         };
         Ok(CloseResponse { again_ms: 0, closed: Some(closed) })
     }
@@ -188,7 +195,9 @@ mod tests {
         let look = activity.enter(Purpose::Look).expect("it is open");
         assert!(!is_idle(&activity, 9 * MINUTE, true), "the look goes on");
         drop(look);
-        assert_eq!([Duration::ZERO, AFTER_LOOK].map(|after| is_idle(&activity, after, true)), [false, true]);
+        drop(activity.enter(Purpose::Duty));
+        assert_eq!([Duration::ZERO, AGAIN].map(|after| is_idle(&activity, after, true)), [false, true]);
+        assert_eq!([AFTER_LOOK, MINUTE].map(|after| is_idle(&activity, after, false)), [false, true]);
         drop(activity.enter(Purpose::Use));
         assert_eq!([AFTER_LOOK, MINUTE].map(|after| is_idle(&activity, after, true)), [false, true]);
     }

@@ -1,6 +1,6 @@
 //! Watches the outbox, and keeps a task running for each lane that has messages to send.
 
-use super::{Failed, Keepers, PATIENCE, UPKEEP, alarms::now_ms, idle::Visit};
+use super::{Failed, Keepers, PATIENCE, UPKEEP, alarms::now_ms, idle::Purpose, idle::Visit};
 use bytes::Bytes;
 use quorate_formats::{
     encoding::Encoded,
@@ -65,12 +65,12 @@ impl Keepers {
             // The record of a sleeper has to be true.
             let is_busy = !tasks.is_empty() || reported.is_some_and(|(former, _)| former != backlog);
             if is_busy != awake.is_some() {
-                awake = if is_busy { Some(self.activity.enter_to_call().await) } else { None };
+                awake = if is_busy { Some(self.activity.enter_to_call(Purpose::Duty).await) } else { None };
             }
             let mut wait =
                 lanes.due_ms.map_or(UPKEEP, |at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms())));
             if wait.is_zero() {
-                let _visit = self.activity.enter_to_call().await;
+                let _visit = self.activity.enter_to_call(Purpose::Duty).await;
                 match self.post(Post::Advance).await {
                     Ok(Reply::Progress(progress)) if progress.count > 0 => continue,
                     // The clocks of the replicas are behind.

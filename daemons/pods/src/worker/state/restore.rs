@@ -22,9 +22,9 @@ impl Keepers {
     /// The reply has the time of the saved state's last change, or comes with the reason of a refusal.
     pub(super) async fn restore(
         &self,
-        mut file: Streaming<RestorePart>,
+        first: RestorePart,
+        file: Streaming<RestorePart>,
     ) -> Result<((Reply, String), RestoreReport), Status> {
-        let first = file.message().await?.ok_or_else(|| Status::cancelled("the file was cut off"))?;
         if self.rules < RULES_OF_LINEAGE {
             return Err(Status::unavailable(UPGRADING));
         }

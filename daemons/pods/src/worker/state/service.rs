@@ -125,8 +125,10 @@ impl States for StatesService {
         &self,
         request: Request<Streaming<RestorePart>>,
     ) -> Result<Response<StateReply>, Status> {
-        let _visit = self.0.activity.enter(Purpose::Use)?;
-        let ((reply, reason), report) = self.0.restore(request.into_inner()).await?;
+        let mut file = request.into_inner();
+        let first = file.message().await?.ok_or_else(|| Status::cancelled("the file was cut off"))?;
+        let _visit = self.0.activity.enter(if first.keeps_time { Purpose::Duty } else { Purpose::Use })?;
+        let ((reply, reason), report) = self.0.restore(first, file).await?;
         Ok(Response::new(StateReply { bytes: reply.to_bytes(), reason, report: report.to_bytes() }))
     }
 

@@ -1,6 +1,6 @@
 //! Asks the replicas for another version, or for a dry run of one, and drives its migration.
 
-use super::{AGAIN, Failed, Keepers, UPGRADING, UPKEEP, progress::Progress, wanted::Wanted};
+use super::{AGAIN, Failed, Keepers, UPGRADING, UPKEEP, idle::Purpose, progress::Progress, wanted::Wanted};
 use bytes::Bytes;
 use quorate_formats::state::{
     Install, MODULE_PART_BYTES_MAX, Migrating, ModulePart, Order, RULES_OF_LINEAGE, RULES_OF_OUTCOMES,
@@ -206,7 +206,7 @@ impl Keepers {
         self.switch(&mut latest, &send).await;
         self.opened.notify_one();
         while latest.changed().await.is_ok() {
-            let _visit = self.activity.enter_to_call().await;
+            let _visit = self.activity.enter_to_call(Purpose::Use).await;
             // Calls go on, so the new version may send before the worker hears of the switch.
             self.claim().await;
             self.switch(&mut latest, &send).await;

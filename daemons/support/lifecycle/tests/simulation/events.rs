@@ -9,7 +9,7 @@ use quorate_lifecycle::{Backup, Deployed, Journal, Process, Rest, Stop, Wish};
 
 impl World {
     pub(super) fn disturb(&mut self) {
-        let events: [(&str, u32, fn(&mut Self)); 19] = [
+        let events: [(&str, u32, fn(&mut Self)); 20] = [
             ("deploy", 6, Self::deploy),
             ("remove", 1, Self::remove),
             ("resize", 1, Self::resize),
@@ -33,6 +33,9 @@ impl World {
             ("mix up files", 3, Self::mix_up),
             ("fall silent", 8, Self::fall_silent),
             ("call", 3, |world| world.is_called = true),
+            ("an alarm is near", 2, |world| {
+                (world.has_alarm, world.is_crowded) = (true, world.random.bool())
+            }),
             ("sleep for a day", 1, |world| {
                 world.store.groups.iter_mut().for_each(|group| group.is_check_due = true)
             }),
@@ -189,7 +192,7 @@ impl World {
     fn start_on_backup(&mut self, mut store: Store, is_elsewhere: bool) {
         store.reserved.extend(store.groups.drain(..).map(|group| group.id));
         (store.record.is_backup, store.may_succeed) = (store.record.next_number > 0, true);
-        self.store = store;
+        (self.store, self.is_crowded) = (store, self.random.bool());
         self.backup = if self.random.u32(..4) == 0 { Backup::Unusable } else { Backup::Present };
         if is_elsewhere {
             self.disks.clear();

@@ -144,8 +144,11 @@ impl World {
             group.epoch = agreed.epoch;
         } else if let Some(change) = self.store.orders.remove(&id) {
             reconfigure(group, change);
-        } else if self.is_called && group.worker.process == Process::CaughtUp && !self.closed.contains(&id) {
-            (self.is_called, group.rest) = (false, Rest::Awake);
+        } else if (self.is_called || self.has_alarm)
+            && group.worker.process == Process::CaughtUp
+            && !self.closed.contains(&id)
+        {
+            (self.is_called, self.has_alarm, group.rest) = (false, false, Rest::Awake);
         } else {
             return Ok(false);
         }

@@ -40,13 +40,24 @@ impl World {
         if let Action::Start(id, _) = *action {
             ensure(self.store.group(id).rest != Rest::Asleep, Invariant::TrueSleep)?;
         }
+        if let (Action::Create(1.., _) | Action::Wake(..), Deployed::Stateful(wish)) =
+            (action, self.store.deployed)
+        {
+            let facts = self.facts();
+            let is_settled = facts.groups.iter().all(|group| {
+                !group.is_retired && (group.id.since, group.version) == (wish.since, wish.current)
+            });
+            let is_needed =
+                self.is_called || wish.next.is_some() || facts.record.stop.is_some() || !is_settled;
+            ensure(is_needed || !self.is_crowded, Invariant::WithinRoom)?;
+        }
         match *action {
-            Action::Create(0) => {
+            Action::Create(0, _) => {
                 let has_disks = self.disks.keys().any(|(id, ..)| self.used.contains(id));
                 let is_known = self.accidents != Accidents::Store && !self.used.is_empty();
                 ensure(!has_disks && !is_known, Invariant::NoEmptyState)
             }
-            Action::Create(_) => ensure(self.store.may_succeed, Invariant::NoEmptyState),
+            Action::Create(..) => ensure(self.store.may_succeed, Invariant::NoEmptyState),
             Action::Delete(id) => ensure(self.removed.contains(&id), Invariant::NoLostCopy),
             Action::Prune(id) => ensure(
                 keys(self.store.group(id)).all(|key| self.votes.contains_key(&key)),
@@ -90,7 +101,7 @@ impl World {
         let store = &mut self.store;
         match action {
             Action::Store(record) => store.record = record,
-            Action::Create(number) => {
+            Action::Create(number, _) => {
                 self.creating = store.record.since.map(|since| GroupId { since, number, life: self.now_ms });
             }
             Action::Retire(id) => {

@@ -19,6 +19,7 @@ pub(super) enum Invariant {
     ReportedVersion,
     SameRules,
     TrueSleep,
+    WithinRoom,
     Progress,
 }
 
@@ -112,7 +113,9 @@ pub(super) struct World {
     pub(super) is_unreadable: bool,
     /// Whether a call waits for a worker that executes it.
     pub(super) is_called: bool,
-    /// Whether a backup fixes its moment, and whether other groups have taken all the room for upkeep.
+    /// Whether an alarm does.
+    pub(super) has_alarm: bool,
+    /// Whether a backup fixes its moment, and whether other groups have taken all the room.
     pub(super) is_paused: bool,
     pub(super) is_crowded: bool,
     /// The running workers that execute no more calls.
@@ -153,6 +156,7 @@ impl World {
             detached: None,
             is_unreadable: false,
             is_called: false,
+            has_alarm: false,
             is_paused: false,
             is_crowded: false,
             closed: BTreeSet::new(),
@@ -204,6 +208,7 @@ impl World {
             backup: self.backup,
             reads_journals: self.accidents != Accidents::Volumes,
             is_needed: self.is_called,
+            is_alarm_near: self.has_alarm,
             has_room: !self.is_crowded,
             is_paused: self.is_paused,
             run: self.run,

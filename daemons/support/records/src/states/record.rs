@@ -19,6 +19,9 @@ pub struct StateRecord {
     /// Whether that comes from a backup, so that it does not tell yet which calls the restore undoes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_lineage_stale: bool,
+    /// While its state is only in a backup: the time of its earliest alarm, or 0 if it was awake.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_alarm_ms: Option<u64>,
     /// Why it waits for an operator, and what to do.
     pub stopped: Option<String>,
     /// The copies that no running group uses.

@@ -336,7 +336,7 @@ pub struct CloseRequest {
     /// For how long nothing may have used the state.
     #[prost(uint64, tag = "1")]
     pub idle_ms: u64,
-    /// Whether the worker was started only for upkeep, so that its start does not count as a use.
+    /// Whether nobody has asked for the worker, and others need its room. Only calls, messages and commands count as a use then.
     #[prost(bool, tag = "2")]
     pub was_not_wanted: bool,
     /// No alarm may be due up to this time, in milliseconds since 1970.
@@ -365,6 +365,9 @@ pub struct ClosedState {
     /// The time of its earliest alarm or delayed message.
     #[prost(uint64, optional, tag = "4")]
     pub alarm_ms: ::core::option::Option<u64>,
+    /// The agreed time of its last order.
+    #[prost(uint64, tag = "5")]
+    pub time_ms: u64,
 }
 /// An encoded `quorate_formats::state::Order`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
