@@ -1,7 +1,7 @@
 //! Tokens that are limited to named functions. The team has `shop` and `payrolls`, and must learn nothing about `payroll`.
 
 use crate::state::messages::module;
-use quorate_tests::{Data, NONE, Output, Platform, Response};
+use quorate_tests::{Data, NONE, Output, Platform, Response, eventually};
 use serde_json::json;
 use std::fs;
 
@@ -170,4 +170,27 @@ async fn a_limit_names_whole_functions_and_is_listed() {
     assert_eq!(make("deploy", "stock, shop").await.code, Some(0));
     assert!(data.answer(&["tokens", "list"]).await.contains("deploy for shop, stock"));
     assert_eq!(data.answer(&["tokens", "revoke", "ci"]).await.trim(), "revoked ci");
+}
+
+#[tokio::test]
+async fn a_platform_that_has_had_tokens_stays_closed_without_their_file() {
+    let platform = Platform::up(NONE).await;
+    platform.data.answer(&["tokens", "make", "ops", "--scope", "admin"]).await;
+    let data = platform.stop().await;
+    std::fs::remove_file(data.path().join("tokens.json")).expect("it was written");
+
+    let platform = Platform::up_on(data, NONE).await;
+    assert_eq!(platform.get("/v1/functions").await.status, 401);
+    let is_told = || platform.log().iter().any(|line| line.contains("the file of tokens is missing"));
+    eventually("the cause in the log", async || is_told().then_some(())).await;
+    let bearer =
+        format!("Bearer {}", platform.data.answer(&["tokens", "make", "new", "--scope", "read"]).await);
+    eventually("that a new token works", async || {
+        let headers = [("authorization", &*bearer)];
+        let response =
+            platform.try_send(quorate_tests::Method::GET, "/v1/functions", &headers, "").await.ok()?;
+        (response.status == 200).then_some(())
+    })
+    .await;
+    platform.stop().await;
 }

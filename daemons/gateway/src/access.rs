@@ -6,7 +6,10 @@ use axum::{
     extract::{FromRequestParts, MatchedPath},
     http::{HeaderMap, Method, header, request::Parts},
 };
+use bytes::Bytes;
 use quorate_config::{Access as Rule, Config};
+use quorate_engines::store::{Store, StoreError};
+use quorate_process::shutdown::{self, Shutdown};
 use quorate_request::{ProblemKind, Request};
 use quorate_transport::token::{Scope, Token, TokenError, Tokens};
 use std::{
@@ -23,6 +26,9 @@ use utoipa::openapi::{OpenApi, PathItem, path::Operation};
 
 /// How often a request makes the gateway check whether the file of tokens has changed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The key in the store that says that the platform has had a file of tokens.
+const HAS_HAD_TOKENS: &str = "access/tokens";
 
 /// Tokens are shorter; a longer header is refused without hashing it.
 const TOKEN_BYTES_MAX: usize = 256;
@@ -122,6 +128,35 @@ impl Access {
         let rate = config.limits.requests_per_second;
         let strangers = Mutex::new(Strangers { allowances: HashMap::new(), swept: Instant::now() });
         Ok(Self { rule: config.gateway.access, is_local, path, rate, known: Mutex::new(known), strangers })
+    }
+
+    /// Keeps the gateway closed if its file of tokens is lost. A missing file must not count as a platform that never had one.
+    pub(super) async fn recall(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        let known = self.known.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if self.rule == Rule::Auto && known.tokens.is_none() && store.get(HAS_HAD_TOKENS).await?.is_some() {
+            known.tokens = Some(Arc::default());
+            tracing::error!(
+                file = %self.path.display(),
+                "the file of tokens is missing, so the gateway refuses all; put it back, create a token with `quorate tokens make`, \
+                 or set gateway.access = \"open\""
+            );
+        }
+        Ok(())
+    }
+
+    /// Notes in the store that there are tokens, as soon as there are. It looks a last time at the shutdown.
+    pub(super) async fn remember(&self, store: &dyn Store, mut shutdown: Shutdown) {
+        loop {
+            let is_last = *shutdown.borrow();
+            let is_noted = async || {
+                matches!(store.get(HAS_HAD_TOKENS).await, Ok(Some(_)))
+                    || store.put(HAS_HAD_TOKENS, Bytes::new(), None).await.is_ok()
+            };
+            if self.path.exists() && is_noted().await || is_last {
+                return;
+            }
+            let _ = tokio::time::timeout(LOOK_EVERY, shutdown::requested(&mut shutdown)).await;
+        }
     }
 
     /// Whether only processes of this machine can reach the gateway.

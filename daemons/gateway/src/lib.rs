@@ -78,6 +78,9 @@ pub enum GatewayError {
     /// The queues can't be opened.
     #[error("the gateway can't open its queues: {0}")]
     Queues(#[from] QueueError),
+    /// The store can't be read.
+    #[error(transparent)]
+    Store(#[from] quorate_engines::store::StoreError),
     /// The certificate is unusable.
     #[error(transparent)]
     Certificate(#[from] TlsError),
@@ -132,7 +135,8 @@ async fn prepare(
     shutdown: Shutdown,
 ) -> Result<Running, GatewayError> {
     let instance = instance(&listener)?;
-    let access = Access::new(&config, listener.local_addr()?)?;
+    let mut access = Access::new(&config, listener.local_addr()?)?;
+    access.recall(engine.store()).await?;
     let tls = serve::certificate(&config.gateway)?;
     let inbound = engine.queue(&QueueName::inbound()).await?;
     let outbound = QueueName::outbound(&instance);
@@ -187,7 +191,9 @@ async fn prepare(
             Arc::clone(&gateway.direct).follow(Arc::clone(&gateway.engine), gateway.network.clone()),
         );
         let _triggers = triggers::start(&gateway);
-        serve::serve(listener, tls, routes::router(routes, gateway), shutdown).await;
+        let serving =
+            serve::serve(listener, tls, routes::router(routes, Arc::clone(&gateway)), shutdown.clone());
+        tokio::join!(serving, gateway.access.remember(gateway.engine.store(), shutdown));
         hints.abort();
         scaling.abort();
         direct.abort();
