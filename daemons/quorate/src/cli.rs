@@ -14,6 +14,7 @@ mod copies;
 mod daemon;
 mod data;
 mod deploy;
+mod destination;
 mod dev;
 mod dlq;
 mod env_file;
@@ -155,7 +156,7 @@ enum Command {
     Dlq(dlq::Dlq),
     /// Creates a backup of a platform's data, even while it is running, or verifies one.
     Backup(backup::Backup),
-    /// Lists, takes and downloads the backups in S3.
+    /// Lists, takes and fetches the backups of the schedule, in a folder or in S3.
     #[command(subcommand, after_help = backups::AFTER_HELP)]
     Backups(backups::Backups),
     /// Shows the queues in SQS that call functions, and why their messages fail.

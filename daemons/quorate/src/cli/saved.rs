@@ -1,6 +1,7 @@
 //! `quorate functions save`, `restore` and `recover`: the state of one function in a file.
 
 use super::{
+    destination::Destination,
     failure::Failure,
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
@@ -29,6 +30,7 @@ Examples:
   quorate functions save bank bank.state
   quorate functions restore bank bank.state --url https://elsewhere.example.com
   quorate functions save bank bank.jsonl --lines      an export that you can read and edit
+  quorate functions save bank - | age -r \"$KEY\" > bank.state.age
 
 The file has the state of one moment, with every call that was answered before, and no secrets of
 the deployment. Calls go on meanwhile. This works in the same way on one machine and on a cluster.";
@@ -60,7 +62,7 @@ the state lacks.";
 pub(crate) struct Save {
     /// The function, as it was deployed.
     name: String,
-    /// The file, which is replaced when the new one is complete.
+    /// The file, which is replaced when the new one is complete. A pipe or a device is written to, and `-` is standard output.
     file: PathBuf,
     /// Saves the state in this copy, which `quorate functions states` lists, and not the running one.
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -77,7 +79,7 @@ pub(crate) struct Save {
 pub(crate) struct Restore {
     /// The function, as it was deployed.
     name: String,
-    /// A saved state, or a line of JSON for each entry.
+    /// A saved state, or a line of JSON for each entry; `-` is standard input.
     file: PathBuf,
     /// Accepts a state that a later version has migrated, although the current one has no `migrate`.
     #[arg(long)]
@@ -108,21 +110,30 @@ pub(crate) struct Recover {
 
 impl Save {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let mut platform = Platform::find(&self.at).await?;
-        let folder =
-            self.file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(".".as_ref());
-        let source = self.copy.as_deref().map_or(Source::Group, Source::Copy);
-        let (draft, heritage) = download(platform.client(), &self.name, source, folder).await?;
-        let changed_ms = heritage.origin.changed_ms;
         let write = |source| Failure::Write { path: self.file.clone(), source };
-        let draft = if self.lines { exported(&draft, folder).map_err(write)? } else { draft };
-        draft.as_file().sync_all().map_err(write)?;
-        let file = draft.persist(&self.file).map_err(|error| write(error.error))?;
-        let bytes = file.metadata().map_err(write)?.len();
-        if global.json {
-            return print_json(&json!({ "file": self.file, "bytes": bytes, "changed_ms": changed_ms }));
+        let destination = Destination::open(&self.file).map_err(write)?;
+        if destination.is_terminal() && !self.lines {
+            return Err(Failure::Request(
+                "a snapshot is no text; send it to a file or a pipe, or add --lines".into(),
+            ));
         }
-        print(&format!("saved the state of {} in {} ({})", self.name, self.file.display(), size_of(bytes)))
+        let (mut platform, folder) = (Platform::find(&self.at).await?, destination.folder());
+        let source = self.copy.as_deref().map_or(Source::Group, Source::Copy);
+        let (draft, heritage) = download(platform.client(), &self.name, source, &folder).await?;
+        let changed_ms = heritage.origin.changed_ms;
+        let draft = if self.lines { exported(&draft, &folder).map_err(write)? } else { draft };
+        let (bytes, is_output) = (draft.as_file().metadata().map_err(write)?.len(), destination.is_output());
+        destination.fill(draft).map_err(write)?;
+        let json = json!({ "file": self.file, "bytes": bytes, "changed_ms": changed_ms });
+        let text =
+            format!("saved the state of {} in {} ({})", self.name, self.file.display(), size_of(bytes));
+        match (is_output, global.json) {
+            (true, true) => eprintln!("{json}"),
+            (true, false) => eprintln!("{text}"),
+            (false, true) => print_json(&json)?,
+            (false, false) => print(&text)?,
+        }
+        Ok(())
     }
 }
 
@@ -130,7 +141,9 @@ impl Restore {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
         let how = Restoration { skip_migration: self.skip_migration, ..Restoration::default() };
-        let restored = upload(platform.client(), &self.name, how, &self.file).await?;
+        let is_input = self.file == Path::new("-") && !self.file.exists();
+        let file = if is_input { Path::new("/dev/stdin") } else { &self.file };
+        let restored = upload(platform.client(), &self.name, how, file).await?;
         tell(&self.name, &self.file.display().to_string(), &restored, global)
     }
 }
@@ -333,7 +346,7 @@ async fn upload(client: &mut Client, name: &str, how: Restoration, path: &Path) 
     let file = tokio::fs::File::from_std(open(path).map_err(read)?);
     let about = file.metadata().await.map_err(read)?;
 
-    let bar = bar("restoring", Some(about.len()));
+    let bar = bar("restoring", about.is_file().then_some(about.len()));
     Ok(client.restore(name, how, file, move |bytes| bar.inc(bytes as u64)).await?)
 }
 
