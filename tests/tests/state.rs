@@ -5,6 +5,7 @@ mod alarms;
 mod backups;
 mod counter;
 mod crowd;
+mod drills;
 mod edits;
 mod events;
 mod members;

@@ -238,7 +238,7 @@ async fn work(mut setup: Setup) -> Result<(), ClusterError> {
             // A backup would be incomplete while groups take over their states.
             let _ = tokio::time::timeout(config.backup.every, backup::await_states(engine.store())).await;
             tokio::join!(
-                backup::take_regularly(Arc::clone(&config)),
+                backup::take_regularly(Arc::clone(&config), Arc::clone(&engine)),
                 backup::upload_regularly(config, engine, backend)
             );
         });

@@ -1,5 +1,6 @@
 //! Why a backup can't be written or used.
 
+use quorate_process::machine::megabytes;
 use std::{
     io,
     path::{Path, PathBuf},
@@ -26,6 +27,19 @@ pub enum BackupError {
         folder: PathBuf,
         /// The rest of the sentence.
         why: String,
+    },
+    /// The disk has too little room.
+    #[error(
+        "the disk of {} has {} left, and the backup needs about {} with a reserve; make room, or choose another disk",
+        folder.display(), megabytes(*free_bytes), megabytes(*needed_bytes)
+    )]
+    NoRoom {
+        /// The folder for the backup.
+        folder: PathBuf,
+        /// What is free there.
+        free_bytes: u64,
+        /// What would have to be.
+        needed_bytes: u64,
     },
     /// The platform has states, and is stopped.
     #[error(

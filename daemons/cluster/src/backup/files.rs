@@ -2,6 +2,7 @@
 
 use super::error::{BackupError, reading, refused, writing};
 use crate::disks::{entries, name_of};
+use quorate_process::machine::{Disk, RESERVE_BYTES};
 use quorate_transport::{check_owner, identity};
 use std::{
     fs::{self, File, TryLockError},
@@ -71,6 +72,18 @@ impl<'a> Draft<'a> {
 
     pub(super) fn path(&self) -> &Path {
         self.files.path()
+    }
+
+    /// Refuses a backup of this size unless its disk has room. A full disk would stop a platform that uses it, too.
+    pub(super) fn check_room(&self, bytes: u64) -> Result<(), BackupError> {
+        match Disk::of(self.to).filter(|disk| disk.room_bytes() < bytes) {
+            Some(Disk { free_bytes, .. }) => Err(BackupError::NoRoom {
+                folder: self.to.into(),
+                free_bytes,
+                needed_bytes: bytes.saturating_add(RESERVE_BYTES),
+            }),
+            None => Ok(()),
+        }
     }
 
     /// Gives the files their places. The last one makes the folder a platform's data.

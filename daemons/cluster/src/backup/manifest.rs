@@ -3,9 +3,11 @@
 use super::{
     error::{BackupError, reading, refused, writing},
     files::{Draft, MANIFEST, copy},
+    identity::id_of,
 };
-use crate::disks::entries;
+use crate::disks::{entries, size};
 use quorate_formats::{hex, state::Heritage};
+use quorate_records::restore::Ancestor;
 use quorate_transport::write_durably;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -29,6 +31,12 @@ pub struct Manifest {
     pub lacks: Vec<String>,
     /// The identity of the data folder or the cluster from which it was taken.
     pub(super) source: String,
+    /// The platform from which that one descends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ancestor: Option<Ancestor>,
+    /// The size of its files; 0 if an earlier release has taken it.
+    #[serde(default)]
+    pub bytes: u64,
     /// The SHA-256 of each file, by its path in the backup.
     pub(super) files: BTreeMap<String, String>,
 }
@@ -71,6 +79,12 @@ pub(super) fn time_in_name(time_ms: u64) -> String {
 }
 
 impl Manifest {
+    /// The id of the platform that has taken it.
+    #[must_use]
+    pub fn platform(&self) -> String {
+        id_of(&self.source)
+    }
+
     /// `None` if the folder has none.
     pub(super) fn read(folder: &Path) -> Result<Option<Self>, BackupError> {
         let path = folder.join(MANIFEST);
@@ -108,6 +122,7 @@ impl Manifest {
                 self.files.insert(inside.display().to_string(), sha256(&path).map_err(reading(&path))?);
             }
         }
+        self.bytes = size(folder);
         let text = serde_json::to_string_pretty(self).expect("it is plain data") + "\n";
         write_durably(&folder.join(MANIFEST), text.as_bytes(), true).map_err(writing(folder))
     }
@@ -124,6 +139,7 @@ impl Manifest {
 
     /// Copies its backup.
     pub(super) fn duplicate(&self, from: &Path, to: Draft<'_>) -> Result<(), BackupError> {
+        to.check_room(self.bytes)?;
         let mut files = self.files.keys().map(String::as_str).chain([MANIFEST]);
         files.try_for_each(|file| copy(&from.join(file), &to.path().join(file)))?;
         to.finish()

@@ -7,6 +7,7 @@
 use super::{
     error::{BackupError, writing},
     files::{DATABASE, Scratch, state_folder},
+    identity::ancestor,
     metadata::Metadata,
     start::prepare_store,
     vault::Vault,
@@ -67,6 +68,7 @@ pub(crate) async fn restore(
     };
     let (vault, scratch) = (Vault::open(config).await?, Scratch::new(&config.data)?);
     let (name, manifest) = vault.find(wanted).await?;
+    let ancestor = ancestor(&manifest.source, Some(manifest.taken_ms));
     tracing::warn!(backup = name, lacks = manifest.lacks.join("; "), "restoring a backup");
     // Checking large files must not keep this task from noticing that it has lost its leadership.
     let (backup, folder) = (name.clone(), scratch.path().to_owned());
@@ -80,7 +82,7 @@ pub(crate) async fn restore(
         let saved = sqlite::open(&scratch.path().join(DATABASE), Durability::Process)?;
         prepare_store(saved.store(), &state_folder(scratch.path())).await?;
         end_groups(saved.store(), &backend.volumes().await?).await?;
-        Restore::note(store, &name, false).await?;
+        Restore::note(store, &name, &ancestor, false).await?;
         backend
             .restore_key(&Identities::at(&config.data), &Identities::at(scratch.path()).private_key()?)
             .await?;
@@ -91,7 +93,7 @@ pub(crate) async fn restore(
             condemn(store, &set.name).await?;
         }
         Metadata::read(saved.store()).await?.copy(saved.store(), store).await?;
-        Restore::note(store, &name, true).await?;
+        Restore::note(store, &name, &ancestor, true).await?;
     }
     let [from, to] = [scratch.path(), &config.data].map(|data| state_folder(data).join("states"));
     let move_all = || {

@@ -2,20 +2,20 @@
 
 use super::{
     error::{BackupError, reading, writing},
-    files::{Draft, PLACE, Scratch, is_unfinished, state_folder},
+    files::{Draft, Scratch, is_unfinished, state_folder},
+    identity::{Identity, id_of},
+    listing::number,
     manifest::{Manifest, time_in_name},
     take::{Origin, fill, note_time, take},
-    vault::Vault,
+    vault::{Vault, read_key},
 };
-use crate::{
-    backend::Backend,
-    disks::{entries, name_of},
-};
+use crate::{backend::Backend, disks::entries};
 use quorate_config::Config;
 use quorate_engines::{Engine, clock, registry::EMBEDDED};
+use quorate_process::files::check_writable;
 use quorate_records::{
     deployed,
-    restore::Restore,
+    restore::{FOLDER, Restore, URL, backup_failures},
     states::{COMPLETE, backup_times},
 };
 use quorate_transport::identity::Identities;
@@ -32,15 +32,28 @@ use zeroize::Zeroizing;
 /// The longest pause after a backup has failed.
 const RETRY: Duration = Duration::from_secs(300);
 
+/// Checks that the schedule could read its key and write to its folder, and changes nothing.
+///
+/// # Errors
+/// When it could not.
+pub fn check_settings(config: &Config) -> Result<(), BackupError> {
+    config.backup.key.iter().try_for_each(|key| read_key(key).map(drop))?;
+    config.backup.folder.iter().try_for_each(|folder| check_writable(folder).map_err(writing(folder)))
+}
+
 /// Never returns, unless the configuration asks for no backups.
-pub(crate) async fn take_regularly(config: Arc<Config>) {
+pub(crate) async fn take_regularly(config: Arc<Config>, engine: Arc<Engine>) {
     let (Some(folder), every) = (config.backup.folder.clone(), config.backup.every) else { return };
     let newest = scheduled(&config, &folder)
         .unwrap_or_default()
         .into_iter()
         .rfind(|(_, manifest)| manifest.lacks.is_empty());
-    let take = move || take_next(&config, &folder).map(Some);
-    repeat(newest.map(|(_, manifest)| manifest.taken_ms), every, take).await;
+    let take = move || {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(writing(&folder))?;
+        runtime.block_on(take_next(&config, &folder)).map(Some)
+    };
+    repeat(&engine, FOLDER, newest.map(|(_, manifest)| manifest.taken_ms), every, take).await;
 }
 
 /// The same for backups in S3.
@@ -54,22 +67,24 @@ pub(crate) async fn upload_regularly(config: Arc<Config>, engine: Arc<Engine>, b
     // Those of a lost cluster do not count.
     let own = backup_times(engine.store()).get(COMPLETE).await.unwrap_or_default();
     let (every, runtime) = (config.backup.every, tokio::runtime::Handle::current());
+    let of_backup = Arc::clone(&engine);
     let take = move || {
         runtime.block_on(async {
             let key = backend.private_key(&Identities::at(&config.data)).await?;
-            Ok(upload(&config, Arc::clone(&engine), key)
-                .await?
-                .map(|(name, manifest)| report(&name, &manifest.lacks)))
+            upload(&config, Arc::clone(&of_backup), key).await
         })
     };
-    repeat(own.and(newest).map(|manifest| manifest.taken_ms), every, take).await;
+    repeat(&engine, URL, own.and(newest).map(|manifest| manifest.taken_ms), every, take).await;
 }
 
-/// Never returns. `take` blocks, and says whether its backup is complete, unless there was nothing to back up.
+/// Never returns. `take` blocks, and returns its backup, unless there was nothing to back up. `place` is the setting that says
+/// where it goes.
 async fn repeat(
+    engine: &Engine,
+    place: &str,
     last_ms: Option<u64>,
     every: Duration,
-    take: impl Fn() -> Result<Option<bool>, BackupError> + Clone + Send + 'static,
+    take: impl Fn() -> Result<Option<(String, Manifest)>, BackupError> + Clone + Send + 'static,
 ) {
     let age = last_ms.and_then(|last_ms| clock::epoch_ms().checked_sub(last_ms));
     let mut pause = age.map_or(Duration::ZERO, |age_ms| every.saturating_sub(Duration::from_millis(age_ms)));
@@ -79,12 +94,19 @@ async fn repeat(
         // A backup must not delay the end of the process.
         let (take, (done, outcome)) = (take.clone(), tokio::sync::oneshot::channel());
         std::thread::spawn(move || done.send(take()).is_ok());
-        let taken = outcome.await.ok().and_then(|taken| {
-            taken
-                .inspect_err(|error| tracing::error!(%error, "a scheduled backup has failed; retrying"))
-                .ok()?
-        });
-        pause = if is_repeated(taken, &mut was_complete) { every.min(RETRY) } else { every };
+        let taken = outcome
+            .await
+            .map_or(Err("it has panicked".into()), |taken| taken.map_err(|error| error.to_string()));
+        let is_complete = taken.as_ref().ok().and_then(|taken| Some(taken.as_ref()?.1.lacks.is_empty()));
+        let failures = backup_failures(engine.store());
+        let noted = match report(taken) {
+            Some(why) => failures.put(place, &why).await,
+            None => failures.delete(place).await,
+        };
+        if let Err(error) = noted {
+            tracing::warn!(%error, "can't store the outcome of a scheduled backup");
+        }
+        pause = if is_repeated(is_complete, &mut was_complete) { every.min(RETRY) } else { every };
     }
 }
 
@@ -126,13 +148,24 @@ pub async fn upload(
     Ok(Some((name, manifest)))
 }
 
-/// Logs a scheduled backup, and returns whether it is complete.
-fn report(backup: &dyn std::fmt::Display, lacks: &[String]) -> bool {
-    match lacks {
-        [] => tracing::info!(%backup, "took a scheduled backup"),
-        lacks => tracing::error!(%backup, why = lacks.join("; "), "a scheduled backup is incomplete"),
+/// Logs the outcome of a scheduled backup, and returns what is wrong with it.
+fn report(taken: Result<Option<(String, Manifest)>, String>) -> Option<String> {
+    match taken {
+        Ok(None) => None,
+        Ok(Some((backup, manifest))) if manifest.lacks.is_empty() => {
+            tracing::info!(backup, "took a scheduled backup");
+            None
+        }
+        Ok(Some((backup, manifest))) => {
+            let why = manifest.lacks.join("; ");
+            tracing::error!(backup, why, "a scheduled backup is incomplete");
+            Some(format!("{backup} is incomplete: {why:.1000}"))
+        }
+        Err(error) => {
+            tracing::error!(%error, "a scheduled backup has failed; retrying");
+            Some(error)
+        }
     }
-    lacks.is_empty()
 }
 
 /// Whether a backup is repeated soon; `None` stands for one that has failed. An incomplete one is repeated once, because a group
@@ -141,14 +174,9 @@ fn is_repeated(is_complete: Option<bool>, was_complete: &mut bool) -> bool {
     is_complete.is_none_or(|is_complete| std::mem::replace(was_complete, is_complete) && !is_complete)
 }
 
-/// The number in `scheduled-000012-TIME`. It orders the backups whatever the clock does.
-fn number(backup: &Path) -> Option<u64> {
-    name_of(backup).strip_prefix("scheduled-")?.split_once('-')?.0.parse().ok()
-}
-
 /// The scheduled backups of this platform, the newest last. One on which a platform has started has no manifest any more.
 fn scheduled(config: &Config, folder: &Path) -> Result<Vec<(PathBuf, Manifest)>, BackupError> {
-    let source = fs::read_to_string(state_folder(&config.data).join(PLACE)).unwrap_or_default();
+    let source = Identity::of_folder(&state_folder(&config.data)).source;
     let mut all = entries(folder).map_err(reading(folder))?;
     all.retain(|backup| number(backup).is_some());
     all.sort_by_key(|backup| number(backup));
@@ -158,23 +186,36 @@ fn scheduled(config: &Config, folder: &Path) -> Result<Vec<(PathBuf, Manifest)>,
     Ok(all.into_iter().filter_map(own).collect())
 }
 
-/// Returns whether the backup is complete.
-fn take_next(config: &Config, folder: &Path) -> Result<bool, BackupError> {
+/// Takes the next numbered backup of a running platform in a folder, removes those that it supersedes, and returns its name. This
+/// blocks its thread.
+///
+/// # Errors
+/// When no backup was written.
+pub async fn take_next(config: &Config, folder: &Path) -> Result<(String, Manifest), BackupError> {
     let all = entries(folder).map_err(reading(folder))?;
     for interrupted in all.iter().filter(|backup| number(backup).is_some() && is_unfinished(backup)) {
         // This empties it, unless somebody is writing to it.
         let _ = Draft::begin(interrupted).map(drop).map(|()| fs::remove_dir(interrupted));
     }
     let next = all.iter().filter_map(|backup| number(backup)).max().unwrap_or(0).saturating_add(1);
-    let to = folder.join(format!("scheduled-{next:06}-{}", time_in_name(clock::epoch_ms())));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(writing(&to))?;
+    let Identity { source, ancestor } = Identity::of_folder(&state_folder(&config.data));
+    let whose = ancestor.map(|_| format!("-of-{}", id_of(&source))).unwrap_or_default();
+    let name = format!("scheduled-{next:06}-{}{whose}", time_in_name(clock::epoch_ms()));
     let protect = |to: &Path| fs::set_permissions(to, fs::Permissions::from_mode(0o700));
-    let lacks = runtime.block_on(take(config, &to, true, protect))?.lacks;
-    let is_complete = report(&to.display(), &lacks);
-    let all = scheduled(config, folder)?;
-    superseded(&all, config.backup.keep as usize)
-        .try_for_each(|backup| fs::remove_dir_all(backup).map_err(writing(backup)))?;
-    Ok(is_complete)
+    let prune = |keep| {
+        let all = scheduled(config, folder)?;
+        superseded(&all, keep).try_for_each(|backup| fs::remove_dir_all(backup).map_err(writing(backup)))
+    };
+    let (to, keep) = (folder.join(&name), config.backup.keep as usize);
+    let manifest = match take(config, &to, true, protect).await {
+        // A disk that has room for just `keep` backups would never get a newer one.
+        Err(BackupError::NoRoom { .. }) if keep > 1 => {
+            prune(keep - 1)?;
+            take(config, &to, true, protect).await?
+        }
+        taken => taken?,
+    };
+    prune(keep).map(|()| (name, manifest))
 }
 
 /// The backups that are not among the newest, and are neither the last with a state nor the last with all its calls. Each

@@ -3,13 +3,20 @@
 use super::{
     error::{BackupError, reading, refused, writing},
     files::{COPIED, DATABASE, Draft, MANIFEST, NO_PLACE, PLACE, is_unfinished, state_folder},
+    identity::{ancestor, descend},
     manifest::{Manifest, time_in_name},
 };
 use crate::disks::{entries, name_of};
 use quorate_engines::store::{Store, StoreError};
 use quorate_formats::backup;
 use quorate_pods::state::inspect;
-use quorate_records::{deployed, set::SetRecord, states::StateRecord, table::catch_unreadable};
+use quorate_records::{
+    deployed,
+    restore::{FOLDER, URL, backup_failures},
+    set::SetRecord,
+    states::{COMPLETE, StateRecord, backup_times},
+    table::catch_unreadable,
+};
 use quorate_transport::write_durably;
 use std::{
     fs::{self, File},
@@ -74,6 +81,7 @@ pub fn prepare_folder(data: &Path) -> Result<(), BackupError> {
         }
     }
     manifest.lacks.iter().for_each(|why| tracing::warn!(why, "the backup is incomplete"));
+    descend(&state_folder(data), &ancestor(&manifest.source, Some(manifest.taken_ms)))?;
     fs::remove_file(data.join(MANIFEST))
         .and_then(|()| File::open(data)?.sync_all())
         .map_err(writing(data))?;
@@ -114,6 +122,7 @@ fn prepare_without_manifest(data: &Path) -> Result<(), BackupError> {
             ..Manifest::default()
         },
     )?;
+    descend(&state_folder(data), &ancestor("", Some(taken_ms)))?;
     note_prepared(data)
 }
 
@@ -146,6 +155,11 @@ fn keep_copy(data: &Path, manifest: &Manifest) -> Result<(), BackupError> {
 /// # Errors
 /// When the store can't be reached.
 pub async fn prepare_store(store: &dyn Store, state: &Path) -> Result<(), StoreError> {
+    // The backups of its ancestor do not protect this platform.
+    backup_times(store).delete(COMPLETE).await?;
+    for place in [FOLDER, URL] {
+        backup_failures(store).delete(place).await?;
+    }
     let sets = SetRecord::table(store).list().await?.readable;
     for deployed in deployed::all(store).await? {
         let Some(function) = deployed.function().filter(|function| function.keeps_state()) else { continue };

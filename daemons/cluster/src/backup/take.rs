@@ -7,8 +7,10 @@
 use super::{
     error::{BackupError, refused, writing},
     files::{COPIED, DATABASE, Draft, NO_PLACE, PLACE, copy, state_folder},
+    identity::Identity,
     manifest::{Manifest, SavedState},
     metadata::Metadata,
+    size::expected_bytes,
     sleepers::Sleepers,
     survey::{Holder, State, Survey},
     verify::verify,
@@ -29,7 +31,6 @@ use quorate_formats::{
 };
 use quorate_process::retry::until;
 use quorate_records::{
-    deployed::sha256,
     set::SetRecord,
     states::{CHECKPOINT, COMPLETE, Hold, Pause, States, backup_times, newest_set, within},
 };
@@ -135,6 +136,7 @@ pub(super) async fn fill(
     let (states, (skipped, broken, slow)) =
         (States::new(Network::of_daemon(tls.as_ref())), Default::default());
     let (data, to, pause) = (&config.data, draft.path(), None);
+    draft.check_room(expected_bytes(&engine, &states, &state_folder(data)).await?)?;
     let sleepers = Sleepers::new(state_folder(data), to)?;
     let mut taking = Taking { key, data, to, engine, states, sleepers, pause, skipped, broken, slow };
     let mut attempts = ATTEMPTS.map(Duration::from_secs).into_iter().peekable();
@@ -235,13 +237,14 @@ impl Taking<'_> {
 
         COPIED.iter().try_for_each(|part| copy(&self.data.join(part), &self.to.join(part)))?;
         write_durably(&folder.join(PLACE), NO_PLACE.as_bytes(), true).map_err(unwritten)?;
-        let source = match &self.key {
-            Some(key) => Identities::at(self.to)
-                .adopt_private_key(key)
-                .map(|()| sha256(&[b"source", &key[..]].concat()))?,
-            None => fs::read_to_string(state_folder(self.data).join(PLACE)).unwrap_or_default(),
+        let Identity { source, ancestor } = match &self.key {
+            Some(key) => {
+                Identities::at(self.to).adopt_private_key(key)?;
+                Identity::of_cluster(self.engine.store(), key).await?
+            }
+            None => Identity::of_folder(&state_folder(self.data)),
         };
-        let mut manifest = Manifest { taken_ms, lacks, source, ..Manifest::default() };
+        let mut manifest = Manifest { taken_ms, lacks, source, ancestor, ..Manifest::default() };
         for (name, state) in &states {
             let file = backup::file(&folder, state.function.name());
             let (saved, doubt) = match (

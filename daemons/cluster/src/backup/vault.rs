@@ -7,6 +7,7 @@
 use super::{
     error::{BackupError, reading, refused, writing},
     files::Draft,
+    listing::{self, LATEST, Listing},
     manifest::{Manifest, time_in_name},
 };
 use quorate_config::Config;
@@ -26,11 +27,9 @@ use std::{
     io::{Read, Write},
     os::unix::fs::OpenOptionsExt,
     path::Path,
+    time::Duration,
 };
 use zeroize::Zeroizing;
-
-/// The name that stands for the newest backup.
-pub const LATEST: &str = "latest";
 
 /// The size of each part of a file but the last, which is shorter.
 const PART_BYTES: usize = 8 << 20;
@@ -43,6 +42,8 @@ pub struct Vault {
     url: String,
     bucket: Box<dyn Bucket>,
     key: LessSafeKey,
+    /// The interval of the schedule.
+    every: Duration,
 }
 
 /// The number and the time in a name such as `000012-2026-03-01T020000Z`. The number orders the backups whatever the
@@ -52,7 +53,7 @@ fn split_name(backup: &str) -> Option<(u64, &str)> {
     (time.len() == time_in_name(0).len() && time.ends_with('Z')).then_some((number.parse().ok()?, time))
 }
 
-fn read_key(path: &Path) -> Result<LessSafeKey, BackupError> {
+pub(super) fn read_key(path: &Path) -> Result<LessSafeKey, BackupError> {
     let text = Zeroizing::new(fs::read(path).map_err(reading(path))?);
     let bytes = hex::decode(&bare(&String::from_utf8_lossy(&utf8(&text))).to_lowercase()).map(Zeroizing::new);
     let key = bytes.and_then(|bytes| UnboundKey::new(&CHACHA20_POLY1305, &bytes).ok());
@@ -80,7 +81,11 @@ impl Vault {
         let bucket = bucket::open(&config.engines.settings, &url)
             .await
             .map_err(|source| BackupError::Vault { url: url.clone(), source })?;
-        Ok(Self { url, bucket, key })
+        Ok(Self { url, bucket, key, every: config.backup.every })
+    }
+
+    pub(super) fn url(&self) -> &str {
+        &self.url
     }
 
     pub(super) fn error(&self, source: impl Into<Failure>) -> BackupError {
@@ -120,7 +125,7 @@ impl Vault {
     }
 
     /// The finished backups, the newest last, with the manifest of each that this key opens.
-    pub async fn list(&self) -> Result<Vec<(String, Option<Manifest>)>, BackupError> {
+    pub async fn list(&self) -> Result<Listing, BackupError> {
         let mut all = Vec::new();
         for (backup, _) in self.objects().await?.into_iter().filter(|(_, rest)| rest == "manifest") {
             let manifest = self.get(&format!("{backup}/manifest")).await?;
@@ -129,31 +134,10 @@ impl Vault {
         Ok(all)
     }
 
-    /// Finds a backup by its name. [`LATEST`] never means an older one than the newest, nor an incomplete one.
+    /// [Finds](listing::find) a backup.
     pub async fn find(&self, wanted: &str) -> Result<(String, Manifest), BackupError> {
-        let unusable = |why| refused(Path::new(&self.url), why);
-        let why = match self
-            .list()
-            .await?
-            .into_iter()
-            .rfind(|(name, _)| wanted == LATEST || name == wanted.trim_end_matches('/'))
-        {
-            Some((name, Some(manifest))) if wanted != LATEST || manifest.lacks.is_empty() => {
-                return Ok((name, manifest));
-            }
-            Some((name, Some(manifest))) => format!(
-                "has {name} as its newest backup, which is incomplete ({}), so you have to choose one by its name",
-                manifest.lacks.join("; ")
-            ),
-            Some((name, None)) => {
-                format!(
-                    "has the backup {name}, but that was encrypted with another key than backup.key, or is damaged"
-                )
-            }
-            None if wanted == LATEST => return Err(unusable("has no backup".into())),
-            None => format!("has no backup `{wanted:.80}`"),
-        };
-        Err(unusable(format!("{why}; `quorate backups list` shows all")))
+        listing::find(&self.list().await?, wanted, self.every)
+            .map_err(|why| listing::unusable(self.url.as_ref(), &why))
     }
 
     /// Uploads the backup in a folder, and returns its name. This blocks.
@@ -182,6 +166,7 @@ impl Vault {
     pub async fn fetch(&self, name: &str, manifest: &Manifest, to: &Path) -> Result<(), BackupError> {
         let draft = Draft::begin(to)?;
         manifest.check_paths(Path::new(name))?;
+        draft.check_room(manifest.bytes)?;
         for (file, stem) in stems(name, manifest) {
             let path = draft.path().join(file);
             path.parent().map_or(Ok(()), fs::create_dir_all).map_err(writing(to))?;

@@ -1,8 +1,8 @@
-//! `quorate backups`: the backups in S3.
+//! `quorate backups`: the backups of the schedule, in a folder or in S3.
 
 use super::{
-    backup::note_writing,
     failure::Failure,
+    faults::time,
     options::{ConfigOptions, GlobalOptions},
     outcome::note,
     output::{print, print_json},
@@ -11,31 +11,40 @@ use super::{
 };
 use crate::data_lock::DataLock;
 use clap::Subcommand;
-use quorate_cluster::backup::{Manifest, Vault, state_folder, upload};
+use quorate_cluster::backup::{LATEST, Manifest, Repository, find, state_folder, take_next, upload};
 use quorate_config::{Config, PodBackend};
-use quorate_gateway::client::ChangeEvent;
+use quorate_gateway::client::{ChangeEvent, quoted};
+use quorate_records::restore::Ancestor;
 use quorate_transport::identity::Identities;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub(super) const AFTER_HELP: &str = "\
-With the settings backup.url and backup.key, a platform takes encrypted backups to S3 on a schedule.
-An empty cluster restores one if it is installed with backup.restore. `list` and `fetch` need only
-those two settings and credentials for AWS, and no platform.
+A platform takes backups on a schedule: to the folder in the setting backup.folder, and encrypted to
+S3 with backup.url and backup.key. These commands use S3 if both are set. `list` and `fetch` need no
+platform, and for S3 only those two settings and credentials for AWS. An empty cluster restores a
+backup if it is installed with backup.restore.
 
 Examples:
+  quorate backups list /backups
   export QUORATE_BACKUP_URL=s3://example-backups/quorate QUORATE_BACKUP_KEY=~/keys/backup.key
   quorate backups list
-  quorate backups fetch latest restored && quorate backup --verify restored
+  quorate backup --verify latest
+  quorate backups fetch latest restored
   kubectl -n quorate exec deploy/cluster -- quorate backups take --config /etc/quorate/quorate.toml";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backups {
-    /// Lists the backups, the newest last.
-    List(ConfigOptions),
+    /// Lists the backups with the platforms that have taken them, the newest last.
+    List {
+        /// A folder or an s3:// URL, in place of the one in the configuration.
+        place: Option<PathBuf>,
+        #[command(flatten)]
+        settings: ConfigOptions,
+    },
     /// Takes one now. Run it beside the cluster service, with the same configuration.
     Take(ConfigOptions),
-    /// Downloads and decrypts one. `quorate up --data FOLDER` starts a platform on it.
+    /// Copies one, or downloads and decrypts it. `quorate up --data FOLDER` starts a platform on it.
     Fetch {
         /// Its name, or `latest`.
         name: String,
@@ -46,52 +55,103 @@ pub(crate) enum Backups {
     },
 }
 
+/// Notes that the command begins to write a backup to a folder.
+pub(super) fn note_writing(folder: &Path) {
+    note(ChangeEvent::Sent(format!("backup --verify {}", quoted(&folder.to_string_lossy()))));
+}
+
+/// The URL in S3 that a path is.
+pub(super) fn as_url(place: &Path) -> Option<&str> {
+    place.to_str().filter(|text| text.starts_with("s3://")).map(|url| url.trim_end_matches('/'))
+}
+
+/// The configuration with another place of the backups.
+pub(super) fn config_for(place: Option<&Path>, settings: &ConfigOptions) -> Result<Config, Failure> {
+    let url = place.and_then(as_url).map(|url| ("the URL", "backup.url", url.to_owned()));
+    let mut config = settings.load(url.as_slice())?.config;
+    if let Some(folder) = place.filter(|_| url.is_none()) {
+        folder.read_dir().map_err(|source| Failure::Read { path: folder.into(), source })?;
+        (config.backup.url, config.backup.folder) = (None, Some(folder.into()));
+    }
+    Ok(config)
+}
+
+/// What a platform has begun with.
+pub(super) fn beginning(Ancestor { platform, taken_ms, .. }: &Ancestor) -> String {
+    match taken_ms {
+        Some(taken_ms) => format!("the backup of {platform} from {}", time(*taken_ms)),
+        None => format!("a copy of the data folder of {platform}"),
+    }
+}
+
 fn as_json(name: &str, manifest: Option<&Manifest>) -> Value {
     match manifest {
-        Some(Manifest { taken_ms, states, lacks, .. }) => {
-            json!({ "name": name, "readable": true, "taken_ms": taken_ms, "states": states, "lacks": lacks })
-        }
+        Some(manifest @ Manifest { taken_ms, states, lacks, ancestor, .. }) => json!({
+            "name": name, "readable": true, "taken_ms": taken_ms, "states": states, "lacks": lacks,
+            "platform": manifest.platform(), "ancestor": ancestor,
+        }),
         None => json!({ "name": name, "readable": false }),
     }
 }
 
-fn row((name, manifest): (String, Option<Manifest>)) -> [String; 3] {
-    let Some(Manifest { states, lacks, .. }) = manifest else {
-        return [name, "?".into(), "has another key, or is damaged".into()];
+fn row((name, manifest): &(String, Option<Manifest>)) -> [String; 5] {
+    /// More names than these are counted.
+    const NAMES_MAX: usize = 6;
+    let Some(manifest @ Manifest { states, lacks, ancestor, .. }) = manifest else {
+        return [name, "?", "has another key, or is damaged", "?", ""].map(str::to_owned);
+    };
+    let states = match states.len() {
+        0 => "-".into(),
+        1..=NAMES_MAX => Vec::from_iter(states.keys().map(String::as_str)).join(","),
+        count => format!("{count} functions"),
     };
     let condition =
         if lacks.is_empty() { "complete".into() } else { format!("incomplete: {}", lacks.join("; ")) };
     [
-        name,
-        if states.is_empty() { "-".into() } else { Vec::from_iter(states.into_keys()).join(",") },
+        name.clone(),
+        states,
         condition,
+        manifest.platform(),
+        ancestor.as_ref().map(beginning).unwrap_or_default(),
     ]
+}
+
+pub(super) async fn list(config: &Config, global: &GlobalOptions) -> Result<(), Failure> {
+    let repository = Repository::open(config).await?;
+    let all = repository.list().await?;
+    if global.json {
+        return print_json(&Vec::from_iter(
+            all.iter().map(|(name, manifest)| as_json(name, manifest.as_ref())),
+        ));
+    }
+    if all.is_empty() {
+        return print("no backups");
+    }
+    if let Err(why) = find(&all, LATEST, config.backup.every) {
+        eprintln!("warning: {} {why}", repository.place().display());
+    }
+    print(&table(
+        ["BACKUP", "STATES", "CONDITION", "PLATFORM", "BEGAN WITH"],
+        &Vec::from_iter(all.iter().map(row)),
+    ))
 }
 
 impl Backups {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
-        let (Self::List(settings) | Self::Take(settings) | Self::Fetch { settings, .. }) = &self;
-        let config = settings.load(&[])?.config;
-        let vault = Vault::open(&config).await?;
         let (folder, (name, manifest)) = match self {
-            Self::List(_) => {
-                return match vault.list().await? {
-                    all if global.json => print_json(&Vec::from_iter(
-                        all.iter().map(|(name, manifest)| as_json(name, manifest.as_ref())),
-                    )),
-                    all if all.is_empty() => print("no backups"),
-                    all => print(&table(
-                        ["BACKUP", "STATES", "CONDITION"],
-                        &Vec::from_iter(all.into_iter().map(row)),
-                    )),
-                };
+            Self::List { place, settings } => {
+                return list(&config_for(place.as_deref(), &settings)?, global).await;
             }
-            Self::Take(_) => (config.backup.url.clone().unwrap_or_default().into(), take(&config).await?),
-            Self::Fetch { name, folder, .. } => {
+            Self::Take(settings) => {
+                let config = settings.load(&[])?.config;
+                (Repository::open(&config).await?.place().to_owned(), take(&config).await?)
+            }
+            Self::Fetch { name, folder, settings } => {
+                let repository = Repository::open(&settings.load(&[])?.config).await?;
                 let (_progress, (name, manifest)) =
-                    (progress("downloading the backup"), vault.find(&name).await?);
+                    (progress("fetching the backup"), repository.find(&name).await?);
                 note_writing(&folder);
-                vault.fetch(&name, &manifest, &folder).await?;
+                repository.fetch(&name, &manifest, &folder).await?;
                 (folder, (name, manifest))
             }
         };
@@ -113,6 +173,10 @@ async fn take(config: &Config) -> Result<(String, Manifest), Failure> {
         return Err(Failure::NoPlatform { data: config.data.clone() });
     }
     let (_progress, identities) = (progress("taking a backup"), Identities::at(&config.data));
+    if let Some(folder) = config.backup.folder.as_ref().filter(|_| config.backup.url.is_none()) {
+        note(ChangeEvent::Sent("backups list".into()));
+        return Ok(take_next(config, folder).await?);
+    }
     let engine =
         config.engines.open(&state_folder(&config.data), config.durability).await.map_err(Failure::Daemon)?;
     let key = match config.backend {

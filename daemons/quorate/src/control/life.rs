@@ -94,6 +94,9 @@ pub(super) async fn forget_members(engine: &Engine, config: &Config, state: &Pat
             )?;
         }
     }
+    if is_copy && !is_backup {
+        backup::note_copy(state)?;
+    }
     // This comes last, so that the next start repeats what a crash has interrupted.
     Ok(note_place(state)?)
 }

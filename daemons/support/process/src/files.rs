@@ -1,5 +1,6 @@
 //! Writes files atomically, readable only by their owner.
 
+use rustix::fs::{Access, access};
 use std::{
     fs::File,
     io::{self, Write},
@@ -11,6 +12,21 @@ use tempfile::NamedTempFile;
 #[must_use]
 pub fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Checks that this process could create a folder and write to it, and changes nothing.
+///
+/// # Errors
+/// When it could not.
+pub fn check_writable(folder: &Path) -> io::Result<()> {
+    let folder = std::path::absolute(folder)?;
+    let is_missing =
+        |place: &&Path| place.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+    let nearest = folder.ancestors().find(|place| !is_missing(place)).unwrap_or(&folder);
+    if !nearest.metadata()?.is_dir() {
+        return Err(io::ErrorKind::NotADirectory.into());
+    }
+    Ok(access(nearest, Access::WRITE_OK | Access::EXEC_OK)?)
 }
 
 /// Creates a temporary file next to `path`, whose folder has to exist. The caller renames it to `path`.

@@ -1,4 +1,4 @@
-//! What the store knows about the backup in S3 with which a cluster has begun.
+//! What the store knows about backups: the one with which a cluster has begun, and how those of the schedule have fared.
 
 use crate::table::Table;
 use quorate_engines::store::{Store, StoreError};
@@ -12,6 +12,20 @@ pub struct Restore {
     pub backup: String,
     /// Whether the store has all its records.
     pub is_imported: bool,
+    /// The platform that has taken it; `None` if an earlier release has restored it.
+    #[serde(default)]
+    pub ancestor: Option<Ancestor>,
+}
+
+/// The platform from which another one descends.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ancestor {
+    /// Its id.
+    pub platform: String,
+    /// When it took the backup on which the other one has started; `None` for a copy of its data folder.
+    pub taken_ms: Option<u64>,
+    /// When the other one started.
+    pub began_ms: u64,
 }
 
 impl Restore {
@@ -31,7 +45,25 @@ impl Restore {
     ///
     /// # Errors
     /// When the store can't be reached.
-    pub async fn note(store: &dyn Store, backup: &str, is_imported: bool) -> Result<(), StoreError> {
-        Self::table(store).put("first", &Self { backup: backup.into(), is_imported }).await
+    pub async fn note(
+        store: &dyn Store,
+        backup: &str,
+        ancestor: &Ancestor,
+        is_imported: bool,
+    ) -> Result<(), StoreError> {
+        Self::table(store)
+            .put("first", &Self { backup: backup.into(), is_imported, ancestor: Some(ancestor.clone()) })
+            .await
     }
 }
+
+/// Why the latest backup of a schedule has failed or is incomplete, by the setting that names its place.
+#[must_use]
+pub fn backup_failures(store: &dyn Store) -> Table<'_, String> {
+    Table::new(store, "backup-failures/")
+}
+
+/// The names in [`backup_failures`].
+pub const FOLDER: &str = "backup.folder";
+/// See [`FOLDER`].
+pub const URL: &str = "backup.url";

@@ -8,7 +8,7 @@ pub use record::{COMPLETE, STATES, StateCopy, StateRecord, backup_times};
 
 use crate::set::{Journal, Member, SetRecord, SetState};
 use bytes::Bytes;
-use futures::{FutureExt, Stream, StreamExt, future::join_all, stream};
+use futures::{FutureExt, Stream, StreamExt, future::join_all, stream, stream::FuturesUnordered};
 use quorate_engines::store::Store;
 use quorate_formats::{
     backup,
@@ -194,6 +194,18 @@ impl States {
     async fn status(&self, replica: &Member) -> Result<ReplicaStatusResponse, Status> {
         let mut replica = ReplicaClient::new(self.channel(replica)?);
         Ok(within(CONNECT, replica.status(ReplicaStatusRequest {})).await?.into_inner())
+    }
+
+    /// The length of a group's entries and answers; 0 if too few replicas tell. No faulty one can make it larger.
+    pub async fn size(&self, set: &SetRecord) -> u64 {
+        let asked = set.replicas.iter().map(|replica| self.status(replica)).collect::<FuturesUnordered<_>>();
+        let told = asked.filter_map(async |status| {
+            let status = status.ok()?;
+            Some(status.state_bytes?.saturating_add(status.answer_bytes?))
+        });
+        let enough = set.replication.faulty() as usize + 1;
+        let sizes: Vec<_> = told.take(enough).collect().await;
+        sizes.iter().min().filter(|_| sizes.len() == enough).copied().unwrap_or(0)
     }
 
     /// The last stable checkpoint of a replica.
