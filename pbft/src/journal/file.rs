@@ -22,6 +22,8 @@ use crate::group::{Configuration, ReplicaId};
 
 /// A segment is closed when it reaches this size in bytes.
 const SEGMENT_BYTES: u64 = 1 << 23;
+/// One of this size is closed before a copy, so that it can be deleted afterwards although the replica may be idle then.
+const SUPERSEDED_BYTES: u64 = 1 << 19;
 /// The last segment is filled with zeros up to a multiple of this many bytes. If a file does not grow, a sync
 /// need not write its inode, which halves the work. Recovery treats the zeros as a torn tail. Reserving space
 /// without writing zeros would not help, because its first use also changes the inode.
@@ -161,6 +163,8 @@ pub struct Journal {
     cut: u64,
     /// Whether the bytes that a crash may have left after the last record are still there.
     has_tail: bool,
+    /// Whether the next commit has the beginning of a copy.
+    begins_copy: bool,
 }
 
 /// The directory of a journal. Its lock ends with this value, and with the process, however that ends.
@@ -278,6 +282,7 @@ impl Journal {
             bytes: total,
             cut,
             has_tail: true,
+            begins_copy: false,
         };
         Ok((journal, start.expect("there is a segment"), records))
     }
@@ -294,7 +299,7 @@ impl Journal {
             SyncPolicy::Process => JournalPosition(position.0 - 1),
         };
         if self.has_store && matches!(record, Record::SnapshotBegin { .. }) {
-            self.format = FORMAT_WITH_STORE;
+            (self.format, self.begins_copy) = (FORMAT_WITH_STORE, true);
         }
         encode_record(&mut self.pending, position, durable, record);
         self.next = position.next();
@@ -312,7 +317,8 @@ impl Journal {
                 self.folder.mark_newest(path)?; // the marker may be missing, or name an earlier segment
             }
         }
-        if self.current.format != self.format {
+        let is_superseded = std::mem::take(&mut self.begins_copy) && self.current.bytes >= SUPERSEDED_BYTES;
+        if self.current.format != self.format || is_superseded {
             self.rotate()?;
         }
         if !self.pending.is_empty() {

@@ -49,7 +49,8 @@ impl ReplicaHandle {
 
     /// Writes the state at the last stable checkpoint to the disk, unless it is there, so that the next start executes only the
     /// operations after it. Returns when that is durable, or the replica has stopped. Use it before a planned
-    /// [`shutdown`](Self::shutdown), with a time limit.
+    /// [`shutdown`](Self::shutdown), with a time limit, or to give back the disk space of deleted pages. The copy goes on if you
+    /// stop waiting for it.
     pub async fn copy_state(&self) {
         self.inquiries.copy_state().await;
     }
