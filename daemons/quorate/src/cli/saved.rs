@@ -10,11 +10,15 @@ use super::{
 };
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use quorate_formats::{hex, state::Heritage};
+use quorate_formats::{
+    hex,
+    state::{Heritage, Point},
+};
 use quorate_gateway::{
     api::{DeployedFunction, MessageCounts, Restoration, Restored, StateStatus},
     client::{Client, ClientError},
 };
+use quorate_lifecycle::recovery::{Choice, File, Offers, Snapshot, choose};
 use quorate_pods::state::{export, inspect};
 use quorate_request::ProblemKind;
 use serde_json::json;
@@ -42,8 +46,8 @@ Examples:
 
 Deploy the function first. Calls see the former state until the new one is complete, and if the
 command fails, the former one stays, unless the error says otherwise. If another module has written
-a saved state, the `migrate` of the current version runs on it. On one machine, the former state is
-set aside first; `quorate functions states` lists it.
+a saved state, the `migrate` of the current version runs on it. The former state is set aside with
+every call that it has answered, and writes wait meanwhile; `quorate functions states` lists it.
 
 Only the function's own snapshot says which calls it contains. After any other file, the outcome of
 earlier calls that changed the state is unknown.";
@@ -166,57 +170,59 @@ impl Recover {
             skip_migration: self.skip_migration,
             use_file: self.use_file,
         };
-        // Bare entries can't be compared with anything, so the operator knows best.
-        if let Some((path, _)) = given.as_ref().filter(|(_, heritage)| self.use_file || heritage.is_none()) {
-            let former = former_outbox(client, &function).await;
-            let restored = upload(client, &self.name, how, path).await?;
-            if let Some(messages) = former {
-                eprintln!(
-                    "note: the former group had {messages} in its outbox; those that the file lacks are dropped"
-                );
-            }
-            return tell(&self.name, &path.display().to_string(), &restored, global);
+        let file = given.as_ref().map(|(_, heritage)| match heritage {
+            Some(saved) if !self.use_file && foreign(saved, &function, None).is_some() => File::Foreign,
+            Some(saved) if !self.use_file => File::Snapshot(snapshot(saved)),
+            _ => File::Final,
+        });
+        let (mut offers, mut surviving, mut state) = (Offers { file, ..Offers::default() }, Ok(None), None);
+        if file != Some(File::Final) {
+            surviving = match newest(client, &self.name, has_stopped).await {
+                Err(Failure::Client(ClientError::Problem(it))) if it.kind == ProblemKind::NoState => {
+                    Err(it.detail)
+                }
+                downloaded => Ok(Some(downloaded?)),
+            };
+            state = client.states().await?.into_iter().find(|state| state.function == function.name);
+            offers.known = state.as_ref().and_then(|state| hex::decode(state.id.as_ref()?)?.try_into().ok());
+            offers.kept = surviving.iter().flatten().map(|(_, heritage)| snapshot(heritage)).next();
         }
-        let given = given.and_then(|(path, heritage)| Some((path, heritage?)));
-        let surviving = match newest(client, &self.name, has_stopped).await {
-            Err(Failure::Client(ClientError::Problem(problem))) if problem.kind == ProblemKind::NoState => {
-                Err(problem.detail)
+        // The worker compares a state with what the store remembers, which the choice has overruled if the journals differ.
+        let how =
+            Restoration { use_file: self.use_file || offers.kept.is_some_and(|it| it.id.is_some()), ..how };
+        match (choose(&offers), given, surviving) {
+            (Choice::File, Some((path, _)), surviving) => {
+                surviving.err().inspect(|why| eprintln!("warning: {why}"));
+                let is_final = file == Some(File::Final);
+                let former = if is_final { former_outbox(client, &function).await } else { None };
+                let restored = upload(client, &self.name, how, path).await?;
+                if let Some(messages) = former {
+                    eprintln!(
+                        "note: the former group had {messages} in its outbox; those that the file lacks are dropped"
+                    );
+                }
+                tell(&self.name, &path.display().to_string(), &restored, global)
             }
-            downloaded => Ok(downloaded?),
-        };
-        let known = client.states().await?.into_iter().find(|state| state.function == function.name);
-        let origin = match (&known, &surviving) {
-            (Some(state), Ok((_, newest))) => snapshot_with(client, state, newest).await,
-            _ => None,
-        };
-        let origin = origin.map_or("a surviving replica".into(), |copy| format!("the snapshot {copy}"));
-        let known = known.and_then(|state| hex::decode(&state.id?)?.try_into().ok());
-        let theirs = surviving.as_ref().ok().and_then(|(_, heritage)| Some(heritage.lineage.as_ref()?.id));
-        if let Some((path, own)) = &given
-            && let Some(why) = foreign(own, &function, theirs.or(known))
-        {
-            return Err(Failure::OtherState { path: path.to_path_buf(), name: self.name, why });
-        }
-        let (path, source) = match (&surviving, given) {
-            (Ok((_, theirs)), Some((path, own))) if own.point() >= theirs.point() => {
-                (&**path, path.display().to_string())
-            }
-            (Ok((draft, _)), given) => {
-                given.iter().for_each(|(path, _)| {
+            (Choice::Kept, given, Ok(Some((draft, newest)))) => {
+                let copy = snapshot_with(client, state.as_ref(), &newest).await;
+                let origin = copy.map_or("a surviving replica".into(), |copy| format!("the snapshot {copy}"));
+                given.inspect(|(path, _)| {
                     eprintln!("note: {origin} has a newer state than {}", path.display())
                 });
-                (draft.path(), origin)
+                tell(&self.name, &origin, &upload(client, &self.name, how, draft.path()).await?, global)
             }
-            (Err(why), Some((path, _))) => {
-                eprintln!("warning: {why}");
-                (&**path, path.display().to_string())
+            (Choice::Foreign, Some((path, Some(saved))), _) => {
+                let why = foreign(&saved, &function, offers.id()).unwrap_or_default();
+                Err(Failure::OtherState { path: path.clone(), name: self.name, why })
             }
-            (Err(why), None) => return Err(Failure::NothingToRecover(why.clone())),
-        };
-        // The journals know better than an old database which state the function has.
-        let how = Restoration { use_file: theirs.is_some(), ..how };
-        tell(&self.name, &source, &upload(client, &self.name, how, path).await?, global)
+            (_, _, surviving) => Err(Failure::NothingToRecover(surviving.err().unwrap_or_default())),
+        }
     }
+}
+
+fn snapshot(saved: &Heritage) -> Snapshot {
+    let Point { epoch, position } = saved.point();
+    Snapshot { age: (epoch, position), id: saved.lineage.as_ref().map(|lineage| lineage.id) }
 }
 
 /// How many messages a group has that is about to be abandoned, unless it has none.
@@ -238,7 +244,12 @@ fn exported(snapshot: &NamedTempFile, folder: &Path) -> io::Result<NamedTempFile
 }
 
 /// The name of a backup's snapshot on the platform, if it has this state.
-async fn snapshot_with(client: &mut Client, state: &StateStatus, newest: &Heritage) -> Option<String> {
+async fn snapshot_with(
+    client: &mut Client,
+    state: Option<&StateStatus>,
+    newest: &Heritage,
+) -> Option<String> {
+    let state = state?;
     let copy = state.copies.iter().find(|copy| copy.needed && copy.name.ends_with(".backup"))?;
     let (_, saved) =
         download(client, &state.function, Source::Copy(&copy.name), &std::env::temp_dir()).await.ok()?;

@@ -1,15 +1,19 @@
 //! Runs the state machine against a model of store, pods and disks, in which a seed draws faults and commands.
 //!
-//! `world` has the model, `service` carries out actions and checks them, `pods` lets processes make progress, and `events`
-//! has what operators and accidents do. `SEED=n` runs one seed and prints its steps.
+//! `world` has the model, `service` carries out actions and checks them, `pods` lets processes make progress, `events`
+//! has what operators and accidents do, and `recovery` gives groups their states. `SEED=n` runs one seed and prints its steps.
 
 mod events;
 mod pods;
+mod recovery;
 mod service;
 mod world;
 
-use quorate_lifecycle::{Deployed, Facts, Group, Process, Rest, Stop};
-use world::{Checked, Invariant, World, ensure};
+use quorate_lifecycle::{
+    Deployed, Facts, Group, Process, Rest, Stop,
+    recovery::{File, Kept},
+};
+use world::{Checked, Invariant, Mistakes, World, ensure};
 
 const STEPS: usize = 1000;
 
@@ -17,11 +21,14 @@ const STEPS: usize = 1000;
 type Mistake = fn(&mut Facts);
 
 fn run(seed: u64, mistake: Mistake, is_shown: bool) -> Checked<World> {
-    let mut world = World::new(seed, mistake, is_shown);
+    live(World::new(seed, mistake, is_shown))
+}
+
+fn live(mut world: World) -> Checked<World> {
     let calm = world.random.u32(8..60);
     for _ in 0..STEPS {
         match world.random.u32(..calm) {
-            0 => world.disturb(),
+            0 => world.disturb()?,
             turn if turn % 2 == 0 => _ = world.act()?,
             _ => _ = world.let_pods_work(false)?,
         }
@@ -32,7 +39,7 @@ fn run(seed: u64, mistake: Mistake, is_shown: bool) -> Checked<World> {
         ensure(world.has_had_accident || stop == Stop::NoState, Invariant::Progress)?;
         world.abandon();
         come_to_rest(&mut world)?;
-        world.restore();
+        world.restore()?;
         come_to_rest(&mut world)?;
     }
     // A sleep restarts all members, which would hide some mistakes.
@@ -243,6 +250,31 @@ fn a_mistake_is_noticed_for_each_invariant() {
     for (what, invariant, mistake) in mistakes {
         assert!(
             (0..5000).any(|seed| run(seed, mistake, false).err() == Some(invariant)),
+            "nothing notices that {what}"
+        );
+    }
+}
+
+#[test]
+fn a_mistake_in_the_choice_of_a_state_is_noticed() {
+    fn reverse_epochs(kept: &mut [Kept]) {
+        for state in kept {
+            if let Kept::Journals(_, (epoch, _)) = state {
+                *epoch = u64::MAX - *epoch;
+            }
+        }
+    }
+    let mistakes: [(&str, Mistakes); 5] = [
+        ("older journals win", (|kept| reverse_epochs(kept), |_| ())),
+        ("damaged journals are skipped", (|kept| kept.retain(|it| !matches!(it, Kept::Damaged(..))), |_| ())),
+        ("any file wins", (|_| (), |offers| offers.file = offers.file.and(Some(File::Final)))),
+        ("any file is the function's", (|_| (), |offers| offers.kept.iter_mut().for_each(|it| it.id = None))),
+        ("only calls are compared", (|_| (), |offers| offers.kept.iter_mut().for_each(|it| it.age.0 = 0))),
+    ];
+    for (what, recovery_mistakes) in mistakes {
+        let run = |seed| live(World { recovery_mistakes, ..World::new(seed, |_| (), false) });
+        assert!(
+            (0..5000).any(|seed| run(seed).err() == Some(Invariant::LatestState)),
             "nothing notices that {what}"
         );
     }

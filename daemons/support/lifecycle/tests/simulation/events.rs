@@ -3,13 +3,13 @@
 use super::{
     pods::DUE,
     service::{forget_closing, pod},
-    world::{Accidents, Store, World},
+    world::{Accidents, Checked, Store, World},
 };
 use quorate_lifecycle::{Backup, Deployed, Journal, Process, Rest, Stop, Wish};
 
 impl World {
-    pub(super) fn disturb(&mut self) {
-        let events: [(&str, u32, fn(&mut Self)); 20] = [
+    pub(super) fn disturb(&mut self) -> Checked {
+        let events: [(&str, u32, fn(&mut Self)); 21] = [
             ("deploy", 6, Self::deploy),
             ("remove", 1, Self::remove),
             ("resize", 1, Self::resize),
@@ -18,7 +18,8 @@ impl World {
                     world.abandon();
                 }
             }),
-            ("restore", 5, Self::restore),
+            ("restore", 5, |world| world.is_restore_asked = true),
+            ("save", 3, Self::save),
             ("renew", 3, |world| world.store.groups.iter_mut().for_each(|group| group.is_renewal_due = true)),
             ("kill or lie", 4, Self::strike),
             ("lose a disk", 3, Self::lose_disk),
@@ -48,6 +49,7 @@ impl World {
         self.show((name, self.accidents));
         (self.is_unreadable, self.is_paused, self.is_crowded) = Default::default();
         event(self);
+        if std::mem::take(&mut self.is_restore_asked) { self.restore() } else { Ok(()) }
     }
 
     pub(super) fn fall_silent(&mut self) {
@@ -104,8 +106,8 @@ impl World {
         }
     }
 
-    pub(super) fn restore(&mut self) {
-        self.give_state(|_| true);
+    pub(super) fn restore(&mut self) -> Checked {
+        self.give_state(|_| true)
     }
 
     fn strike(&mut self) {

@@ -22,7 +22,7 @@ fn has_quorum(group: &Group) -> bool {
 impl World {
     /// Lets some or all pods take a step. Returns whether anything has changed.
     pub(super) fn let_pods_work(&mut self, all: bool) -> Checked<bool> {
-        let mut has_changed = (all || self.random.bool()) && self.finish_background_work();
+        let mut has_changed = (all || self.random.bool()) && self.finish_background_work()?;
         for place in 0..self.store.groups.len() {
             let members = (0..self.store.groups[place].replicas.len()).map(Some).chain([None]);
             for member in members {
@@ -34,13 +34,12 @@ impl World {
         Ok(has_changed)
     }
 
-    fn finish_background_work(&mut self) -> bool {
+    fn finish_background_work(&mut self) -> Checked<bool> {
         if self.backup == Backup::Restoring {
             self.backup = Backup::Present;
-            self.give_state(|agreed| agreed.epoch.is_none());
-            return true;
+            return self.give_state(|agreed| agreed.epoch.is_none()).map(|()| true);
         }
-        let Some(id) = self.creating.take() else { return false };
+        let Some(id) = self.creating.take() else { return Ok(false) };
         if let Deployed::Stateful(wish) = self.store.deployed
             && wish.since == id.since
         {
@@ -57,18 +56,17 @@ impl World {
                 ..Group::default()
             });
             self.store.may_succeed &= wish.abandoned >= Some(id.number);
-            self.agreed.insert(id, Agreed { version, epoch: (!is_waiting).then_some(self.now_ms) });
+            self.agreed
+                .insert(id, Agreed { version, epoch: (!is_waiting).then_some(self.now_ms), content: None });
         }
-        true
+        Ok(true)
     }
 
     /// Completes a restore at the working group, if that accepts it.
-    pub(super) fn give_state(&mut self, accepts: fn(&Agreed) -> bool) {
-        for group in self.store.groups.iter().filter(|group| group.report.is_some() && has_quorum(group)) {
-            if let Some(agreed) = self.agreed.get_mut(&group.id).filter(|agreed| accepts(agreed)) {
-                agreed.epoch = Some(self.now_ms);
-            }
-        }
+    pub(super) fn give_state(&mut self, accepts: fn(&Agreed) -> bool) -> Checked {
+        let working = self.store.groups.iter().filter(|group| group.report.is_some() && has_quorum(group));
+        let ids = Vec::from_iter(working.map(|group| group.id).filter(|id| accepts(&self.agreed[id])));
+        ids.into_iter().try_for_each(|id| self.give(id))
     }
 
     fn step(&mut self, place: usize, member: Option<usize>) -> Checked<bool> {
@@ -149,6 +147,7 @@ impl World {
             && !self.closed.contains(&id)
         {
             (self.is_called, self.has_alarm, group.rest) = (false, false, Rest::Awake);
+            self.execute(id);
         } else {
             return Ok(false);
         }

@@ -2,6 +2,7 @@
 
 use quorate_lifecycle::{
     Action, Backup, Change, Deployed, Disk, Facts, Found, Group, GroupId, Record, Replica,
+    recovery::{Age, Kept, Offers, StateId},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -20,6 +21,7 @@ pub(super) enum Invariant {
     SameRules,
     TrueSleep,
     WithinRoom,
+    LatestState,
     Progress,
 }
 
@@ -77,6 +79,20 @@ pub(super) struct Folder {
     pub(super) epoch: u64,
     /// The votes in its journal, if it has one.
     pub(super) votes: Option<u32>,
+    /// The state that its journal proves.
+    pub(super) content: Option<Content>,
+}
+
+/// Hides or changes what the two steps of a recovery get to know.
+pub(super) type Mistakes = (fn(&mut Vec<Kept>), fn(&mut Offers));
+
+/// A state at one moment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Content {
+    pub(super) age: Age,
+    pub(super) id: StateId,
+    /// The number of its last change among those of all states. Only the checks know it.
+    pub(super) change: u64,
 }
 
 /// What the replicas of a group have agreed on.
@@ -85,6 +101,8 @@ pub(super) struct Agreed {
     pub(super) version: u32,
     /// `None` without a state.
     pub(super) epoch: Option<u64>,
+    /// `None` until its first change.
+    pub(super) content: Option<Content>,
 }
 
 /// What a run may lose or rewind. If both went back together, nothing could tell.
@@ -100,6 +118,7 @@ pub(super) enum Accidents {
 pub(super) struct World {
     pub(super) random: fastrand::Rng,
     pub(super) mistake: fn(&mut Facts),
+    pub(super) recovery_mistakes: Mistakes,
     pub(super) is_shown: bool,
     pub(super) accidents: Accidents,
     pub(super) now_ms: u64,
@@ -109,8 +128,11 @@ pub(super) struct World {
     pub(super) backup: Backup,
     /// Copies of the stopped platform.
     pub(super) copies: Vec<(Store, BTreeMap<Key, Folder>)>,
+    /// The snapshots that the operator has saved.
+    pub(super) files: Vec<Content>,
     pub(super) detached: Option<(Key, Folder)>,
     pub(super) is_unreadable: bool,
+    pub(super) is_restore_asked: bool,
     /// Whether a call waits for a worker that executes it.
     pub(super) is_called: bool,
     /// Whether an alarm does.
@@ -127,6 +149,8 @@ pub(super) struct World {
 
     // Only the checks know these.
     pub(super) votes: BTreeMap<Key, u32>,
+    /// The number of changes to all states.
+    pub(super) changes: u64,
     /// The groups that have executed calls since the last removal.
     pub(super) used: BTreeSet<GroupId>,
     pub(super) removed: BTreeSet<GroupId>,
@@ -145,6 +169,7 @@ impl World {
         Self {
             random,
             mistake,
+            recovery_mistakes: (|_| (), |_| ()),
             is_shown,
             accidents,
             now_ms: 1,
@@ -153,8 +178,10 @@ impl World {
             agreed,
             backup: Backup::Unusable,
             copies,
+            files: Vec::new(),
             detached: None,
             is_unreadable: false,
+            is_restore_asked: false,
             is_called: false,
             has_alarm: false,
             is_paused: false,
@@ -163,6 +190,7 @@ impl World {
             run: 0,
             creating: None,
             votes,
+            changes: 0,
             used,
             removed,
             outdated,
