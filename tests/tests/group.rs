@@ -2,6 +2,7 @@
 
 mod daily;
 mod history;
+mod scrub;
 
 use quorate_tests::{Data, Http, NONE, PATIENCE, Parties, Platform, eventually, ledger::MODULE, process};
 use rustix::process::Signal;

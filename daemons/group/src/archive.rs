@@ -180,6 +180,13 @@ impl Archive {
             .ok_or_else(|| self.damaged(format!("entry {index} is malformed")))
     }
 
+    /// The bytes of the entry with which a log ends, if the archive has exactly these.
+    pub(crate) fn last_of(&self, head: Head) -> Option<Bytes> {
+        let place = self.place(head.length.checked_sub(1)?, head.length).ok()?;
+        let entry = Bytes::from_bytes(self.bytes(place).ok()?)?;
+        Entry::head_of(&entry).is_some_and(|(_, own)| own == head).then_some(entry)
+    }
+
     /// The end of the archived log.
     pub(crate) fn head(&self) -> Result<Head, Error> {
         match self.length()? {
@@ -188,7 +195,7 @@ impl Archive {
         }
     }
 
-    /// Appends the entries that follow `head`, durably.
+    /// Writes the entries that follow `head`, durably. They replace those that are there.
     pub(crate) fn append(&self, mut head: Head, entries: &[Bytes]) -> Result<Head, Error> {
         let (length, start) = (head.length - self.first.length, self.start(head.length)?);
         let (mut page, mut ends) = (Vec::new(), Vec::new());

@@ -18,6 +18,7 @@ mod peers;
 mod reading;
 mod relay;
 mod reply;
+mod scrub;
 mod states;
 
 pub use folder::{Folder, Whereabouts};
@@ -45,7 +46,10 @@ use reading::Reading;
 use std::{
     num::NonZero,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64},
+    },
     time::Duration,
 };
 use tokio::{
@@ -150,6 +154,10 @@ struct Member {
     coverage: watch::Sender<Coverage>,
     /// How many entries it still has to copy from the others.
     missing: AtomicU64,
+    /// Whether its archive is known to have damage.
+    is_damaged: AtomicBool,
+    /// Tells that it may have some.
+    suspicion: Notify,
     /// Tells that a member has called whose debut is not known here.
     unacquainted: Notify,
     addresses: watch::Sender<AddressBook>,
@@ -256,6 +264,8 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
         history,
         coverage: watch::Sender::new(Coverage::Pending),
         missing: 0.into(),
+        is_damaged: false.into(),
+        suspicion: Notify::new(),
         unacquainted: Notify::new(),
         addresses,
     });

@@ -36,7 +36,7 @@ pub(crate) enum Wanted {
 #[derive(Debug)]
 pub struct Entries {
     /// The log before the first one.
-    previous: Head,
+    pub(crate) previous: Head,
     folder: PathBuf,
     file: File,
     /// The lengths of the pages in the file, and their sum.
@@ -46,6 +46,13 @@ pub struct Entries {
 }
 
 impl Entries {
+    /// None yet. Those that are fetched wait in this folder.
+    pub(crate) fn up_to(previous: Head, folder: &Path) -> Result<Self, Error> {
+        let file = tempfile::tempfile_in(folder).map_err(Error::at(folder))?;
+        let (pages, current) = Default::default();
+        Ok(Self { previous, folder: folder.to_owned(), file, pages, bytes: 0, current })
+    }
+
     /// Checks that they continue a log that the reader has seen before.
     ///
     /// # Errors
@@ -109,29 +116,37 @@ impl Client {
         folder: &Path,
         progress: impl Fn(u64),
     ) -> Result<Entries, Error> {
-        let (route, from, mut head) = match wanted {
-            Wanted::Log(from, head) => ("/v1/log?".into(), from, head),
-            Wanted::State(base) => (format!("/v1/state?base={}&", base.log.length), 0, base.state),
+        let (from, head) = match wanted {
+            Wanted::Log(from, head) => (from, head),
+            Wanted::State(base) => (0, base.state),
         };
-        let mut file = tempfile::tempfile_in(folder).map_err(Error::at(folder))?;
-        let (mut pages, mut bytes) = (Vec::new(), 0);
-        while head.length > from {
-            progress(head.length - from);
-            let ticket = self.ticket(reader)?;
-            let (page, before) =
-                self.race(2 * PATIENCE, |member| self.page(member, (&route, &ticket), from, head)).await?;
-            file.write_all(&page).map_err(Error::at(folder))?;
-            pages.push(page.len());
-            (head, bytes) = (before, bytes + page.len() as u64);
+        let mut entries = Entries::up_to(head, folder)?;
+        while entries.previous.length > from {
+            progress(entries.previous.length - from);
+            self.prepend(reader, wanted, from, &mut entries).await?;
         }
-        Ok(Entries {
-            previous: head,
-            folder: folder.to_owned(),
-            file,
-            pages,
-            bytes,
-            current: Vec::new().into_iter(),
-        })
+        Ok(entries)
+    }
+
+    /// Fetches the page before some entries. It begins no earlier than `from`.
+    pub(crate) async fn prepend(
+        &self,
+        reader: &Key,
+        wanted: Wanted,
+        from: u64,
+        entries: &mut Entries,
+    ) -> Result<(), Error> {
+        let route = match wanted {
+            Wanted::Log(..) => "/v1/log?".into(),
+            Wanted::State(base) => format!("/v1/state?base={}&", base.log.length),
+        };
+        let (ticket, head) = (self.ticket(reader)?, entries.previous);
+        let (page, before) =
+            self.race(2 * PATIENCE, |member| self.page(member, (&route, &ticket), from, head)).await?;
+        entries.file.write_all(&page).map_err(Error::at(&entries.folder))?;
+        entries.pages.push(page.len());
+        (entries.previous, entries.bytes) = (before, entries.bytes + page.len() as u64);
+        Ok(())
     }
 
     /// The page that ends with `head`, and the log before it.

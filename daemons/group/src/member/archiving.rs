@@ -1,8 +1,13 @@
 //! Keeps a member's archive equal to the group's log: it appends, copies what it lacks from the others, and prunes.
 
-use super::{Member, history::blocking, states::next};
+use super::{
+    Member,
+    history::blocking,
+    scrub::{Unmended, mend},
+    states::next,
+};
 use crate::{
-    Audit, Base, Entries, Error, Head,
+    Audit, Base, Entries, Entry, Error, Head,
     archive::PAGE_BYTES,
     client::Wanted,
     rules::{self, Books, charter},
@@ -121,6 +126,22 @@ fn page(state: &State, from: u64) -> Vec<Bytes> {
 }
 
 async fn append(member: &Arc<Member>, entries: Vec<Bytes>) -> Result<(), Error> {
+    // Only the next entry shows whether the last one in the archive is genuine.
+    let genuine = entries.first().and_then(|entry| Entry::head_of(entry)).map(|(previous, _)| previous);
+    let is_other = |genuine: &Head| {
+        let own = member.history.head();
+        own.length == genuine.length && own != *genuine
+    };
+    while let Some(genuine) = genuine.filter(is_other) {
+        match mend(member, &member.history.archive(), Wanted::Log(0, genuine), genuine).await {
+            Ok(_) => member.suspicion.notify_one(),
+            Err(Unmended::Fatal(error)) => return Err(error),
+            Err(Unmended::Unavailable(error)) => {
+                tracing::warn!(%error, "can't repair the damaged archive yet");
+                sleep(AGAIN).await;
+            }
+        }
+    }
     let writer = Arc::clone(member);
     blocking(move || writer.history.append(&entries)).await?;
     member.archived.notify_one();

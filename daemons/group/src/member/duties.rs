@@ -3,6 +3,7 @@
 use super::{
     Member, address_book,
     archiving::{Coverage, archive, prune},
+    scrub::scrub,
     states::next,
 };
 use crate::{
@@ -24,10 +25,11 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// How often members exchange their directories.
 const GOSSIP: Duration = Duration::from_secs(5);
 
-/// Ends only when the archive can't be written.
+/// Ends only when the archive can't be written or repaired.
 pub(super) async fn fulfil(member: &Arc<Member>) -> Error {
     tokio::select! {
         Err(error) = archive(member) => error,
+        Err(error) = scrub(member) => error,
         never = prune(member) => match never {},
         never = seal(member) => match never {},
         never = report(member) => match never {},

@@ -38,6 +38,7 @@ impl Member {
                 Some(self.details.borrow().condition.into())
             }
             (replica, _) if replica.connected.len() < 2 * f => Some("connected to too few members".into()),
+            _ if self.is_damaged.load(Relaxed) => Some("repairing its archive".into()),
             _ if self.coverage.borrow().is_enough() => None,
             (_, 0) => Some("checking its archive".into()),
             (_, missing) => Some(format!("copying the log, {missing} entries left")),
@@ -84,6 +85,8 @@ impl Member {
         let replica = self.replica.borrow().clone();
         let books = self.state().as_ref().map(Books::of).unwrap_or_default();
         let votes = self.seats().all.into_iter().filter(|seat| seat.vote.is_some());
+        counter!("quorate_member_scrubs_total").increment(0);
+        counter!("quorate_member_repaired_entries_total").increment(0);
         gauge!("quorate_member_ready").set(u8::from(self.ready().is_ok()));
         gauge!("quorate_member_connected_peers").set(replica.connected.len() as f64);
         gauge!("quorate_member_view").set(replica.view.0 as f64);
@@ -109,6 +112,14 @@ pub(super) fn describe_metrics() {
     describe_counter!(
         "quorate_member_requests_total",
         "Requests to the member's front, by route and status."
+    );
+    describe_counter!(
+        "quorate_member_scrubs_total",
+        "The checks that have found its whole archive undamaged."
+    );
+    describe_counter!(
+        "quorate_member_repaired_entries_total",
+        "The entries that it has written over damage."
     );
     describe_gauge!("quorate_member_ready", "Whether the member's replica takes part in its group.");
     describe_gauge!("quorate_member_connected_peers", "The other members that its replica is connected to.");

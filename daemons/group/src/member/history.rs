@@ -2,7 +2,7 @@
 
 use super::ids;
 use crate::{
-    Archive, Base, Entry, Error, Head,
+    Archive, Base, Entries, Entry, Error, Head,
     archive::{BASE, PAGE_BYTES, PRUNED, pruned},
     disk::write_file,
     text::pretty,
@@ -62,7 +62,9 @@ fn extend(archive: &Archive, entries: impl Iterator<Item = Result<Entry, Error>>
 impl History {
     pub(super) fn open(home: PathBuf, group: &[u8; 32]) -> Result<Self, Error> {
         let archive = Archive::open(&home, group, true)?;
-        let head = archive.head()?;
+        // No entry follows a damaged one, so it is repaired before the next one comes.
+        let length = archive.length()?;
+        let head = archive.head().unwrap_or(Head { length, hash: [0; 32] });
         ids::complete(&archive)?;
         let history =
             Self { home, current: watch::Sender::new((archive.into(), head)), writing: Mutex::default() };
@@ -73,8 +75,12 @@ impl History {
         Arc::clone(&self.current.borrow().0)
     }
 
+    pub(super) fn head(&self) -> Head {
+        self.current.borrow().1
+    }
+
     pub(super) fn length(&self) -> u64 {
-        self.current.borrow().1.length
+        self.head().length
     }
 
     /// Waits until the archive has this length.
@@ -92,6 +98,22 @@ impl History {
         let head = archive.append(head, &entries[entries.iter().take_while(is_pruned).count()..])?;
         ids::complete(&archive)?;
         self.current.send_replace((archive, head));
+        Ok(())
+    }
+
+    /// Writes entries over damaged ones, in this archive or in that of its state. The entry before them has to be whole.
+    pub(super) fn overwrite(&self, archive: &Arc<Archive>, mut entries: Entries) -> Result<(), Error> {
+        let mut head = entries.previous;
+        while let Some(page) = entries.page() {
+            let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            head = archive.append(head, &page?)?;
+            self.current.send_if_modified(|(current, end)| {
+                if Arc::ptr_eq(current, archive) && end.length == head.length {
+                    *end = head;
+                }
+                false
+            });
+        }
         Ok(())
     }
 

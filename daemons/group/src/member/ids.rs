@@ -1,7 +1,7 @@
 //! Finds a call in an archive by its id. The file `ids` has the first bytes of each entry's, and follows from the log.
 
 use crate::{Archive, Entry, Error};
-use std::{fs::File, ops::Range, os::unix::fs::FileExt};
+use std::{fs::File, io, ops::Range, os::unix::fs::FileExt};
 
 pub(super) const FILE: &str = "ids";
 const ID_BYTES: usize = 8;
@@ -24,12 +24,29 @@ pub(super) fn complete(archive: &Archive) -> Result<(), Error> {
     while next < length {
         let (end, mut block) = (length.min(next + IDS_PER_BLOCK), Vec::new());
         for index in next..end {
-            block.extend_from_slice(&archive.entry(index)?.id().unwrap_or_default()[..ID_BYTES]);
+            // The scrub corrects that of a damaged entry.
+            let id = archive.entry(index).ok().and_then(|entry| entry.id());
+            block.extend_from_slice(&id.unwrap_or_default()[..ID_BYTES]);
         }
         file.write_all_at(&block, offset(archive, next)).and_then(|()| file.sync_data()).map_err(&failed)?;
         next = end;
     }
     Ok(())
+}
+
+/// The file of an archive, for [`correct`].
+pub(super) fn open(archive: &Archive) -> io::Result<File> {
+    File::options().read(true).write(true).open(archive.folder.join(FILE))
+}
+
+/// Gives a genuine entry its id in the file. Returns whether it had another one.
+pub(super) fn correct(file: &File, archive: &Archive, entry: &Entry) -> io::Result<bool> {
+    let (mut noted, at) = ([0; ID_BYTES], offset(archive, entry.previous.length));
+    let id = entry.id().unwrap_or_default();
+    if file.read_exact_at(&mut noted, at).is_ok() && noted == id[..ID_BYTES] {
+        return Ok(false);
+    }
+    file.write_all_at(&id[..ID_BYTES], at).and_then(|()| file.sync_data()).map(|()| true)
 }
 
 /// The entry of a call. Most questions are about recent ones, so the search goes backwards.

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     Archive, Call, Entry, Error, Event, PublicKey,
     call::{LOG, WINDOW_S},
+    client::log_before,
     testimony::{Finding, Mark, Question},
     text::{digest, now_ms},
 };
@@ -62,14 +63,22 @@ pub(super) fn range(request: &Parts) -> Result<(u64, u64), Problem> {
     }
 }
 
-fn unreadable(error: Error) -> Problem {
-    tracing::error!(%error, "can't read the archive");
-    problem(StatusCode::INTERNAL_SERVER_ERROR, "it can't read its archive")
+/// Whether each entry of a page has the hash that the next one names.
+fn is_linked(archive: &Archive, page: &Bytes, from: u64, before: u64) -> bool {
+    let is_last = archive.length().is_ok_and(|length| length == before);
+    let head = if is_last { archive.head() } else { archive.entry(before).map(|next| next.previous) };
+    head.is_ok_and(|head| log_before(page, from, head).is_some())
 }
 
 impl Reading {
     pub(super) fn new(member: Arc<Member>, readers: Vec<PublicKey>, is_log_public: bool) -> Self {
         Self { member, readers, is_log_public, testimonies: Semaphore::new(TESTIMONIES_MAX).into() }
+    }
+
+    fn unreadable(&self, error: &Error) -> Problem {
+        tracing::error!(%error, "can't read the archive");
+        self.member.suspicion.notify_one();
+        problem(StatusCode::INTERNAL_SERVER_ERROR, "it can't read its archive")
     }
 
     /// The key that has signed the ticket of a request, by this machine's clock or by the group's time.
@@ -110,7 +119,9 @@ impl Reading {
     async fn state(&self, index: u64, length: u64) -> Result<Arc<Archive>, Problem> {
         let archive = self.archive(index, 0).await?;
         match archive.base().filter(|base| base.log.length == index) {
-            Some(base) if length <= base.state.length => Ok(archive.state(false).map_err(unreadable)?.into()),
+            Some(base) if length <= base.state.length => {
+                Ok(archive.state(false).map_err(|error| self.unreadable(&error))?.into())
+            }
             Some(_) => Err(problem(StatusCode::BAD_REQUEST, "that state has fewer entries")),
             None => Err(problem(StatusCode::SERVICE_UNAVAILABLE, "it is still pruning its log")),
         }
@@ -132,10 +143,19 @@ impl Reading {
             self.archive(from, before).await?
         };
         let (place, archive) = blocking(move || (archive.page(from, before), archive)).await;
-        let place = place.map_err(unreadable)?;
+        let place = place.map_err(|error| self.unreadable(&error))?;
         let held = room(place.end - place.start)?;
-        let page = blocking(move || archive.bytes(place).map(|page| held.with(page))).await;
-        Ok(reply(StatusCode::OK, "application/octet-stream", page.map_err(unreadable)?))
+        let member = Arc::clone(&self.member);
+        let read = move || {
+            let page = archive.bytes(place)?;
+            // The damage may be in the next entry, so the reader decides.
+            if !is_linked(&archive, &page, from, before) {
+                member.suspicion.notify_one();
+            }
+            Ok(held.with(page))
+        };
+        let page = blocking(read).await;
+        Ok(reply(StatusCode::OK, "application/octet-stream", page.map_err(|error| self.unreadable(&error))?))
     }
 
     /// The mark of an entry, for anybody.
@@ -198,7 +218,7 @@ impl Reading {
             };
             Ok((json(&question.answered(answer, &member.identity, group)), caller, bytes))
         };
-        let (reply, caller, bytes) = blocking(work).await.map_err(unreadable)?;
+        let (reply, caller, bytes) = blocking(work).await.map_err(|error| self.unreadable(&error))?;
         rate.charge(stranger, (bytes / BYTES_PER_REQUEST) as u64);
         Ok((reply, caller))
     }
