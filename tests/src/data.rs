@@ -95,6 +95,30 @@ impl Data {
         path
     }
 
+    /// Takes all room on the [small disk](Self::with_small_disk) but so many MiB, until the file that this returns is removed.
+    ///
+    /// # Panics
+    /// When there is none, or it has less.
+    #[must_use]
+    pub fn fill_up_to(&self, free_mib: u64) -> PathBuf {
+        let path = self.disk.as_ref().expect("there is a small disk").0.join("filler");
+        let bytes = self.free_bytes().checked_sub(free_mib << 20).expect("it has more");
+        let mut filler = File::create(&path).expect("there is room for an empty file");
+        std::io::copy(&mut std::io::Read::take(std::io::repeat(0), bytes), &mut filler).expect("it has room");
+        path
+    }
+
+    /// The free space on the [small disk](Self::with_small_disk).
+    ///
+    /// # Panics
+    /// When there is none.
+    #[must_use]
+    pub fn free_bytes(&self) -> u64 {
+        let disk =
+            rustix::fs::statvfs(&self.disk.as_ref().expect("there is a small disk").0).expect("it is there");
+        disk.f_bavail * disk.f_frsize
+    }
+
     /// A folder with the identities of one set for each operator. Creating them takes seconds, so all tests
     /// use the same ones.
     #[must_use]

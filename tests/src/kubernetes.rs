@@ -247,9 +247,18 @@ impl Deployed {
     /// # Panics
     /// When it is not running.
     pub fn signal_process(&self, object: &str, signal: Signal) {
+        process::signal(self.process_of(object), signal);
+    }
+
+    /// The id of a pod's process.
+    ///
+    /// # Panics
+    /// When it is not running.
+    #[must_use]
+    pub fn process_of(&self, object: &str) -> u32 {
         let found = process::of(&format!("HOSTNAME={object}"), object);
         let found = found.iter().find(|process| process.command.contains("--spec"));
-        process::signal(found.unwrap_or_else(|| panic!("no process is {object}")).pid, signal);
+        found.unwrap_or_else(|| panic!("no process is {object}")).pid
     }
 
     /// Stops the API server until the result is dropped. No other test may use the cluster.

@@ -1,20 +1,35 @@
 //! Reads, makes and deletes the copies of a state that no running group uses: the gRPC service `Copies`.
 
+mod volumes;
+
+pub(crate) use volumes::Volumes;
+
 use crate::{
     backend::Backend,
     disks::{Journals, name_of, snapshots},
 };
 use bytes::Bytes;
-use futures::{Stream, StreamExt, stream, stream::BoxStream};
+use futures::{Stream, StreamExt, TryStreamExt, stream::BoxStream};
 use quorate_engines::Engine;
-use quorate_formats::{backup, environment::EnvironmentKey, function::Function, state::Heritage};
-use quorate_pods::state::{Saved, inspect};
+use quorate_formats::{
+    backup,
+    environment::EnvironmentKey,
+    function::Function,
+    state::{Heritage, Order, Reply},
+};
+use quorate_lifecycle::{
+    Found,
+    recovery::{self, Kept, NoOffer},
+};
+use quorate_pods::state::{Saved, inspect, rewrite};
+use quorate_process::machine::{Disk, megabytes};
 use quorate_records::{
     set::{SetRecord, life},
-    states::{StateRecord, States, newest_set},
+    states::{StateRecord, States, newest_set, patiently},
 };
 use quorate_transport::{
     identity::Identities,
+    parts,
     proto::{BackupPart, CopyName, copies_server::Copies},
 };
 use std::{
@@ -23,19 +38,14 @@ use std::{
     path::{Path, PathBuf},
     pin::pin,
     sync::Arc,
-    time::Duration,
 };
+use tempfile::NamedTempFile;
 use tokio::{
     io::AsyncWriteExt,
     sync::{mpsc, oneshot},
     task::spawn_blocking,
 };
 use tonic::{Request, Response, Status};
-
-/// How long a replica may pause while it sends its state.
-const SILENCE: Duration = Duration::from_secs(30);
-/// The size of a message with a part of a state.
-const PART_BYTES: usize = 1 << 20;
 
 /// Asks the service's task to look at a function again. It drops the sender when it has.
 pub(crate) type Inspection = (String, oneshot::Sender<()>);
@@ -54,38 +64,36 @@ impl Source {
         record: &StateRecord,
         key: &EnvironmentKey,
     ) -> io::Result<Self> {
-        let (mut newest, mut failed) = (None::<Saved>, Vec::new());
-        let is_candidate = |group: &&Journals| {
-            group.function == function && !record.life.set_aside.contains(&group.found.id)
-        };
-        for group in Journals::find(state)?.iter().rev().filter(is_candidate) {
-            if let Some(error) = &group.error {
-                return Err(io::Error::other(error.clone()));
-            }
-            match group.replay(state, key) {
-                Ok(saved) => {
-                    newest = [saved].into_iter().chain(newest).max_by_key(|saved| saved.heritage().point())
-                }
-                Err(error) => failed.push((group.found.epoch, format!("{}: {error}", group.set))),
-            }
-        }
-        // The snapshot of a backup counts until a later epoch has begun.
+        let age = |heritage: &Heritage| (heritage.point().epoch, heritage.point().position);
+        let (mut kept, mut sources) = (Vec::new(), Vec::new());
         let file = record.life.since.and_then(|since| Function::of_state(function, since));
-        let file = file.and_then(|function| {
-            let file = backup::file(state, function.name());
-            let point = File::open(&file).and_then(inspect).ok()??.point();
-            (point.epoch >= record.life.epoch).then_some((point, Self::File(file)))
-        });
-        let replayed = newest.map(|saved| (saved.heritage().point(), Self::Replayed(saved.into())));
-        let newest = file.into_iter().chain(replayed).max_by_key(|(point, _)| *point);
-        match (newest, failed.into_iter().max_by_key(|(epoch, _)| *epoch)) {
-            (Some((point, _)), Some((epoch, why))) if epoch > point.epoch => Err(io::Error::other(format!(
-                "{why}; `quorate functions states` lists older copies, which `quorate functions save --copy` writes to a file"
-            ))),
-            (Some((_, source)), _) => Ok(source),
-            (None, Some((_, why))) => Err(io::Error::other(why)),
-            (None, None) => Err(io::Error::other("it has no journals")),
+        if let Some(file) = file.map(|function| backup::file(state, function.name()))
+            && let Ok(Some(heritage)) = File::open(&file).and_then(inspect)
+        {
+            kept.push(Kept::Backup(age(&heritage)));
+            sources.push(Ok(Self::File(file)));
         }
+        let counts = |it: &Journals| it.function == function && recovery::counts(&record.life, it.found.id);
+        for group in Journals::find(state)?.into_iter().filter(counts) {
+            if let Some(error) = group.error {
+                return Err(io::Error::other(error));
+            }
+            let (Found { id, epoch, .. }, saved) = (group.found, group.replay(state, key));
+            kept.push(
+                saved.as_ref().map_or(Kept::Damaged(id, epoch), |it| Kept::Journals(id, age(it.heritage()))),
+            );
+            sources.push(
+                saved.map(|it| Self::Replayed(it.into())).map_err(|error| format!("{}: {error}", group.set)),
+            );
+        }
+        let chosen = match recovery::newest(&record.life, &kept) {
+            Ok(index) | Err(NoOffer::Damaged(index)) => sources.swap_remove(index),
+            Err(NoOffer::OnlyOlder(index)) => sources.swap_remove(index).map_err(|why| {
+                format!("{why}; `quorate functions states` lists older copies, which `quorate functions save --copy` writes to a file")
+            }),
+            Err(NoOffer::Nothing) => Err("it has no journals".into()),
+        };
+        chosen.map_err(io::Error::other)
     }
 
     /// This blocks.
@@ -106,25 +114,7 @@ impl Source {
 
     /// Its bytes. If they can't be read, they end early, which their reader notices.
     pub(crate) fn into_parts(self) -> impl Stream<Item = Bytes> + Send {
-        let (to, mut parts) = mpsc::channel(1);
-        spawn_blocking(move || self.write(io::BufWriter::with_capacity(PART_BYTES, Parts(to))));
-        stream::poll_fn(move |context| parts.poll_recv(context))
-    }
-}
-
-struct Parts(mpsc::Sender<Bytes>);
-
-impl Write for Parts {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let part = &bytes[..bytes.len().min(PART_BYTES)];
-        self.0
-            .blocking_send(Bytes::copy_from_slice(part))
-            .map(|()| part.len())
-            .map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        parts::written(move |to| self.write(to))
     }
 }
 
@@ -133,8 +123,8 @@ pub(crate) async fn receive(
     parts: impl Stream<Item = Result<Bytes, Status>>,
     path: &Path,
 ) -> io::Result<Option<Heritage>> {
-    let (mut file, mut parts) = (tokio::fs::File::create(path).await?, pin!(parts));
-    while let Ok(Some(Ok(part))) = tokio::time::timeout(SILENCE, parts.next()).await {
+    let (mut file, mut parts) = (tokio::fs::File::create(path).await?, pin!(patiently(parts)));
+    while let Some(Ok(part)) = parts.next().await {
         file.write_all(&part).await?;
     }
     file.flush().await?;
@@ -151,6 +141,7 @@ pub(crate) struct CopyService {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) identities: Identities,
     pub(crate) states: Arc<States>,
+    pub(crate) volumes: Volumes,
     pub(crate) inspections: mpsc::Sender<Inspection>,
 }
 
@@ -187,6 +178,47 @@ impl CopyService {
         })
     }
 
+    /// Writes the running state to a file, and returns its name.
+    async fn save_to_folder(&self, folder: &Path, function: Function) -> Result<String, Status> {
+        let store = self.engine.store();
+        let unwritten = |error: io::Error| {
+            Status::resource_exhausted(format!("can't write to {}: {error}", folder.display()))
+        };
+        let sequence = self.states.checkpoint(&newest_set(store, function).await?).await?;
+        let set = newest_set(store, function).await?;
+        let size = self.states.size(&set).await;
+        if let Some(disk) = Disk::of(folder).filter(|disk| disk.room_bytes() < size) {
+            let (needed, room) = (megabytes(size), megabytes(disk.room_bytes()));
+            return Err(Status::resource_exhausted(format!(
+                "its copy needs {needed} in {}, which has room for {room}",
+                folder.display()
+            )));
+        }
+        fs::create_dir_all(folder).map_err(unwritten)?;
+        let mut skipped = 0;
+        let (draft, epoch) = loop {
+            let draft = NamedTempFile::with_prefix_in(format!("{}.unfinished-", function.name()), folder);
+            let (draft, sent) =
+                (draft.map_err(unwritten)?, self.states.saved(&set, sequence, skipped).await?);
+            let sent = parts::Reader::new(Box::pin(patiently(sent).map_err(io::Error::other)));
+            let written = spawn_blocking(move || {
+                let epoch = rewrite(sent, io::BufWriter::new(draft.as_file()))?.heritage.point().epoch;
+                draft.as_file().sync_all().map(|()| (draft, epoch))
+            });
+            match written.await.map_err(unavailable)? {
+                Ok(written) => break written,
+                Err(error) if error.raw_os_error().is_some() => return Err(unwritten(error)),
+                Err(_) => skipped += 1,
+            }
+        };
+        // Of two restores in a row, the one that fails discards its own copy.
+        let unique = name_of(draft.path()).rsplit('-').next().unwrap_or_default();
+        let copy = format!("{}.{epoch}-{unique}.state", function.name());
+        draft.persist(folder.join(&copy)).map_err(|error| unwritten(error.error))?;
+        File::open(folder)?.sync_all()?;
+        Ok(copy)
+    }
+
     async fn inspected(&self, name: CopyName) -> Result<Response<CopyName>, Status> {
         let (done, is_done) = oneshot::channel();
         self.inspections.send((name.function.clone(), done)).await.map_err(unavailable)?;
@@ -205,10 +237,12 @@ impl Copies for CopyService {
 
     async fn read(&self, request: Request<CopyName>) -> Result<Response<Self::ReadStream>, Status> {
         let name = request.into_inner();
-        let state = self
-            .state
-            .clone()
-            .ok_or_else(|| Status::unimplemented("only its own replica can read a volume"))?;
+        let Some(state) = self.state.clone() else {
+            let set = self.volumes.set_with(&name).await?;
+            let set = set.ok_or_else(|| Status::unimplemented("only its own replica can read a volume"))?;
+            let parts = self.volumes.read(&set, &name.copy).await?;
+            return Ok(Response::new(parts.map_ok(|bytes| BackupPart { bytes }).boxed()));
+        };
         let key =
             EnvironmentKey::new(&self.backend.private_key(&self.identities).await.map_err(unavailable)?);
         let source = if let Some(file) = self.snapshot(&name) {
@@ -229,36 +263,20 @@ impl Copies for CopyService {
 
     async fn set_aside(&self, request: Request<CopyName>) -> Result<Response<CopyName>, Status> {
         let (name, store) = (request.into_inner().function, self.engine.store());
-        let Some(folder) = self.state.as_ref().map(|state| state.join("states")) else {
-            return Ok(Response::new(CopyName::default()));
-        };
         let since = StateRecord::of(store, &name).await.map_err(unavailable)?.life.since;
         let function = since
             .and_then(|since| Function::of_state(&name, since))
             .ok_or_else(|| unavailable("it keeps no state"))?;
-        let unwritten = |error: io::Error| {
-            Status::resource_exhausted(format!("can't write to {}: {error}", folder.display()))
+        let set = newest_set(store, function).await?;
+        let is_new =
+            matches!(self.states.ask(&set, &Order::Status).await?.0, Reply::Done(it) if it.is_waiting);
+        let copy = match (&self.state, is_new) {
+            // The journals of the former group are its copy.
+            (Some(_), true) => String::new(),
+            (Some(state), false) => self.save_to_folder(&state.join("states"), function).await?,
+            (None, true) => self.volumes.inherit(&set).await?,
+            (None, false) => self.volumes.save(&set).await?,
         };
-        fs::create_dir_all(&folder).map_err(unwritten)?;
-        let draft =
-            tempfile::NamedTempFile::with_prefix_in(format!("{}.unfinished-", function.name()), &folder);
-        let draft = draft.map_err(unwritten)?;
-        let sequence = self.states.checkpoint(&newest_set(store, function).await?).await?;
-        let (set, mut skipped) = (newest_set(store, function).await?, 0);
-        let point = loop {
-            match receive(self.states.saved(&set, sequence, skipped).await?, draft.path())
-                .await
-                .map_err(unwritten)?
-            {
-                Some(heritage) => break heritage.point(),
-                None => skipped += 1,
-            }
-        };
-        // Of two restores at once, the one that fails discards its own copy.
-        let unique = name_of(draft.path()).rsplit('-').next().unwrap_or_default();
-        let copy = format!("{}.{}-{unique}.state", function.name(), point.epoch);
-        draft.persist(folder.join(&copy)).map_err(|error| unwritten(error.error))?;
-        File::open(&folder)?.sync_all()?;
         self.inspected(CopyName { function: name, copy }).await
     }
 
@@ -266,6 +284,8 @@ impl Copies for CopyService {
         let name = request.into_inner();
         if let Some(file) = self.snapshot(&name) {
             tokio::fs::remove_file(file).await?;
+        } else if let Some(set) = self.volumes.set_with(&name).await? {
+            self.volumes.discard(&set, &name.copy).await?;
         } else {
             let group = self.group(&name).await?;
             let set = SetRecord::table(self.engine.store()).get(&group.set).await.map_err(unavailable)?;

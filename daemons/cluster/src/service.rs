@@ -20,7 +20,7 @@ use crate::{
     api::{self, Request},
     backend::{Backend, BackendError, PodDaemon, PodEvent, Stop},
     backup,
-    copies::{CopyService, Inspection},
+    copies::{CopyService, Inspection, Volumes},
     reconcile::{self, Change},
 };
 use quorate_config::{Config, PodBackend, Replication};
@@ -189,7 +189,9 @@ async fn work(mut setup: Setup) -> Result<(), ClusterError> {
     let (inspections, inspected) = mpsc::channel(REQUESTS_MAX);
     let state = (setup.config.backend == PodBackend::Process).then(|| setup.state.clone());
     let states = Arc::new(States::new(setup.network));
-    let copies = CopyService { state, engine, backend, identities: identities.clone(), states, inspections };
+    let volumes = Volumes::new(Arc::clone(&engine), Arc::clone(&states));
+    let copies =
+        CopyService { state, engine, backend, identities: identities.clone(), states, volumes, inspections };
     let serving = api::serve(incoming, ask, copies.clone(), setup.shutdown.clone());
     // The API must stop when this future is dropped, because the service is no longer the leader then.
     let mut server = JoinSet::new();

@@ -4,12 +4,15 @@
 //! gRPC with `Replica.Status` and the health service, which reports whether the replica participates in its
 //! group. A running replica depends only on its peers, not on the control plane.
 
+mod backups;
+mod volume;
+
 use crate::{liar::Liar, program::Program, state::StateSize};
-use bytes::Bytes;
+use backups::Checkpoints;
 use futures::future::OptionFuture;
 use quorate_formats::backup;
 use quorate_pbft::{
-    Backup, Readiness, RecoveryFailed, ReplicaId, Sequence, Service, State,
+    Readiness, RecoveryFailed, ReplicaId, Service, State,
     journal::Damage,
     runtime::{
         self, JournalFailed, JournalSetup, ReplicaDetails, ReplicaSetup, ReplicaStatus, ServeFailed,
@@ -22,38 +25,30 @@ use quorate_transport::{
     build_info, calendar, identity,
     pod::{self, Attachment, FromPod, PodSpec, Predecessor, SpecError},
     proto::{
-        BackupPart, BackupRequest, ReplicaStatusRequest, ReplicaStatusResponse,
-        backups_server::{Backups, BackupsServer},
+        ReplicaStatusRequest, ReplicaStatusResponse,
+        backups_server::BackupsServer,
         replica_server::{Replica, ReplicaServer},
+        volume_server::VolumeServer,
     },
     tls::Role,
     witness,
 };
-use std::{
-    io::{self, Write},
-    path::Path,
-    pin::pin,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{io, path::Path, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     net::TcpListener,
-    sync::{mpsc, oneshot, watch},
+    sync::{mpsc, watch},
     task::JoinSet,
 };
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, service::Routes};
 use tonic_health::{ServingStatus, server::HealthReporter};
-
-/// How long a request for a backup waits for a checkpoint.
-const CHECKPOINT: Duration = Duration::from_secs(30);
+use volume::{Copies, Shrinking};
 
 /// The replicas of a set share a machine or a region, so their CPUs and disks limit them before their distance does. Fewer
 /// unfinished batches than the library's default are larger, and need less of both.
 const BATCHES_IN_FLIGHT: u64 = 2;
 
-/// The size of a message with a part of a backup.
-const PART_BYTES: usize = 1 << 20;
+/// How long a replica waits for the end of a copy that gives room back. The copy goes on afterwards.
+const COPY_WAIT: Duration = Duration::from_millis(100);
 
 /// Runs a replica until its attachment ends. A current-thread runtime is enough, because the PBFT state
 /// machine runs on its own thread.
@@ -79,7 +74,7 @@ async fn run_program(
     wrap: fn(Program) -> io::Result<Arc<dyn Service + Send + Sync>>,
 ) -> Result<(), ReplicaError> {
     let program = Program::of(&spec)?;
-    let ports = ports(&spec, attachment.peers, attachment.ended).await?;
+    let ports = ports(&spec, &attachment).await?;
     serve_as(spec, ports, attachment.send, (wrap(program.clone())?, Some(program)), |_| ()).await
 }
 
@@ -94,21 +89,27 @@ pub async fn run_as(
     service: impl Service + Send + Sync + 'static,
     adjust: impl FnOnce(&mut ReplicaSetup),
 ) -> Result<(), ReplicaError> {
-    let ports = ports(&spec, attachment.peers, attachment.ended).await?;
+    let ports = ports(&spec, &attachment).await?;
     serve_as(spec, ports, attachment.send, (service, None), adjust).await
 }
 
 /// Listens at the addresses in a specification.
 async fn ports(
     spec: &PodSpec,
-    peers: watch::Receiver<Vec<Option<String>>>,
-    ended: watch::Receiver<bool>,
+    Attachment { peers, ended, volumes, .. }: &Attachment,
 ) -> Result<Ports, ReplicaError> {
     let transport = spec.transport.as_deref().ok_or_else(|| SpecError::Replica {
         pod: spec.pod.clone(),
         missing: "the address of its PBFT transport",
     })?;
-    Ok((bind(&spec.listen).await?, bind(transport).await?, peers, ended))
+    let (listener, transport) = (bind(&spec.listen).await?, bind(transport).await?);
+    Ok(Ports {
+        listener,
+        transport,
+        peers: peers.clone(),
+        ended: ended.clone(),
+        has_volume: volumes.is_some(),
+    })
 }
 
 async fn bind(address: &str) -> Result<TcpListener, ReplicaError> {
@@ -132,15 +133,25 @@ pub async fn serve(
     send: impl Fn(&FromPod),
 ) -> Result<(), ReplicaError> {
     let program = Program::of(&spec)?;
-    serve_as(spec, (listener, transport, peers, ended), send, (program.clone(), Some(program)), |_| ()).await
+    let ports = Ports { listener, transport, peers, ended, has_volume: false };
+    serve_as(spec, ports, send, (program.clone(), Some(program)), |_| ()).await
 }
 
-/// The gRPC listener, the PBFT listener, the addresses of the peers, and the signal to shut down.
-type Ports = (TcpListener, TcpListener, watch::Receiver<Vec<Option<String>>>, watch::Receiver<bool>);
+/// What connects a replica with the world.
+struct Ports {
+    /// For gRPC.
+    listener: TcpListener,
+    /// For PBFT.
+    transport: TcpListener,
+    peers: watch::Receiver<Vec<Option<String>>>,
+    ended: watch::Receiver<bool>,
+    /// Whether its folder is a volume that no other process can see.
+    has_volume: bool,
+}
 
 async fn serve_as(
     spec: PodSpec,
-    (listener, transport, mut peers, mut ended): Ports,
+    Ports { listener, transport, mut peers, mut ended, has_volume }: Ports,
     send: impl Fn(&FromPod),
     (service, program): (impl Service + Send + Sync + 'static, Option<Program>),
     adjust: impl FnOnce(&mut ReplicaSetup),
@@ -202,8 +213,10 @@ async fn serve_as(
     let (status, details) = (handle.status(), handle.details());
     let (size, sending) = (program.as_ref().and_then(Program::state_size), Arc::new(()));
     let (backups, mut asked) = mpsc::channel(1);
-    let backups = SendsBackups { status: status.clone(), backups, sending: Arc::downgrade(&sending) };
-    let backups = size.is_some().then(|| BackupsServer::new(backups));
+    let checkpoints = Checkpoints { status: status.clone(), backups, sending: Arc::downgrade(&sending) };
+    let copies = (has_volume && size.is_some()).then(|| Arc::new(Copies::new(&spec, checkpoints.clone())));
+    let backups = size.is_some().then(|| BackupsServer::new(checkpoints));
+    let mut shrinking = size.as_ref().map(|size| Shrinking::new(size, status.clone()));
     let mut catching_up = size.is_some().then(|| status.clone());
     let status = ReplicaServer::new(StatusOf { index: ReplicaId(index), status, details, size, sending });
     let mut routes = Routes::new(status)
@@ -213,6 +226,10 @@ async fn serve_as(
     if let Some(backups) = backups {
         routes = routes.add_service(backups);
     }
+    if let Some(copies) = &copies {
+        routes = routes.add_service(VolumeServer::from_arc(Arc::clone(copies)));
+    }
+    let mut looking = pin!(OptionFuture::from(copies.as_ref().map(|copies| copies.report(&send))));
     let server = network.listen(listener, "replica", &[Role::Control])?.serve(routes, None);
     let (mut server, mut reporting) =
         (pin!(server), pin!(report(reporter, spec.probe.as_deref(), handle.status())));
@@ -220,6 +237,8 @@ async fn serve_as(
     let served = loop {
         let answer = tokio::select! {
             Some(()) = &mut engine, if program.is_some() => break Ok(()),
+            Some(()) = &mut looking, if copies.is_some() => break Ok(()),
+            Some(Some(())) = OptionFuture::from(shrinking.as_mut().map(Shrinking::next)) => None,
             served = &mut server => break served.map_err(ReplicaError::Server),
             stopped = handle.stopped() => break stopped.map_err(ReplicaError::Served),
             () = &mut reporting => break Ok(()),
@@ -229,10 +248,13 @@ async fn serve_as(
                 send(&FromPod::CaughtUp);
                 continue;
             }
-            Some(answer) = asked.recv() => answer,
+            Some(answer) = asked.recv() => Some(answer),
         };
-        // If nobody waits for it any more, it is not needed.
-        let _ = answer.send(handle.backup().await);
+        match answer {
+            // If nobody waits for it any more, it is not needed.
+            Some(answer) => _ = answer.send(handle.backup().await),
+            None => _ = tokio::time::timeout(COPY_WAIT, handle.copy_state()).await,
+        }
     };
     if let Err(error) = served {
         // A journal that fails while it is written may be whole, unlike one that has turned out to be an old copy.
@@ -322,54 +344,6 @@ struct StatusOf {
     size: Option<Arc<StateSize>>,
     /// Each backup that is being sent has a clone of this.
     sending: Arc<()>,
-}
-
-/// The gRPC service that sends the state.
-struct SendsBackups {
-    status: watch::Receiver<ReplicaStatus>,
-    /// Requests to the replica.
-    backups: mpsc::Sender<oneshot::Sender<Option<Backup>>>,
-    /// See [`StatusOf::sending`].
-    sending: Weak<()>,
-}
-
-/// Sends what is written to it as parts of a backup.
-struct Parts(mpsc::Sender<Result<BackupPart, Status>>);
-
-impl Write for Parts {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let part = &bytes[..bytes.len().min(PART_BYTES)];
-        let sent = self.0.blocking_send(Ok(BackupPart { bytes: Bytes::copy_from_slice(part) }));
-        sent.map(|()| part.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-#[tonic::async_trait]
-impl Backups for SendsBackups {
-    type ReadStream = ReceiverStream<Result<BackupPart, Status>>;
-
-    async fn read(&self, request: Request<BackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let (from, sending) = (Sequence(request.get_ref().sequence), self.sending.upgrade());
-        let gone = |_| Status::unavailable("the replica is shutting down");
-        let mut status = self.status.clone();
-        let reached = status.wait_for(|status| status.stable >= from);
-        match tokio::time::timeout(CHECKPOINT, reached).await {
-            Ok(reached) => drop(reached.map_err(|_| Status::unavailable("the replica has ended"))?),
-            Err(_) => return Err(Status::unavailable("the replica has not reached the checkpoint in time")),
-        }
-        let (answer, backup) = oneshot::channel();
-        self.backups.send(answer).await.map_err(|_| Status::unavailable("the replica is shutting down"))?;
-        let backup = backup.await.map_err(gone)?;
-        let backup = backup.ok_or_else(|| Status::not_found("there is no checkpoint yet"))?;
-        let (parts, stream) = mpsc::channel(1);
-        // If the receiver goes away, the rest is not needed.
-        tokio::task::spawn_blocking(move || drop((backup.write_to(Parts(parts)), sending)));
-        Ok(Response::new(ReceiverStream::new(stream)))
-    }
 }
 
 #[tonic::async_trait]

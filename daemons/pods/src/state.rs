@@ -47,7 +47,7 @@ pub(crate) use calls::kind_of;
 pub use quorate_formats::state::Failure;
 pub use replay::{JournalFolder, replay};
 pub use sending::{cancelled_by, checked};
-pub use snapshot::{Saved, check_alarm, check_entry, export, inspect};
+pub use snapshot::{Saved, Written, check_alarm, check_entry, export, inspect, rewrite};
 
 use crate::room::Room;
 use books::Books;
@@ -65,6 +65,7 @@ use quorate_formats::{
 use quorate_pbft::{Context, Sequence, State};
 use quorate_wasm::Module;
 use std::sync::{Arc, Mutex, PoisonError, atomic::AtomicBool};
+use tokio::sync::watch;
 
 /// The digest that identifies the values of environment variables, if there are some.
 type Variables = Option<[u8; 32]>;
@@ -88,19 +89,27 @@ pub(crate) struct StateModule {
 /// The status of a state when its replica last used it, for other threads. A replica that has just copied its state has not
 /// used it yet.
 #[derive(Debug, Default)]
-pub(crate) struct StateSize(Mutex<Option<(Sequence, Status)>>);
+pub(crate) struct StateSize {
+    known: Mutex<Option<(Sequence, Status)>>,
+    /// The last batch that has emptied the spare side.
+    pub(crate) tidied: watch::Sender<Sequence>,
+}
 
 impl StateSize {
     /// Reads may see earlier states than the last operation.
     fn note(&self, context: &Context, status: Status) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.is_none_or(|(sequence, _)| sequence <= context.sequence) {
-            *known = Some((context.sequence, status));
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.is_none_or(|(sequence, _)| sequence <= context.sequence)
+            && let Some((_, former)) = known.replace((context.sequence, status))
+            && former.is_untidy
+            && !status.is_untidy
+        {
+            self.tidied.send_replace(context.sequence);
         }
     }
 
     pub(crate) fn get(&self) -> Option<Status> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).map(|(_, status)| status)
+        self.known.lock().unwrap_or_else(PoisonError::into_inner).map(|(_, status)| status)
     }
 }
 

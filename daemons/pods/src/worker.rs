@@ -35,7 +35,7 @@ use quorate_transport::{
 };
 use quorate_wasm::MODULE_BYTES_MAX;
 use replicated::{Connect, Replicas};
-use state::{Keepers, StatesService};
+use state::{Disks, Keepers, StatesService};
 use std::sync::{Arc, Mutex};
 use tokio::{
     net::TcpListener,
@@ -57,8 +57,8 @@ pub fn run(spec: PodSpec, attachment: Attachment) -> LocalBoxFuture<'static, Res
 async fn work(spec: PodSpec, attachment: Attachment) -> Result<(), WorkerError> {
     let bound = pod::bind(&spec.listen).await;
     let listener = bound.map_err(|source| WorkerError::Bind { address: spec.listen.clone(), source })?;
-    let Attachment { send, peers, orders, ended, .. } = attachment;
-    serve_with(spec, listener, (peers, orders, ended), send, Client::connect_local).await
+    let Attachment { send, peers, orders, volumes, ended, .. } = attachment;
+    serve_with(spec, listener, (peers, orders, volumes, ended), send, Client::connect_local).await
 }
 
 /// Serves on a listener until `ended` becomes true, and reports to the cluster service through `send`.
@@ -73,16 +73,21 @@ pub async fn serve(
     send: impl Fn(&FromPod),
 ) -> Result<(), WorkerError> {
     let (_, orders) = watch::channel(None);
-    serve_with(spec, listener, (peers, orders, ended), send, Client::connect).await
+    serve_with(spec, listener, (peers, orders, None, ended), send, Client::connect).await
 }
 
-/// The addresses of the replicas, the order to replace one, and the signal to shut down.
-type Inputs = (watch::Receiver<Vec<Option<String>>>, watch::Receiver<Option<String>>, watch::Receiver<bool>);
+/// The addresses of the replicas, the order to replace one, the room on their volumes, and the signal to shut down.
+type Inputs = (
+    watch::Receiver<Vec<Option<String>>>,
+    watch::Receiver<Option<String>>,
+    Option<watch::Receiver<Option<u64>>>,
+    watch::Receiver<bool>,
+);
 
 async fn serve_with(
     spec: PodSpec,
     listener: TcpListener,
-    (peers, orders, mut ended): Inputs,
+    (peers, orders, volumes, mut ended): Inputs,
     send: impl Fn(&FromPod),
     connect: Connect,
 ) -> Result<(), WorkerError> {
@@ -93,7 +98,8 @@ async fn serve_with(
         Replication::Byzantine { .. } => {
             let replicas = Replicas::connect(&spec, &network, peers, connect)?;
             if program.function().keeps_state() {
-                Executor::State(Arc::new(Keepers::new(replicas, &spec, program.uses_outbox())?))
+                let disks = Disks::new(&spec, volumes);
+                Executor::State(Arc::new(Keepers::new(replicas, &spec, program.uses_outbox(), disks)?))
             } else {
                 Executor::Replicated(replicas, Mutex::default())
             }

@@ -3,6 +3,7 @@
 #![cfg(feature = "engines")]
 
 mod check;
+mod copies;
 mod guide;
 mod requests;
 mod state;

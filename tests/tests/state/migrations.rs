@@ -7,7 +7,7 @@ use rustix::process::Signal;
 const ENTRIES: usize = 1000;
 /// Enough for a step, but not for all entries.
 const FUEL: &str = "5000000";
-const STEPS: &str = r#"(func (export "_migrate_step") (call $step (i32.const 10)))"#;
+pub(super) const STEPS: &str = r#"(func (export "_migrate_step") (call $step (i32.const 10)))"#;
 const ENDLESS: &str = r#"(func (export "_migrate_step")
     (call $raise (i32.const 0) (i32.const 1)) (call $output (i32.const 0) (i32.const 1)))"#;
 

@@ -6,7 +6,7 @@ use quorate_records::{
     fault::{FailureMode, Fault},
     set::{CONDEMNED, Journal, Member, MemberState, SetRecord, SetState},
 };
-use quorate_transport::pod::{FromPod, ToPod};
+use quorate_transport::pod::{COPIES_REPORTED_MAX, FromPod, ToPod, Volume};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -80,6 +80,11 @@ impl Cluster {
                     self.tell_secrets(after, pod).await?;
                 }
             }
+            // A worker of an earlier release does not know this message.
+            if let Some(disk) = after.fullest_volume().filter(|_| !self.is_outdated(after, &after.worker)) {
+                self.backend.tell(&after.worker.pod, ToPod::Room(disk.room_bytes())).await?;
+            }
+            self.states.copies.volumes.spread(after);
             self.start_newcomers(&before).await?;
             self.report_interpreter(after);
             events.iter().for_each(|event| self.states.on_report(event));
@@ -294,6 +299,11 @@ fn apply_message(set: &mut SetRecord, pod: &str, message: &FromPod, now_ms: u64)
             let plain =
                 |why: &String| why.chars().filter(|letter| !letter.is_control()).take(WHY_MAX).collect();
             member.interprets = why.as_ref().map(plain);
+        }
+        FromPod::Volume(Volume { disk, copies }) => {
+            let plain = copies.iter().filter(|(name, _)| name.len() <= WHY_MAX).take(COPIES_REPORTED_MAX);
+            let copies = plain.map(|(name, bytes)| (name.clone(), *bytes)).collect();
+            member.volume = Some(Volume { disk: *disk, copies });
         }
         FromPod::Backlog { backlog } if is_worker => {
             set.backlog = Some(*backlog).filter(|it| *it != Default::default())

@@ -1,5 +1,7 @@
 //! Saves and restores the state of one function. The gateway only passes the bytes on.
 
+mod upload;
+
 use super::copies::{copy_name, of_copies};
 use crate::api::{Binary, Problem, Restoration, Restored, StateSize};
 use crate::{
@@ -14,19 +16,19 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::TryStreamExt;
 use quorate_formats::{
     encoding::Encoded,
     function::Function,
     group::set_number,
-    state::{Order, Point, Reply, RestoreReport, Status},
+    state::{Order, Point, Reply, Status},
 };
 use quorate_lifecycle::Stop;
 use quorate_process::retry::until;
 use quorate_records::{
     deployed::{self, FunctionRecord},
     set::SetRecord,
-    states::{CHECKPOINT, StateRecord, decoded, newest_set, sets_of},
+    states::{CHECKPOINT, StateRecord, newest_set, sets_of},
     table::catch_unreadable,
 };
 use quorate_request::ProblemKind;
@@ -35,10 +37,11 @@ use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 use tonic::Code;
+use upload::{Sent, send};
 use uuid::Uuid;
 
-/// How long a client may pause while it sends a state.
-const SILENCE: Duration = Duration::from_secs(60);
+/// How long a recovery waits for a group that may not work any more.
+const LAST_CHECKPOINT: Duration = Duration::from_secs(5);
 
 /// Query parameters.
 #[derive(Clone, Debug, Default, Deserialize, utoipa::IntoParams)]
@@ -145,6 +148,14 @@ async fn receiver(
         Some(stop) if how.new_group && stop != Stop::Locked => true,
         Some(_) => return Err(ProblemKind::Stopped.with(state.stopped.unwrap_or_default())),
     };
+    // A group that still works proves all its calls, and takes no further one.
+    let last_checkpoint = async {
+        let set =
+            newest_set(store, function).await.ok().filter(|_| needs_group && state.life.stop.is_none())?;
+        let hold = gateway.states.hold(&set).await.ok()?;
+        gateway.states.checkpoint(&set).await.ok().map(|_| hold)
+    };
+    let _hold = timeout(LAST_CHECKPOINT, last_checkpoint).await;
     if let Some(last) = state.life.next_number.checked_sub(1).filter(|_| needs_group) {
         deployed::abandon(store, function, &format!("{}-{last}", function.name())).await?;
         abandoned = Some(last);
@@ -171,18 +182,15 @@ async fn receiver(
 /// Saves the state that a restore is about to replace, unless it is empty. Returns the name of the copy.
 async fn set_aside(gateway: &Gateway, name: &str, function: Function) -> Result<Option<String>, Problem> {
     let copies = gateway.copies().await?;
-    let save = |set| {
-        let mut copies = copies.clone();
-        async move {
-            if matches!(gateway.states.ask(&set, &Order::Status).await?.0, Reply::Done(status) if status.bytes == 0)
-            {
-                return Ok(None);
-            }
-            let copy = copies.set_aside(copy_name(name, String::new())).await?.into_inner().copy;
-            Ok(Some(copy).filter(|copy| !copy.is_empty()))
+    let attempt = || async {
+        let set = newest_set(gateway.engine.store(), function).await?;
+        let status = gateway.states.ask(&set, &Order::Status).await?.0;
+        if matches!(status, Reply::Done(status) if status.bytes == 0) {
+            return Ok(None);
         }
+        let copy = copies.clone().set_aside(copy_name(name, String::new())).await?.into_inner().copy;
+        Ok(Some(copy).filter(|copy| !copy.is_empty()))
     };
-    let attempt = || async { save(newest_set(gateway.engine.store(), function).await?).await };
     let is_final = |saved: &Result<_, tonic::Status>| {
         saved.as_ref().err().is_none_or(|status| status.code() == Code::ResourceExhausted)
     };
@@ -192,6 +200,15 @@ async fn set_aside(gateway: &Gateway, name: &str, function: Function) -> Result<
             status.message()
         ))
     })
+}
+
+/// Keeps the last proven state of a group that a recovery has given up, as far as its replicas still have one.
+async fn set_former_group_aside(gateway: &Gateway, name: &str) -> Option<String> {
+    let copy = gateway.copies().await.ok()?.set_aside(copy_name(name, String::new())).await;
+    let copy = copy.inspect_err(|status| {
+        tracing::warn!(function = name, error = status.message(), "made no copy of a former group's state")
+    });
+    Some(copy.ok()?.into_inner().copy).filter(|copy| !copy.is_empty())
 }
 
 /// Replaces the state of a function. The replicas switch to the whole new state, or keep the former one.
@@ -215,12 +232,12 @@ pub(super) async fn restore(
 ) -> Result<Json<Restored>, Problem> {
     let (deployed, function) = gateway.state_of(&name).await?;
     let (set, state) = receiver(&gateway, &deployed, function, how).await?;
-    let set_aside =
-        if how.new_group || set.is_waiting { None } else { set_aside(&gateway, &name, function).await? };
+    let is_first = how.new_group || set.is_waiting;
+    let inherited = if is_first { set_former_group_aside(&gateway, &name).await } else { None };
     let first = RestorePart {
         forced: how.skip_migration,
         upload: Uuid::now_v7().as_u64_pair().1,
-        first: how.new_group || set.is_waiting,
+        first: is_first,
         known: state.lineage.as_ref().map(Encoded::to_bytes).unwrap_or_default(),
         function: if how.new_group && !how.use_file { deployed.name } else { String::new() },
         ..RestorePart::default()
@@ -228,7 +245,9 @@ pub(super) async fn restore(
     // The worker may have restarted meanwhile.
     let is_same = |now: &SetRecord, _: &Status| now.name == set.name;
     let set = gateway.once_started(function, is_same, gateway.patience(), async |set| Ok(set)).await?;
-    let (status, report) = match send(&gateway, &set, first, body).await? {
+    let copying = async { if is_first { Ok(inherited) } else { set_aside(&gateway, &name, function).await } };
+    let Sent { end, set_aside } = send(&gateway, &set, first, body, copying).await?;
+    let (status, report) = match end {
         Ok(restored) => restored,
         Err(reason) if how.new_group && set.is_waiting => {
             // Another recovery may have given it one.
@@ -278,54 +297,4 @@ pub(super) async fn restore(
         dropped_messages: report.dropped.any(),
         unmoved_messages: report.unmoved.any(),
     }))
-}
-
-/// Passes a file on to a worker. Returns the new status of its replicas with its report, or why they have not taken the file.
-async fn send(
-    gateway: &Gateway,
-    set: &SetRecord,
-    first: RestorePart,
-    body: Body,
-) -> Result<Result<(Status, RestoreReport), String>, Problem> {
-    let (failed, function, upload) = (|status| of_replicas(&status), set.function, first.upload);
-    let part = |bytes, last| RestorePart { bytes, last, ..RestorePart::default() };
-    // Without its last part, the worker knows that the file was cut off.
-    let parts = stream::unfold(Some(body.into_data_stream()), move |body| async move {
-        let mut body = body?;
-        Some(match timeout(SILENCE, body.next()).await.ok()? {
-            Some(bytes) => (part(bytes.ok()?, false), Some(body)),
-            None => (part(Default::default(), true), None),
-        })
-    });
-    let mut report = RestoreReport::default();
-    let (reply, reason) = match gateway
-        .states
-        .worker_of(set)
-        .map_err(failed)?
-        .restore(stream::iter([first]).chain(parts))
-        .await
-    {
-        Ok(reply) => {
-            // A worker of an earlier release sends none.
-            report = RestoreReport::from_slice(&reply.get_ref().report).unwrap_or_default();
-            decoded(reply.into_inner()).map_err(failed)?
-        }
-        Err(status) if status.code() == Code::InvalidArgument => return Ok(Err(status.message().into())),
-        // The worker may have ended after the switch. The replicas know.
-        Err(broken) => {
-            let store = gateway.engine.store();
-            let ask =
-                || async { gateway.states.ask(&newest_set(store, function).await?, &Order::Status).await };
-            match until(ask, Result::is_ok).await {
-                Ok((Reply::Done(status), reason)) if status.restored == upload => {
-                    (Reply::Done(Status { changed_ms: 0, ..status }), reason)
-                }
-                _ => {
-                    let why = broken.message();
-                    return Err(ProblemKind::OutcomeUnknown.with(format!("the restore broke off ({why}), and the replicas have not confirmed it; look at the state before you repeat it")));
-                }
-            }
-        }
-    };
-    Ok(if let Reply::Done(status) = reply { Ok((status, report)) } else { Err(reason) })
 }

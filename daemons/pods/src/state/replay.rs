@@ -121,7 +121,7 @@ impl Replay<'_> {
 
     fn reach<'a>(&self, journal: &'a JournalFolder, end: Sequence) -> io::Result<Reach<'a>> {
         let replica = self.open(journal, end)?;
-        let digest = state_of(&replica)?.write(io::sink())?;
+        let digest = state_of(&replica)?.write(io::sink())?.sha256;
         let stable = replica.backup().map(|backup| backup.sequence());
         Ok(Reach {
             journal,

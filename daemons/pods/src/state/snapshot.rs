@@ -70,7 +70,7 @@ impl Saved {
         Self::of(state, version)
     }
 
-    pub(super) fn of(mut state: State, version: u32) -> io::Result<Self> {
+    pub(crate) fn of(mut state: State, version: u32) -> io::Result<Self> {
         match version {
             0 => StateModule::migrate(&mut state),
             1..=RULES => {}
@@ -111,26 +111,50 @@ impl Saved {
         parts.send()
     }
 
-    /// Writes it as orders, and returns their digest, which is the same for equal states.
+    /// Writes it as orders. Equal states give the same file.
     ///
     /// # Errors
     /// When writing fails.
-    pub fn write(&self, mut file: impl Write) -> io::Result<[u8; 32]> {
-        let mut digest = Sha256::new_with_prefix(MAGIC);
-        file.write_all(MAGIC)?;
-        let mut write = |order: Order| {
-            let framed = order.to_bytes().to_bytes();
-            digest.update(&framed);
-            file.write_all(&framed)
-        };
-        self.stage(&mut write)?;
-        write(Order::Adopt(Box::new(Adoption {
-            heritage: Some(self.heritage.clone()),
-            ..Adoption::default()
-        })))?;
-        let digest = digest.finalize();
-        file.write_all(&digest).map(|()| digest.into())
+    pub fn write(&self, file: impl Write) -> io::Result<Written> {
+        write_orders(file, |to| self.stage(to).map(|()| self.heritage.clone()))
     }
+}
+
+/// A file of orders.
+pub struct Written {
+    /// What its state says about itself.
+    pub heritage: Heritage,
+    /// The digest of the whole file.
+    pub sha256: [u8; 32],
+}
+
+fn write_orders(
+    mut file: impl Write,
+    content: impl FnOnce(Stage<'_>) -> io::Result<Heritage>,
+) -> io::Result<Written> {
+    let mut digest = Sha256::new_with_prefix(MAGIC);
+    file.write_all(MAGIC)?;
+    let mut write = |order: Order| {
+        let framed = order.to_bytes().to_bytes();
+        digest.update(&framed);
+        file.write_all(&framed)
+    };
+    let heritage = content(&mut write)?;
+    write(Order::Adopt(Box::new(Adoption { heritage: Some(heritage.clone()), ..Adoption::default() })))?;
+    let end = digest.clone().finalize();
+    file.write_all(&end)?;
+    file.flush()?;
+    Ok(Written { heritage, sha256: digest.chain_update(end).finalize().into() })
+}
+
+/// Checks a saved state, and writes it as orders. That leaves out what a restore has staged beside it.
+///
+/// # Errors
+/// As [`inspect`], for JSON Lines, and when writing fails.
+pub fn rewrite(file: impl Read, to: impl Write) -> io::Result<Written> {
+    write_orders(to, |to| {
+        read_within(file, Some(to), 2 * SAVED_BYTES_MAX)?.heritage.ok_or_else(backup::damaged)
+    })
 }
 
 /// Checks an entry from a file.
@@ -195,7 +219,11 @@ pub(crate) struct Found {
 }
 
 /// Checks a file as far as its form allows, and can also pass on its content.
-pub(crate) fn read(mut file: impl Read, stage: Option<Stage<'_>>) -> io::Result<Found> {
+pub(crate) fn read(file: impl Read, stage: Option<Stage<'_>>) -> io::Result<Found> {
+    read_within(file, stage, SAVED_BYTES_MAX)
+}
+
+fn read_within(mut file: impl Read, stage: Option<Stage<'_>>, bytes_max: u64) -> io::Result<Found> {
     let snapshot = |heritage| Found { heritage: Some(heritage), is_whole: true };
     let mut start = Vec::new();
     file.by_ref().take(MAGIC.len() as u64).read_to_end(&mut start)?;
@@ -208,7 +236,8 @@ pub(crate) fn read(mut file: impl Read, stage: Option<Stage<'_>>) -> io::Result<
         let is_whole = read_entries(file, Parts::new(stage.map_or(ignore, |stage| stage)))?;
         return Ok(Found { heritage: None, is_whole });
     }
-    let saved = Saved::read(file)?;
+    let (state, version) = backup::read_within(file, bytes_max)?;
+    let saved = Saved::of(state, version)?;
     stage.map_or(Ok(()), |stage| saved.stage(stage))?;
     Ok(snapshot(saved.heritage))
 }

@@ -2,6 +2,7 @@
 
 mod alarms;
 mod consignments;
+mod disks;
 mod drain;
 mod errands;
 mod failed_alarms;
@@ -17,6 +18,7 @@ mod service;
 mod versions;
 mod wanted;
 
+pub(super) use disks::Disks;
 pub(super) use errands::Taken;
 pub(super) use service::StatesService;
 
@@ -50,7 +52,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -91,12 +93,17 @@ pub(super) struct Keepers {
     paths: Mutex<BTreeMap<String, FastPath>>,
     /// Shared by the ordered calls in flight, and taken by a backup.
     calls: Arc<RwLock<()>>,
+    /// Shared like `calls`, and taken by a restore from the copy of the former state until the switch. A backup can pass it.
+    fence: RwLock<()>,
+    disks: Disks,
     /// Taken by a restore, a migration or the upload of a module, and by what would remove their parts.
     spare_side: tokio::sync::Mutex<()>,
     /// Taken by a migration while the replicas hold back writes.
     migrating: RwLock<()>,
     /// Tells that a restore has ended, or that a migration may have been left behind.
     untidy: Notify,
+    /// Whether the replicas wait for one more checkpoint to give room back.
+    has_tidied: AtomicBool,
     /// Tells that the replicas can answer calls.
     pub(super) opened: Notify,
     /// Counts the changes of the state. It begins with the time, so that no other worker has the same count.
@@ -122,12 +129,17 @@ type Failed = (Kind, String);
 type Replied = (Reply, Option<Proof>, Bytes);
 
 impl Keepers {
-    pub(super) fn new(replicas: Replicas, spec: &PodSpec, uses_outbox: bool) -> Result<Self, SpecError> {
+    pub(super) fn new(
+        replicas: Replicas,
+        spec: &PodSpec,
+        uses_outbox: bool,
+        disks: Disks,
+    ) -> Result<Self, SpecError> {
         let file = spec.module.as_ref();
         let key = file.and_then(|file| Some(file.key.as_ref()?.cipher()));
         let variables = key.as_ref().zip(file.and_then(|file| file.variables.as_ref()));
         let variables = variables.map(|(key, variables)| key.encrypt(variables)).unwrap_or_default();
-        let (paths, calls, spare_side, migrating, untidy, opened, bell, epoch, ordered, proven) =
+        let (paths, calls, fence, spare_side, migrating, untidy, opened, bell, epoch, ordered, proven) =
             Default::default();
         let started_ms = alarms::now_ms();
         Ok(Self {
@@ -149,9 +161,12 @@ impl Keepers {
             rules: spec.rules(),
             paths,
             calls,
+            fence,
+            disks,
             spare_side,
             migrating,
             untidy,
+            has_tidied: false.into(),
             opened,
             bell,
             activity: Activity::default(),
@@ -159,6 +174,11 @@ impl Keepers {
             ordered,
             proven,
         })
+    }
+
+    /// Waits until no backup and no restore holds back what may change the state. They wait until the result is dropped.
+    async fn admission(&self) -> impl Send + use<'_> {
+        (self.fence.read().await, self.calls.read().await)
     }
 
     fn note_change(&self) {
@@ -197,14 +217,15 @@ impl Keepers {
     pub(super) async fn keep_up(&self) {
         let mut proven_ms = 0;
         loop {
-            let _ = tokio::time::timeout(UPKEEP, self.untidy.notified()).await;
+            let is_calm = tokio::time::timeout(UPKEEP, self.untidy.notified()).await.is_err();
             let Ok(Reply::Done(status)) = self.order(&Order::Status, true).await else { continue };
             if let Ok(_spare) = self.spare_side.try_lock()
                 && (status.is_untidy || status.answer_bytes > 0)
             {
                 self.tidy().await;
             }
-            if status.changed_ms != proven_ms && self.checkpoint().await.is_ok() {
+            let frees_room = status.is_untidy || is_calm && self.has_tidied.swap(false, Ordering::Relaxed);
+            if (status.changed_ms != proven_ms || frees_room) && self.checkpoint().await.is_ok() {
                 proven_ms = status.changed_ms;
             }
         }
@@ -224,6 +245,13 @@ impl Keepers {
 
     async fn tidy(&self) {
         while matches!(self.order(&Order::Tidy, false).await, Ok(Reply::Done(status)) if status.is_untidy) {}
+    }
+
+    /// Empties the spare side. The replicas free its room on their disks at the next two checkpoints.
+    async fn give_room_back(&self) {
+        self.tidy().await;
+        self.has_tidied.store(true, Ordering::Relaxed);
+        let _ = self.checkpoint().await;
     }
 
     /// The outcome of a call.
@@ -254,7 +282,7 @@ impl Keepers {
     async fn answer(&self, asked: &proto::Operation) -> Result<proto::Outcome, Failed> {
         let end = Instant::now() + Duration::from_millis(asked.patience_ms.into());
         loop {
-            if let Some(outcome) = self.try_call(asked).await? {
+            if let Some(outcome) = self.try_call(asked, end).await? {
                 return Ok(outcome);
             }
             let late = |_| (Kind::Busy, "writes wait for a migration".to_owned());
@@ -263,7 +291,11 @@ impl Keepers {
     }
 
     /// `None` if the call has to wait for a migration.
-    async fn try_call(&self, asked: &proto::Operation) -> Result<Option<proto::Outcome>, Failed> {
+    async fn try_call(
+        &self,
+        asked: &proto::Operation,
+        end: Instant,
+    ) -> Result<Option<proto::Outcome>, Failed> {
         let Some(Order::Call(call)) = Order::from_bytes(asked.state_call.clone()) else {
             // A scheduler of another release may soon be replaced.
             return Err((Kind::Unavailable, "the call has another encoding".to_owned()));
@@ -278,6 +310,8 @@ impl Keepers {
         {
             return outcome(asked.tag, call.attempt, replied).map(Some);
         }
+        let late = |_| (Kind::Busy, "writes wait for a restore".to_owned());
+        let _fence = timeout_at(end, self.fence.read()).await.map_err(late)?;
         let _in_flight = self.calls.read().await;
         if asked.epoch_max > 0 {
             // A restore whose command was interrupted may have switched the state without telling this worker.

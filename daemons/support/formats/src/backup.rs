@@ -23,6 +23,19 @@ pub fn file(state: &Path, function: &str) -> PathBuf {
     state.join("states").join(format!("{function}.backup"))
 }
 
+/// The name of a copy on the volumes of a function's replicas. It has half of the file's digest, so that no replica can send
+/// another file for it.
+#[must_use]
+pub fn copy_name(function: &str, epoch: u64, sha256: &[u8; 32]) -> String {
+    format!("{function}.{epoch}{}", copy_suffix(sha256))
+}
+
+/// The end of such a name.
+#[must_use]
+pub fn copy_suffix(sha256: &[u8; 32]) -> String {
+    format!("-{}.state", crate::hex::encode(&sha256[..16]))
+}
+
 /// Begins a file with the members of the group. Its backup has to follow.
 ///
 /// # Errors

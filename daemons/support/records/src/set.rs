@@ -18,8 +18,11 @@ use quorate_formats::group::{self, Abridged, Replication};
 use quorate_formats::{alarms::FailedAlarms, function::Function, hex, state::outbox::Backlog};
 use quorate_pbft::{Configuration, ReplicaId, membership::Chain};
 use quorate_process::build_info::BuildInfo;
+use quorate_process::machine::Disk;
 use quorate_transport::pod::Switch;
+use quorate_transport::pod::Volume;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::{sync::Arc, time::Duration};
 
 /// The prefix of the sets' records in the store, followed by the set's name.
@@ -281,6 +284,25 @@ impl SetRecord {
         &self.replicas[..self.replicas.len().min(self.replication.replicas() as usize)]
     }
 
+    /// The disk with the least free space among the replicas' volumes, apart from as many as may lie.
+    #[must_use]
+    pub fn fullest_volume(&self) -> Option<Disk> {
+        let mut disks = Vec::from_iter(self.replicas.iter().filter_map(|it| Some(it.volume.as_ref()?.disk)));
+        disks.sort_by_key(|disk| disk.free_bytes);
+        disks.get(self.replication.faulty() as usize).copied()
+    }
+
+    /// The name and the size of each copy that a correct replica has on its volume.
+    #[must_use]
+    pub fn copies(&self) -> BTreeMap<&str, u64> {
+        let mut holders = BTreeMap::<_, u32>::new();
+        for copy in self.replicas.iter().flat_map(|replica| &replica.volume).flat_map(|it| &it.copies) {
+            *holders.entry(copy).or_default() += 1;
+        }
+        holders.retain(|_, count| *count > self.replication.faulty());
+        holders.into_keys().map(|(name, bytes)| (name.as_str(), *bytes)).collect()
+    }
+
     /// The number of replicas that have lost their journals, if the others are too few to replace them.
     #[must_use]
     pub fn too_many_lost(&self) -> Option<usize> {
@@ -346,9 +368,18 @@ pub struct Member {
     /// Why this incarnation only interprets its module, if it has said so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interprets: Option<String>,
+    /// What a replica has last said about its volume; `None` outside Kubernetes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<Volume>,
 }
 
 impl Member {
+    /// Whether it has said that it has a copy on its volume.
+    #[must_use]
+    pub fn has_copy(&self, name: &str) -> bool {
+        self.volume.as_ref().is_some_and(|volume| volume.copies.contains_key(name))
+    }
+
     /// The worker of a set, or the replica with this index, which starts for the first time.
     #[must_use]
     pub fn new(set: &str, index: Option<u32>) -> Self {
@@ -364,6 +395,7 @@ impl Member {
             joined_ms: None,
             revision: None,
             interprets: None,
+            volume: None,
         }
     }
 }

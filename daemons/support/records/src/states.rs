@@ -24,6 +24,7 @@ use quorate_transport::{
         BackupRequest, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, DeployRequest,
         DrainRequest, MESSAGE_BYTES_MAX, ReplicaStatusRequest, ReplicaStatusResponse, StateOrder, StateReply,
         backups_client::BackupsClient, replica_client::ReplicaClient, states_client::StatesClient,
+        volume_client::VolumeClient,
     },
     tls::Name,
 };
@@ -77,7 +78,8 @@ pub async fn newest_set(store: &dyn Store, function: Function) -> Result<SetReco
 }
 
 /// The newest of these sets that has had the state.
-fn holder(sets: &[SetRecord]) -> Option<&SetRecord> {
+#[must_use]
+pub fn holder(sets: &[SetRecord]) -> Option<&SetRecord> {
     sets.iter().rfind(|set| set.start_ms.is_some())
 }
 
@@ -91,6 +93,16 @@ pub async fn within<T>(
 ) -> Result<T, Status> {
     let late = |_| Err(Status::unavailable("the replicas have not answered in time"));
     tokio::time::timeout(patience, answer).await.unwrap_or_else(late)
+}
+
+/// The parts of a file that a replica sends. They end with an error if it pauses for too long.
+pub fn patiently(
+    parts: impl Stream<Item = Result<Bytes, Status>>,
+) -> impl Stream<Item = Result<Bytes, Status>> {
+    stream::try_unfold(Box::pin(parts), |mut parts| async move {
+        let part = within(CHECKPOINT, parts.next().map(Option::transpose)).await?;
+        Ok(part.map(|part| (part, parts)))
+    })
 }
 
 /// Decodes a worker's reply, and returns it with the reason of a refusal.
@@ -155,6 +167,14 @@ impl States {
     /// When it has no address.
     pub fn worker_of(&self, set: &SetRecord) -> Result<StatesClient<Channel>, Status> {
         Ok(StatesClient::new(self.channel(&set.worker)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    /// The copies on the volume of a replica.
+    ///
+    /// # Errors
+    /// When it has no address.
+    pub fn volume_of(&self, replica: &Member) -> Result<VolumeClient<Channel>, Status> {
+        Ok(VolumeClient::new(self.channel(replica)?))
     }
 
     /// The reply of a set's replicas to an order that changes nothing, with the reason of a refusal.

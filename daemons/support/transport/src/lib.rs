@@ -10,6 +10,7 @@ mod file_backed;
 pub mod identity;
 pub mod network;
 mod ownership;
+pub mod parts;
 pub mod pod;
 pub mod proto;
 pub mod tls;

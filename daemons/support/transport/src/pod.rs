@@ -31,9 +31,11 @@ use quorate_pbft::{
     membership::Chain,
     runtime::AddressBook,
 };
+use quorate_process::machine::Disk;
 use quorate_request::{Durability, FunctionLimits};
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -493,11 +495,26 @@ pub enum FromPod {
         /// Those that have failed, if any have.
         failed: Option<FailedAlarms>,
     },
+    /// A replica has looked at its volume. Only those with a volume of their own do.
+    Volume(Volume),
     /// A replica can't use its journal, so it has to be replaced.
     Damaged {
         /// Why.
         reason: String,
     },
+}
+
+/// The most copies that a replica reports. It has the older ones, too.
+pub const COPIES_REPORTED_MAX: usize = 100;
+
+/// The volume of a replica in Kubernetes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volume {
+    /// Its space, within a few percent.
+    pub disk: Disk,
+    /// The size of each state that was set aside there, by the name of its copy.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub copies: BTreeMap<String, u64>,
 }
 
 /// A message to a pod.
@@ -525,6 +542,9 @@ pub enum ToPod {
     Environment(Environment),
     /// The key for the variables in the state of the pod's module.
     Key(StateKey),
+    /// Tells a worker how many bytes a migration or a restore may take on each of its replicas' volumes. A pod of an earlier
+    /// release closes the connection at this message.
+    Room(u64),
 }
 
 /// Asks the kernel to end this process with its parent, so that even a stopped one does not outlive it.
@@ -551,6 +571,8 @@ pub struct Attachment {
     pub environment: watch::Receiver<Option<Environment>>,
     /// The received key for the variables in its state.
     pub key: watch::Receiver<Option<StateKey>>,
+    /// The last received [`ToPod::Room`]; `None` if all pods share the disk of one machine.
+    pub volumes: Option<watch::Receiver<Option<u64>>>,
     /// Becomes true when the pod has to end.
     pub ended: watch::Receiver<bool>,
 }
@@ -573,7 +595,7 @@ impl Attachment {
             }
             end.send_replace(true);
         });
-        attachment
+        Self { volumes: None, ..attachment }
     }
 }
 
@@ -584,6 +606,7 @@ struct LatestMessages {
     module: watch::Sender<Vec<u8>>,
     environment: watch::Sender<Option<Environment>>,
     key: watch::Sender<Option<StateKey>>,
+    room: watch::Sender<Option<u64>>,
 }
 
 impl LatestMessages {
@@ -595,14 +618,16 @@ impl LatestMessages {
         let (to_module, module) = watch::channel(Vec::new());
         let (to_environment, environment) = watch::channel(None);
         let (to_key, key) = watch::channel(None);
+        let (room, volumes) = watch::channel(None);
         let latest = Self {
             peers: to_peers,
             orders: to_orders,
             module: to_module,
             environment: to_environment,
             key: to_key,
+            room,
         };
-        (latest, Attachment { send, peers, orders, module, environment, key, ended })
+        (latest, Attachment { send, peers, orders, module, environment, key, volumes: Some(volumes), ended })
     }
 
     fn update(&self, message: ToPod) {
@@ -611,6 +636,7 @@ impl LatestMessages {
             ToPod::Reconfigure { order } => drop(self.orders.send_replace(Some(order))),
             ToPod::Environment(variables) => drop(self.environment.send_replace(Some(variables))),
             ToPod::Key(key) => drop(self.key.send_replace(Some(key))),
+            ToPod::Room(bytes) => drop(self.room.send_replace(Some(bytes))),
             ToPod::Module { at, part } => {
                 self.module.send_if_modified(|module| match hex::decode(&part) {
                     // Other parts were received on an earlier connection.

@@ -117,6 +117,7 @@ fn told_of(event: &PodEvent) -> (String, What) {
         PodEvent::Message { pod, incarnation, message: FromPod::Interprets { .. } } => {
             (pod, incarnation, "interprets")
         }
+        PodEvent::Message { pod, incarnation, message: FromPod::Volume(_) } => (pod, incarnation, "volume"),
         PodEvent::Ended { pod, incarnation, .. } => (pod, incarnation, "ended"),
     };
     (pod.clone(), What::Became { incarnation: *incarnation, word: word.into() })

@@ -7,7 +7,7 @@ use crate::{
 };
 use quorate_lifecycle::{Deployed, Facts, Journal, Stop};
 use quorate_records::{deployed, set::SetRecord, states::StateCopy};
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 impl Cluster {
     /// Lets the records of the state, of its function and of its set follow the life cycle.
@@ -73,7 +73,13 @@ impl Cluster {
                 life.stop.is_some() || life.is_backup || facts.deployed == Deployed::Unknown,
             )
         });
-        Ok(journals.chain(files).collect())
+        let sets = facts.groups.iter().filter_map(|group| self.sets.get(&stored.set(group.id)));
+        let on_volumes = BTreeMap::from_iter(sets.flat_map(SetRecord::copies)).into_iter();
+        let on_volumes = on_volumes.map(|(name, bytes)| StateCopy {
+            bytes: Some(bytes),
+            ..copy(name.into(), None, life.stop.is_some())
+        });
+        Ok(journals.chain(files).chain(on_volumes).collect())
     }
 
     fn advice(&self, stored: &Stored, facts: &Facts, stop: Stop) -> String {

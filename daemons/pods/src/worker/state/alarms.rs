@@ -118,7 +118,7 @@ impl Keepers {
 
     /// Whether an alarm has rung.
     async fn ring(&self, round: u64) -> bool {
-        let in_flight = (self.activity.enter_to_call(Purpose::Duty).await, self.calls.read().await);
+        let in_flight = (self.activity.enter_to_call(Purpose::Duty).await, self.admission().await);
         let submitted = Instant::now();
         let replied = self.submit(Order::Ring(round).to_bytes(), Options::default(), PATIENCE).await;
         drop(in_flight);

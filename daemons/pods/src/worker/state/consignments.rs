@@ -24,7 +24,7 @@ impl Keepers {
     pub(super) async fn fetch(&self, take: &Take) -> Consignment {
         loop {
             // During a backup, nothing leaves that its checkpoint may lack.
-            let in_flight = self.calls.read().await;
+            let in_flight = self.admission().await;
             let reply = if self.rules >= RULES_OF_OUTCOMES {
                 self.order(&Order::Fetch((self.number, take.clone())), true).await
             } else {

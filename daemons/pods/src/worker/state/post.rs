@@ -127,7 +127,7 @@ impl Keepers {
 
     /// Submits an order about messages, and passes its log on. A backup holds it back like a call.
     pub(super) async fn post(&self, post: Post) -> Result<Reply, Failed> {
-        let in_flight = self.calls.read().await;
+        let in_flight = self.admission().await;
         let submitted = Instant::now();
         let replied = self.submit(Order::Post(post).to_bytes(), Options::default(), PATIENCE).await;
         drop(in_flight);

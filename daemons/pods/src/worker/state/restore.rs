@@ -2,7 +2,8 @@
 
 use super::{Keepers, UPGRADING, progress::Progress};
 use crate::state::snapshot::{self, Found};
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
+use futures::{Stream, StreamExt, stream};
 use quorate_formats::{
     encoding::Encoded,
     state::{
@@ -10,25 +11,45 @@ use quorate_formats::{
         Status as StateStatus,
     },
 };
-use quorate_transport::proto::RestorePart;
-use std::{
-    collections::HashSet,
-    io::{self, Read},
+use quorate_transport::{parts, proto::RestorePart};
+use std::{collections::HashSet, io, time::Duration};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::spawn_blocking,
+    time::timeout,
 };
-use tokio::{runtime::Handle, sync::mpsc, task::spawn_blocking};
 use tonic::{Status, Streaming};
 
+/// How long the fence stands without a word from the client, who is setting the former state aside.
+const SILENCE: Duration = Duration::from_secs(20);
+
+/// The reply has the time of the saved state's last change, or comes with the reason of a refusal.
+type Restored = ((Reply, String), RestoreReport);
+
 impl Keepers {
-    /// The reply has the time of the saved state's last change, or comes with the reason of a refusal.
+    /// With `fenced`, the state does not change between that notice and the switch, which the client has to ask for.
     pub(super) async fn restore(
         &self,
         first: RestorePart,
         file: Streaming<RestorePart>,
-    ) -> Result<((Reply, String), RestoreReport), Status> {
+        fenced: Option<oneshot::Sender<()>>,
+    ) -> Result<Restored, Status> {
         if self.rules < RULES_OF_LINEAGE {
             return Err(Status::unavailable(UPGRADING));
         }
         let _spare = self.spare_side.lock().await;
+        let restored = self.replace_state(first, file, fenced).await;
+        // Also, if too many replicas are lost now, the others must not offer the former state.
+        self.give_room_back().await;
+        restored
+    }
+
+    async fn replace_state(
+        &self,
+        first: RestorePart,
+        mut file: Streaming<RestorePart>,
+        fenced: Option<oneshot::Sender<()>>,
+    ) -> Result<Restored, Status> {
         let order = async |order| {
             self.explained(&order, false).await.map_err(|(_, detail)| Status::unavailable(detail))
         };
@@ -44,24 +65,29 @@ impl Keepers {
         }
         self.tidy().await;
         let RestorePart { upload, forced: is_forced, keeps_time, known, function, .. } = first.clone();
-        let (file, (to, mut parts)) =
-            (Upload { part: first, file, runtime: Handle::current() }, mpsc::channel(1));
+        let (to, mut parts) = mpsc::channel(1);
         let mut pass = move |order| to.blocking_send(order).map_err(|_| io::ErrorKind::BrokenPipe.into());
-        let reading = spawn_blocking(move || snapshot::read(file, Some(&mut pass)));
+        let reading = spawn_blocking(move || {
+            let found = snapshot::read(parts::Reader::new(content(first, &mut file)), Some(&mut pass));
+            (found, file)
+        });
         let (mut saved_ids, mut saved_messages) = (HashSet::new(), MessageCounts::default());
+        let (room, mut staged) = (self.disks.room(), 0);
         while let Some(mut part) = parts.recv().await {
             for (id, shelf) in snapshot::messages(&part) {
                 saved_ids.insert(id);
                 saved_messages.add(shelf);
             }
             snapshot::number(&mut part, upload);
+            staged += part.to_bytes().len() as u64;
+            room.admit("the restore", staged).map_err(Status::invalid_argument)?;
             match order(part).await? {
                 (Reply::Done(_), _) => {}
                 (Reply::Invalid, _) => return Err(Status::unavailable(UPGRADING)),
                 refused => return Ok((refused, RestoreReport::default())),
             }
         }
-        let found = reading.await.map_err(|error| Status::internal(error.to_string()))?;
+        let (found, file) = reading.await.map_err(|error| Status::internal(error.to_string()))?;
         let Found { heritage, is_whole } =
             found.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let known = Lineage::from_bytes(known);
@@ -83,17 +109,21 @@ impl Keepers {
             dropped: MessageCounts::default(),
             unmoved: if is_own { MessageCounts::default() } else { saved_messages },
         };
+        // Whatever changed the former state from here on would be in no copy.
+        let _fence = self.fence.write().await;
+        if let Some(fenced) = fenced {
+            let _ = fenced.send(());
+            await_switch(file).await?;
+        }
         // Only the function's own snapshot replaces its outbox.
-        let mut uncompared = is_own.then_some(saved_ids);
+        if is_own {
+            report.dropped = self.messages_except(&saved_ids).await?;
+        }
         let adopt = Order::Adopt(Box::new(Adoption { upload, heritage, is_forced, known, keeps_time }));
         let mut progress =
             Progress::new(&self.bell, "the migration of a restore", runs.map_or(0, |runs| runs.version));
         let reply = loop {
-            // Calls that are in flight belong to the former state.
-            let _calls = self.calls.write().await;
-            if let Some(saved_ids) = uncompared.take() {
-                report.dropped = self.messages_except(&saved_ids).await?;
-            }
+            let _in_flight = self.calls.read().await;
             let reply = order(adopt.clone()).await;
             let Ok((Reply::Migrating(migrating), _)) = reply else {
                 let _ = order(Order::Lineage).await;
@@ -109,9 +139,6 @@ impl Keepers {
         self.note_change();
         Ok(match reply? {
             (Reply::Done(status), reason) => {
-                // If too many replicas are lost now, the others must not offer the former state.
-                self.tidy().await;
-                let _ = self.checkpoint().await;
                 ((Reply::Done(StateStatus { changed_ms, ..status }), reason), report)
             }
             refused => (refused, RestoreReport::default()),
@@ -138,19 +165,27 @@ impl Keepers {
     }
 }
 
-/// The parts of a file that arrive, for a thread that may block.
-struct Upload {
-    part: RestorePart,
-    file: Streaming<RestorePart>,
-    runtime: Handle,
+/// The bytes of a file up to its last part.
+fn content(
+    first: RestorePart,
+    rest: &mut Streaming<RestorePart>,
+) -> impl Stream<Item = io::Result<Bytes>> + Unpin {
+    let parts = stream::try_unfold((first.last, rest), async |(has_ended, rest)| {
+        if has_ended {
+            return Ok(None);
+        }
+        let next = rest.message().await.ok().flatten();
+        let next = next.ok_or_else(|| io::Error::other("the file was cut off"))?;
+        Ok(Some((next.bytes, (next.last, rest))))
+    });
+    Box::pin(stream::iter([Ok(first.bytes)]).chain(parts))
 }
 
-impl Read for Upload {
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        while self.part.bytes.is_empty() && !self.part.last {
-            let next = self.runtime.block_on(self.file.message()).ok().flatten();
-            self.part = next.ok_or_else(|| io::Error::other("the file was cut off"))?;
+async fn await_switch(mut parts: Streaming<RestorePart>) -> Result<(), Status> {
+    while let Ok(Ok(Some(part))) = timeout(SILENCE, parts.message()).await {
+        if part.switches {
+            return Ok(());
         }
-        (&mut self.part.bytes).reader().read(to)
     }
+    Err(Status::aborted("the former state was not set aside"))
 }

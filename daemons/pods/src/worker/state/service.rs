@@ -1,17 +1,18 @@
 //! The gRPC service `States`: what the control plane asks of a state besides calls.
 
 use super::{Keepers, UPKEEP, idle::Purpose, versions::Successor, wanted::Wanted};
-use futures::{StreamExt, stream::BoxStream};
+use futures::{StreamExt, TryStreamExt, stream, stream::BoxStream};
 use quorate_formats::{
     encoding::Encoded,
     state::{Order, Reply, outbox::Post},
 };
 use quorate_transport::proto::{
     self, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, DeployRequest, DeployResponse,
-    DrainRequest, DrainResponse, RestorePart, StateChanges, StateOrder, StateReply, states_server::States,
+    DrainRequest, DrainResponse, RestoreNews, RestorePart, StateChanges, StateOrder, StateReply,
+    states_server::States,
 };
 use std::{sync::Arc, time::Duration};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -24,8 +25,20 @@ fn told((reply, reason): (Reply, String)) -> Response<StateReply> {
     Response::new(StateReply { bytes: reply.to_bytes(), reason, ..StateReply::default() })
 }
 
+async fn restore(
+    keepers: &Keepers,
+    mut file: Streaming<RestorePart>,
+    fenced: Option<oneshot::Sender<()>>,
+) -> Result<StateReply, Status> {
+    let first = file.message().await?.ok_or_else(|| Status::cancelled("the file was cut off"))?;
+    let _visit = keepers.activity.enter(if first.keeps_time { Purpose::Duty } else { Purpose::Use })?;
+    let ((reply, reason), report) = keepers.restore(first, file, fenced).await?;
+    Ok(StateReply { bytes: reply.to_bytes(), reason, report: report.to_bytes() })
+}
+
 #[tonic::async_trait]
 impl States for StatesService {
+    type RestoreBehindFenceStream = BoxStream<'static, Result<RestoreNews, Status>>;
     type CheckpointStream = BoxStream<'static, Result<CheckpointResponse, Status>>;
 
     async fn settle(&self, request: Request<proto::Operation>) -> Result<Response<proto::Outcome>, Status> {
@@ -125,11 +138,18 @@ impl States for StatesService {
         &self,
         request: Request<Streaming<RestorePart>>,
     ) -> Result<Response<StateReply>, Status> {
-        let mut file = request.into_inner();
-        let first = file.message().await?.ok_or_else(|| Status::cancelled("the file was cut off"))?;
-        let _visit = self.0.activity.enter(if first.keeps_time { Purpose::Duty } else { Purpose::Use })?;
-        let ((reply, reason), report) = self.0.restore(first, file).await?;
-        Ok(Response::new(StateReply { bytes: reply.to_bytes(), reason, report: report.to_bytes() }))
+        restore(&self.0, request.into_inner(), None).await.map(Response::new)
+    }
+
+    async fn restore_behind_fence(
+        &self,
+        request: Request<Streaming<RestorePart>>,
+    ) -> Result<Response<Self::RestoreBehindFenceStream>, Status> {
+        let (keepers, (fenced, is_fenced)) = (Arc::clone(&self.0), oneshot::channel());
+        let notice = stream::once(is_fenced).filter_map(async |sent| sent.ok().map(|()| Ok(None)));
+        let end = async move { restore(&keepers, request.into_inner(), Some(fenced)).await.map(Some) };
+        let news = stream::select(notice, stream::once(end));
+        Ok(Response::new(news.map_ok(|reply| RestoreNews { reply }).boxed()))
     }
 
     async fn drain(&self, _: Request<DrainRequest>) -> Result<Response<DrainResponse>, Status> {

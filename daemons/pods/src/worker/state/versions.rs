@@ -17,6 +17,8 @@ use tokio::{
 /// The size of a part of a large module. Calls wait for one part at most.
 const UPLOAD_BYTES: usize = 1 << 20;
 
+const MIGRATION: &str = "the migration";
+
 /// A reply with the reason of a refusal.
 type Explained = Result<(Reply, String), Failed>;
 
@@ -43,7 +45,7 @@ impl Keepers {
     /// Sends an order until the replicas have responded to it. A backup holds it back like a call.
     async fn insist(&self, order: &Order) -> Explained {
         loop {
-            let in_flight = self.calls.read().await;
+            let in_flight = self.admission().await;
             let replied = self.explained(order, false).await;
             drop(in_flight);
             match replied {
@@ -87,13 +89,20 @@ impl Keepers {
             }
         }
         successor.check()?;
-        let mut reply = self.insist(&order(install.clone())).await;
-        if let Ok((Reply::Migrating(_), _)) = reply {
-            // The replicas have kept the module.
-            let order = order(Install { module: Bytes::new(), ..install });
-            reply = self.migrate(&order, release.version, successor).await;
-        }
-        self.tidy().await;
+        let reply = self.insist(&order(install.clone())).await;
+        let Ok((Reply::Migrating(begun), _)) = reply else {
+            self.tidy().await;
+            return reply;
+        };
+        // The replicas have kept the module.
+        let order = order(Install { module: Bytes::new(), ..install });
+        // One that a former worker has begun has its copy of the state.
+        let uncopied = if begun.steps == 0 { self.status().await.bytes } else { 0 };
+        let reply = match self.disks.room().admit(MIGRATION, uncopied) {
+            Ok(()) => self.migrate(&order, release.version, successor).await,
+            Err(why) => Ok((Reply::Invalid, why)),
+        };
+        self.give_room_back().await;
         reply
     }
 
@@ -122,6 +131,11 @@ impl Keepers {
                 hold = if holds_writes { Some(self.migrating.write().await) } else { None };
             }
             progress.note(steps);
+            // The steps may add entries, and others write to the disk, too.
+            if let Err(why) = self.disks.room().admit(MIGRATION, 1) {
+                progress.end(&why);
+                return Ok((Reply::Invalid, why));
+            }
         }
     }
 

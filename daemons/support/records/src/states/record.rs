@@ -37,7 +37,7 @@ pub struct StateCopy {
     /// Its file or folder on the machine of the cluster service; absent for volumes in Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// Its size; absent for volumes in Kubernetes.
+    /// Its size; absent for the journals on volumes in Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     /// Whether the function may need it to run again.

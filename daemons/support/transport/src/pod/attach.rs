@@ -47,7 +47,13 @@ type Sent = Vec<(u64, FromPod)>;
 /// Adds a message. A report that can recur without end replaces the former one of its kind.
 fn keep(sent: &mut Sent, message: &FromPod) {
     let number = sent.last().map_or(0, |(number, _)| *number) + 1;
-    if matches!(message, FromPod::Backlog { .. } | FromPod::FailedAlarms { .. } | FromPod::Installed { .. }) {
+    if matches!(
+        message,
+        FromPod::Backlog { .. }
+            | FromPod::FailedAlarms { .. }
+            | FromPod::Installed { .. }
+            | FromPod::Volume(_)
+    ) {
         sent.retain(|(_, former)| discriminant(former) != discriminant(message));
     }
     sent.push((number, message.clone()));

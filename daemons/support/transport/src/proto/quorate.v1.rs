@@ -413,6 +413,15 @@ pub struct RestorePart {
     /// Whether the whole platform begins with the backup that has this state.
     #[prost(bool, tag = "8")]
     pub keeps_time: bool,
+    /// Whether the former state has been set aside.
+    #[prost(bool, tag = "9")]
+    pub switches: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreNews {
+    /// The end of the restore. Without it, this says that the state does not change any more.
+    #[prost(message, optional, tag = "1")]
+    pub reply: ::core::option::Option<StateReply>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckpointRequest {
@@ -440,6 +449,18 @@ pub struct BackupRequest {
 pub struct BackupPart {
     #[prost(bytes = "bytes", tag = "1")]
     pub bytes: ::prost::bytes::Bytes,
+}
+/// A part of a file with a state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeepPart {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub bytes: ::prost::bytes::Bytes,
+    /// Asks for the replica's own state at this checkpoint or a later one, and then there is no file.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// About how large the copy will be.
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyName {
@@ -1551,6 +1572,32 @@ pub mod states_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.States", "Restore"));
             self.inner.client_streaming(req, path, codec).await
         }
+        /// The same, but after the file the worker holds all changes back, and says so. It replaces the state when it gets a part with
+        /// `switches`. Until then, the client has to send an empty part every few seconds.
+        pub async fn restore_behind_fence(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::RestorePart>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::RestoreNews>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.v1.States/RestoreBehindFence",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.v1.States", "RestoreBehindFence"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// If the state is idle, makes the replicas prove it, and makes the worker execute no call ever again.
         pub async fn close(
             &mut self,
@@ -1690,6 +1737,21 @@ pub mod states_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::RestorePart>>,
         ) -> std::result::Result<tonic::Response<super::StateReply>, tonic::Status>;
+        /// Server streaming response type for the RestoreBehindFence method.
+        type RestoreBehindFenceStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::RestoreNews, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// The same, but after the file the worker holds all changes back, and says so. It replaces the state when it gets a part with
+        /// `switches`. Until then, the client has to send an empty part every few seconds.
+        async fn restore_behind_fence(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::RestorePart>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::RestoreBehindFenceStream>,
+            tonic::Status,
+        >;
         /// If the state is idle, makes the replicas prove it, and makes the worker execute no call ever again.
         async fn close(
             &self,
@@ -1966,6 +2028,50 @@ pub mod states_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.States/RestoreBehindFence" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreBehindFenceSvc<T: States>(pub Arc<T>);
+                    impl<T: States> tonic::server::StreamingService<super::RestorePart>
+                    for RestoreBehindFenceSvc<T> {
+                        type Response = super::RestoreNews;
+                        type ResponseStream = T::RestoreBehindFenceStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::RestorePart>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as States>::restore_behind_fence(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreBehindFenceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2530,6 +2636,448 @@ pub mod backups_server {
     }
 }
 /// Generated client implementations.
+pub mod volume_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// A replica in Kubernetes, which has copies of its state on its volume.
+    #[derive(Debug, Clone)]
+    pub struct VolumeClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl VolumeClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> VolumeClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> VolumeClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            VolumeClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Writes a copy, and returns its name, which has the digest of the file.
+        pub async fn keep(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::KeepPart>,
+        ) -> std::result::Result<tonic::Response<super::CopyName>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.Volume/Keep");
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Volume", "Keep"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        /// Sends a copy.
+        pub async fn read(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CopyName>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BackupPart>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/quorate.v1.Volume/Read");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Volume", "Read"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Deletes a copy, if it is there.
+        pub async fn discard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CopyName>,
+        ) -> std::result::Result<tonic::Response<super::CopyName>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.v1.Volume/Discard",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Volume", "Discard"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod volume_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with VolumeServer.
+    #[async_trait]
+    pub trait Volume: std::marker::Send + std::marker::Sync + 'static {
+        /// Writes a copy, and returns its name, which has the digest of the file.
+        async fn keep(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::KeepPart>>,
+        ) -> std::result::Result<tonic::Response<super::CopyName>, tonic::Status>;
+        /// Server streaming response type for the Read method.
+        type ReadStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BackupPart, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Sends a copy.
+        async fn read(
+            &self,
+            request: tonic::Request<super::CopyName>,
+        ) -> std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>;
+        /// Deletes a copy, if it is there.
+        async fn discard(
+            &self,
+            request: tonic::Request<super::CopyName>,
+        ) -> std::result::Result<tonic::Response<super::CopyName>, tonic::Status>;
+    }
+    /// A replica in Kubernetes, which has copies of its state on its volume.
+    #[derive(Debug)]
+    pub struct VolumeServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> VolumeServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for VolumeServer<T>
+    where
+        T: Volume,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.v1.Volume/Keep" => {
+                    #[allow(non_camel_case_types)]
+                    struct KeepSvc<T: Volume>(pub Arc<T>);
+                    impl<
+                        T: Volume,
+                    > tonic::server::ClientStreamingService<super::KeepPart>
+                    for KeepSvc<T> {
+                        type Response = super::CopyName;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::KeepPart>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Volume>::keep(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KeepSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.Volume/Read" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadSvc<T: Volume>(pub Arc<T>);
+                    impl<
+                        T: Volume,
+                    > tonic::server::ServerStreamingService<super::CopyName>
+                    for ReadSvc<T> {
+                        type Response = super::BackupPart;
+                        type ResponseStream = T::ReadStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CopyName>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Volume>::read(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.Volume/Discard" => {
+                    #[allow(non_camel_case_types)]
+                    struct DiscardSvc<T: Volume>(pub Arc<T>);
+                    impl<T: Volume> tonic::server::UnaryService<super::CopyName>
+                    for DiscardSvc<T> {
+                        type Response = super::CopyName;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CopyName>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Volume>::discard(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DiscardSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for VolumeServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.v1.Volume";
+    impl<T> tonic::server::NamedService for VolumeServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
 pub mod copies_client {
     #![allow(
         unused_variables,
@@ -2664,7 +3212,7 @@ pub mod copies_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Copies", "Read"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Saves the running state, and returns the name of the copy; that is empty if the service has no disk for it.
+        /// Saves the state that a restore is about to replace, and returns the name of the copy; that is empty if none was made.
         pub async fn set_aside(
             &mut self,
             request: impl tonic::IntoRequest<super::CopyName>,
@@ -2738,7 +3286,7 @@ pub mod copies_server {
             &self,
             request: tonic::Request<super::CopyName>,
         ) -> std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>;
-        /// Saves the running state, and returns the name of the copy; that is empty if the service has no disk for it.
+        /// Saves the state that a restore is about to replace, and returns the name of the copy; that is empty if none was made.
         async fn set_aside(
             &self,
             request: tonic::Request<super::CopyName>,

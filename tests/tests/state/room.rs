@@ -1,0 +1,65 @@
+//! Migrations, restores and backups on a disk that is nearly full. These tests need root.
+
+use super::{
+    accidents::{advises, assert_fails},
+    migrations::STEPS,
+    programs::shelf,
+};
+use quorate_tests::{Data, NONE, Platform, eventually};
+use std::fs;
+
+/// A platform on a small disk, whose function has a state of 3 MB. The file `large.jsonl` has the same.
+async fn stocked() -> Platform {
+    let platform = Platform::up_on(Data::with_small_disk("platform"), NONE).await;
+    let (data, value) = (&platform.data, "0".repeat(10_000));
+    data.answer(&["deploy", &shelf(data, "")]).await;
+    let line = |key| format!("{{\"key\":\"{key:04}\",\"value\":\"{value}\"}}\n");
+    data.file("large.jsonl", &String::from_iter((0..300).map(line)));
+    data.answer(&["functions", "restore", "shelf", "large.jsonl"]).await;
+    platform
+}
+
+/// Waits until the disk has so much free space again, apart from what some calls and a module take.
+async fn gets_back(data: &Data, free_bytes: u64) {
+    eventually("that the room is given back", async || {
+        (data.free_bytes() + (3 << 20) > free_bytes).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs root: tests/all slow"]
+async fn what_does_not_fit_is_refused_and_calls_go_on() {
+    let platform = stocked().await;
+    let (data, module) = (&platform.data, shelf(&platform.data, STEPS));
+    let filler = data.fill_up_to(18);
+    advises(&platform, "The disk of the data folder has only").await;
+    assert_fails(&data.run(&["backup", "platform/monday"]).await, 2, "room");
+    fs::remove_file(filler).expect("it is ours");
+
+    let _filler = data.fill_up_to(26);
+    assert_fails(&data.run(&["deploy", &module, "--dry-run"]).await, 2, "the migration needs at least");
+    assert_fails(&data.run(&["deploy", &module]).await, 2, "the migration needs at least");
+    assert_fails(&data.run(&["functions", "restore", "shelf", "large.jsonl"]).await, 2, "the restore needs");
+    gets_back(data, 26 << 20).await;
+    assert_eq!(data.answer(&["call", "shelf.raise", "new"]).await, "1");
+    assert_eq!(platform.get("/v1/states").await.json()[0]["copies"], serde_json::json!([]));
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "needs root: tests/all slow"]
+async fn a_dry_run_and_a_refused_restore_give_their_room_back() {
+    let platform = stocked().await;
+    let data = &platform.data;
+    // The log of the database, four copies of the state, and little else.
+    gets_back(data, (128 - 16 - 12) << 20).await;
+    let free_bytes = data.free_bytes();
+    data.answer(&["deploy", &shelf(data, STEPS), "--dry-run"]).await;
+    gets_back(data, free_bytes).await;
+    let whole = fs::read_to_string(data.place("large.jsonl")).expect("it is there");
+    data.file("cut.jsonl", &whole[..whole.len() - 100]);
+    assert_fails(&data.run(&["functions", "restore", "shelf", "cut.jsonl"]).await, 2, "line 300");
+    gets_back(data, free_bytes).await;
+    platform.stop().await;
+}
