@@ -25,7 +25,7 @@ pub use folder::{Folder, Whereabouts};
 pub use observed::Observed;
 
 use crate::{
-    Card, Client, Directory, Error, GroupFile, Key, PublicKey, Rules,
+    Card, Client, Directory, Error, GroupFile, Head, Key, PublicKey, Rules,
     client::{Heard, seen_beside},
     debut::Debut,
     tls,
@@ -46,10 +46,7 @@ use reading::Reading;
 use std::{
     num::NonZero,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64},
-    },
+    sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 use tokio::{
@@ -154,8 +151,8 @@ struct Member {
     coverage: watch::Sender<Coverage>,
     /// How many entries it still has to copy from the others.
     missing: AtomicU64,
-    /// Whether its archive is known to have damage.
-    is_damaged: AtomicBool,
+    /// The genuine log up to the damage that its archive is known to have; an empty one for damage in the state at its base.
+    damage: watch::Sender<Option<Head>>,
     /// Tells that it may have some.
     suspicion: Notify,
     /// Tells that a member has called whose debut is not known here.
@@ -264,7 +261,7 @@ pub async fn run_as<S: Service + Send + Sync + 'static>(
         history,
         coverage: watch::Sender::new(Coverage::Pending),
         missing: 0.into(),
-        is_damaged: false.into(),
+        damage: watch::Sender::new(None),
         suspicion: Notify::new(),
         unacquainted: Notify::new(),
         addresses,

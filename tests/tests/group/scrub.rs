@@ -74,7 +74,13 @@ async fn each_member_repairs_other_damage_at_its_start_or_when_a_reader_meets_it
     assert!(equal_files(&parties, "f.example").await == whole);
 
     parties.data.file("log.jsonl", &log);
+    // One member misses the vote, and has damage on both sides of the base.
+    parties.kill("dyn").await;
+    names[1..].iter().for_each(|name| rot(&parties.archive("dyn").join("log"), name));
     parties.approve(&THREE, &["--prune", "4", "--file", "log.jsonl"]).await;
+    let has_pruned = |name: &&str| parties.archive(name).ends_with("from-4");
+    eventually("three pruned logs", async || THREE.iter().all(has_pruned).then_some(())).await;
+    parties.start("dyn", &[]);
     let has_pruned = |name: &&str| parties.archive(name).ends_with("from-4");
     eventually("pruned logs", async || Parties::FOUNDERS.iter().all(has_pruned).then_some(())).await;
     parties.call("claim", "g.example").await;

@@ -192,12 +192,18 @@ async fn work_out(member: &Arc<Member>, base: Base) -> Result<(), Error> {
         .await?;
     }
     let writer = Arc::clone(member);
-    blocking(move || writer.history.prune(base, audit.pages().map(Ok))).await
+    blocking(move || writer.history.prune(base, audit.pages().map(Ok), None)).await
 }
 
 /// Takes the state at the base from the others.
 async fn fetch(member: &Arc<Member>, base: Base) -> Result<(), Error> {
     let pages = unless_pruned(member, Wanted::State(base), drop).await?;
+    // Damage on both sides of the base can't be repaired in place, because the others have dropped its beginning.
+    let damage = member.damage.borrow().filter(|end| end.length > base.log.length);
+    let first = match damage {
+        Some(end) => Some(unless_pruned(member, Wanted::Log(base.log.length, end), drop).await?),
+        None => None,
+    };
     let writer = Arc::clone(member);
-    blocking(move || writer.history.prune(base, pages)).await
+    blocking(move || writer.history.prune(base, pages, first)).await
 }

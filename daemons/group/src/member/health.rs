@@ -38,7 +38,7 @@ impl Member {
                 Some(self.details.borrow().condition.into())
             }
             (replica, _) if replica.connected.len() < 2 * f => Some("connected to too few members".into()),
-            _ if self.is_damaged.load(Relaxed) => Some("repairing its archive".into()),
+            _ if self.damage.borrow().is_some() => Some("repairing its archive".into()),
             _ if self.coverage.borrow().is_enough() => None,
             (_, 0) => Some("checking its archive".into()),
             (_, missing) => Some(format!("copying the log, {missing} entries left")),
@@ -85,8 +85,6 @@ impl Member {
         let replica = self.replica.borrow().clone();
         let books = self.state().as_ref().map(Books::of).unwrap_or_default();
         let votes = self.seats().all.into_iter().filter(|seat| seat.vote.is_some());
-        counter!("quorate_member_scrubs_total").increment(0);
-        counter!("quorate_member_repaired_entries_total").increment(0);
         gauge!("quorate_member_ready").set(u8::from(self.ready().is_ok()));
         gauge!("quorate_member_connected_peers").set(replica.connected.len() as f64);
         gauge!("quorate_member_view").set(replica.view.0 as f64);
@@ -105,6 +103,12 @@ impl Member {
 pub(super) fn count(route: &'static str, status: StatusCode) {
     counter!("quorate_member_requests_total", "route" => route, "status" => status.as_str().to_owned())
         .increment(1);
+}
+
+/// Adds to the passes that have found the archive whole, and to the entries that were repaired.
+pub(super) fn count_scrub(passes: u64, entries: u64) {
+    counter!("quorate_member_scrubs_total").increment(passes);
+    counter!("quorate_member_repaired_entries_total").increment(entries);
 }
 
 pub(super) fn describe_metrics() {

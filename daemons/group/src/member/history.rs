@@ -117,23 +117,31 @@ impl History {
         Ok(())
     }
 
-    /// Drops the entries before a base, of whose state these are the `pages`. A crash leaves the former archive or the new one.
+    /// Drops the entries before a base, of whose state these are the `pages`. The `first` entries after it can
+    /// come from elsewhere. A crash leaves the former archive or the new one.
     pub(super) fn prune(
         &self,
         base: Base,
         pages: impl Iterator<Item = Result<Entry, Error>>,
+        first: Option<Entries>,
     ) -> Result<(), Error> {
-        let pruned = self.replace(base, pages);
+        let pruned = self.replace(base, pages, first);
         pruned.and(self.remove_others())
     }
 
-    fn replace(&self, base: Base, pages: impl Iterator<Item = Result<Entry, Error>>) -> Result<(), Error> {
+    fn replace(
+        &self,
+        base: Base,
+        pages: impl Iterator<Item = Result<Entry, Error>>,
+        first: Option<Entries>,
+    ) -> Result<(), Error> {
         let (folder, named) = (self.home.join(DRAFT), self.home.join(format!("{PRUNED}{}", base.log.length)));
         fs::create_dir(&folder).map_err(Error::at(&folder))?;
         let (former, draft) = (self.archive(), Archive::after(base, &folder, true)?);
         if extend(&draft.state(true)?, pages)? != base.state {
             return Err(former.damaged("it leads to another state than the group has voted for"));
         }
+        extend(&draft, first.into_iter().flatten())?;
         let catch_up = || {
             let head = extend(&draft, (draft.length()?..self.length()).map(|index| former.entry(index)))?;
             ids::complete(&draft).map(|()| head)

@@ -3,13 +3,13 @@
 //! Each entry has the hash of the one before, and the replica's state has that of the last one. So a pass goes backwards, and always
 //! knows what the next entry has to be. There is one at each start, one each day, and one when a reader has met damage.
 
-use super::{Member, history::blocking, ids, states::next};
+use super::{Member, health::count_scrub, history::blocking, ids, states::next};
 use crate::{Archive, Entries, Entry, Error, Head, client::Wanted, rules::Books};
-use metrics::counter;
 use quorate_formats::encoding::Encoded;
 use std::{
     convert::Infallible,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    fs,
+    sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::time::{sleep, timeout};
@@ -42,18 +42,22 @@ pub(super) async fn scrub(member: &Arc<Member>) -> Result<Infallible, Error> {
         let log = member.history.reaching(head.length).await;
         let mut passed = pass(member, &log, Wanted::Log(0, head), head).await;
         if let (Ok(is_whole), Some(base)) = (&passed, log.base()) {
-            let (is_whole, state) = (*is_whole, Arc::new(log.state(true)?));
+            let (is_whole, state) = match log.state(true) {
+                // The log was pruned again meanwhile.
+                Err(_) if !Arc::ptr_eq(&log, &member.history.archive()) => continue,
+                state => (*is_whole, Arc::new(state?)),
+            };
             passed = pass(member, &state, Wanted::State(base), base.state).await.map(|also| also && is_whole);
         }
         drop(log);
         match passed {
             Ok(true) => {
-                member.is_damaged.store(false, Relaxed);
-                counter!("quorate_member_scrubs_total").increment(1);
+                member.damage.send_replace(None);
+                count_scrub(1, 0);
                 let _ = timeout(EVERY, member.suspicion.notified()).await;
             }
             // The next pass confirms the repair.
-            Ok(false) => member.is_damaged.store(false, Relaxed),
+            Ok(false) => _ = member.damage.send_replace(None),
             Err(Unmended::Unavailable(error)) => {
                 tracing::warn!(%error, "can't repair the damaged archive yet")
             }
@@ -107,7 +111,11 @@ pub(super) async fn mend(
     wanted: Wanted,
     head: Head,
 ) -> Result<Head, Unmended> {
-    if !member.is_damaged.swap(true, Relaxed) {
+    if member
+        .damage
+        .send_replace(Some(if let Wanted::Log(..) = wanted { head } else { archive.first }))
+        .is_none()
+    {
         tracing::warn!(index = head.length - 1, "repairing a damaged archive; check this machine's disk");
     }
     let has = |head: Head| head == archive.first || archive.last_of(head).is_some();
@@ -133,10 +141,19 @@ pub(super) async fn mend(
             return Err(forked());
         }
     }
+    // A last entry that fits the one before may be another history, too, and so be evidence.
+    if let Ok(own) = archive.entry(head.length - 1)
+        && own.previous == run.previous
+        && archive.length().is_ok_and(|length| length == head.length)
+    {
+        let file = member.history.home.join(format!("replaced-{}", own.previous.length));
+        fs::write(&file, own.to_bytes()).map_err(|error| Unmended::Fatal(Error::at(&file)(error)))?;
+        tracing::warn!(file = %file.display(), "kept the last entry of the archive, which is not the group's");
+    }
     let (before, writer, archive) = (run.previous, Arc::clone(member), Arc::clone(archive));
     blocking(move || writer.history.overwrite(&archive, run)).await.map_err(Unmended::Fatal)?;
     let entries = head.length - before.length;
-    counter!("quorate_member_repaired_entries_total").increment(entries);
+    count_scrub(0, entries);
     tracing::warn!(from = before.length, entries, "repaired the archive from other members");
     Ok(before)
 }
