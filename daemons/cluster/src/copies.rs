@@ -178,8 +178,13 @@ impl CopyService {
         })
     }
 
-    /// Writes the running state to a file, and returns its name.
-    async fn save_to_folder(&self, folder: &Path, function: Function) -> Result<String, Status> {
+    /// Writes the running state, whose last change was at `changed_ms`, to a file. Returns its name.
+    async fn save_to_folder(
+        &self,
+        folder: &Path,
+        function: Function,
+        changed_ms: u64,
+    ) -> Result<String, Status> {
         let store = self.engine.store();
         let unwritten = |error: io::Error| {
             Status::resource_exhausted(format!("can't write to {}: {error}", folder.display()))
@@ -202,13 +207,14 @@ impl CopyService {
                 (draft.map_err(unwritten)?, self.states.saved(&set, sequence, skipped).await?);
             let sent = parts::Reader::new(Box::pin(patiently(sent).map_err(io::Error::other)));
             let written = spawn_blocking(move || {
-                let epoch = rewrite(sent, io::BufWriter::new(draft.as_file()))?.heritage.point().epoch;
-                draft.as_file().sync_all().map(|()| (draft, epoch))
+                let heritage = rewrite(sent, io::BufWriter::new(draft.as_file()))?.heritage;
+                draft.as_file().sync_all().map(|()| (draft, heritage))
             });
             match written.await.map_err(unavailable)? {
-                Ok(written) => break written,
+                // A replica that lies can prove an earlier state.
+                Ok((draft, its)) if its.origin.changed_ms >= changed_ms => break (draft, its.point().epoch),
                 Err(error) if error.raw_os_error().is_some() => return Err(unwritten(error)),
-                Err(_) => skipped += 1,
+                _ => skipped += 1,
             }
         };
         // Of two restores in a row, the one that fails discards its own copy.
@@ -268,12 +274,15 @@ impl Copies for CopyService {
             .and_then(|since| Function::of_state(&name, since))
             .ok_or_else(|| unavailable("it keeps no state"))?;
         let set = newest_set(store, function).await?;
-        let is_new =
-            matches!(self.states.ask(&set, &Order::Status).await?.0, Reply::Done(it) if it.is_waiting);
-        let copy = match (&self.state, is_new) {
+        let Reply::Done(status) = self.states.ask(&set, &Order::Status).await?.0 else {
+            return Err(unavailable("its replicas have no module yet"));
+        };
+        let copy = match (&self.state, status.is_waiting) {
             // The journals of the former group are its copy.
             (Some(_), true) => String::new(),
-            (Some(state), false) => self.save_to_folder(&state.join("states"), function).await?,
+            (Some(state), false) => {
+                self.save_to_folder(&state.join("states"), function, status.changed_ms).await?
+            }
             (None, true) => self.volumes.inherit(&set).await?,
             (None, false) => self.volumes.save(&set).await?,
         };

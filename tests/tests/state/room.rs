@@ -1,7 +1,7 @@
 //! Migrations, restores and backups on a disk that is nearly full. These tests need root.
 
 use super::{
-    accidents::{advises, assert_fails},
+    accidents::{advises, assert_fails, shell},
     migrations::STEPS,
     programs::shelf,
 };
@@ -44,6 +44,23 @@ async fn what_does_not_fit_is_refused_and_calls_go_on() {
     gets_back(data, 26 << 20).await;
     assert_eq!(data.answer(&["call", "shelf.raise", "new"]).await, "1");
     assert_eq!(platform.get("/v1/states").await.json()[0]["copies"], serde_json::json!([]));
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "needs root: tests/all slow"]
+async fn a_start_on_a_backup_names_its_lack_of_room_and_goes_on_when_there_is_some() {
+    let (platform, backup) = (stocked().await, Data::with_small_disk("platform"));
+    platform.data.answer(&["backup", "monday"]).await;
+    shell(&platform.stop().await, &format!("cp -a monday/. '{}'", backup.path().display())).await;
+    let filler = backup.fill_up_to(30);
+    let platform = Platform::up_on(backup, NONE).await;
+    advises(&platform, "the restore needs at least").await;
+    fs::remove_file(filler).expect("it is ours");
+    let digit = async || {
+        Some(platform.data.run(&["call", "shelf.digit", "0007"]).await).filter(|it| it.code == Some(0))
+    };
+    assert_eq!(eventually("the state", digit).await.stdout.trim(), "0");
     platform.stop().await;
 }
 

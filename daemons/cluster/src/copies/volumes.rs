@@ -5,9 +5,14 @@
 
 use crate::disks::group_of;
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, TryStreamExt, future::join_all, stream, stream::BoxStream};
+use futures::{
+    FutureExt, StreamExt, TryStreamExt,
+    future::join_all,
+    stream,
+    stream::{BoxStream, FuturesUnordered},
+};
 use quorate_engines::Engine;
-use quorate_formats::backup::copy_suffix;
+use quorate_formats::{backup::copy_suffix, state::STATE_BYTES_MAX};
 use quorate_process::retry::until;
 use quorate_records::{
     set::{Member, MemberState, SetRecord},
@@ -16,11 +21,16 @@ use quorate_records::{
 use quorate_transport::proto::{CopyName, KeepPart};
 use sha2::{Digest as _, Sha256};
 use std::{future::ready, sync::Arc, time::Duration};
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::timeout};
 use tonic::{Code, Status};
 
+/// What the pages of a group have besides entries: modules, answers and messages.
+const BESIDE_STATE_BYTES: u64 = 256 << 20;
 /// The least that a replica writes of a copy in a second, or it counts as failed.
 const BYTES_PER_S_MIN: u64 = 4 << 20;
+
+/// How long a copy waits for the last replicas once enough have it.
+const GRACE: Duration = Duration::from_secs(1);
 
 type Parts = BoxStream<'static, Result<Bytes, Status>>;
 
@@ -36,12 +46,47 @@ fn named(copy: &str) -> CopyName {
     CopyName { function: String::new(), copy: copy.into() }
 }
 
-/// The copies of `from` that ready replicas of `to` lack, with their sizes.
+/// How long a replica may take to read or write a copy.
+fn time_for(size: u64) -> Duration {
+    CHECKPOINT + Duration::from_secs(size / BYTES_PER_S_MIN)
+}
+
+/// Passes on no more than `size` bytes, and the last ones only if the file has the digest in the name. Otherwise, it ends with an
+/// error.
+fn checked(parts: Parts, copy: &str, size: u64) -> Parts {
+    let start = (parts, Sha256::new(), size, copy.to_owned());
+    let checked = stream::try_unfold(start, |(mut parts, mut digest, left, copy)| async move {
+        if left == 0 {
+            return Ok(None);
+        }
+        let damaged = || Status::data_loss("a replica has sent a damaged copy");
+        let part = parts.try_next().await?.ok_or_else(damaged)?;
+        let left = left.checked_sub(part.len() as u64).ok_or_else(damaged)?;
+        digest.update(&part);
+        if left == 0 && !copy.ends_with(&copy_suffix(&digest.clone().finalize().into())) {
+            return Err(damaged());
+        }
+        Ok(Some((part, (parts, digest, left, copy))))
+    });
+    checked.boxed()
+}
+
+/// The name that all but f of a set's replicas have given their copies.
+fn agreed_name<'a>(set: &SetRecord, names: &'a [Result<String, Status>]) -> Option<&'a String> {
+    let (enough, written) =
+        (set.voters().len() - set.replication.faulty() as usize, || names.iter().flatten());
+    written().find(|name| written().filter(|other| other == name).count() >= enough)
+}
+
+/// The copies of `from` that ready replicas of `to` lack and have room for, with their sizes.
 fn gaps<'a>(from: &'a SetRecord, to: &'a SetRecord) -> Vec<(&'a str, u64, &'a Member)> {
-    let able = to.replicas.iter().filter(|it| it.state == MemberState::Ready && it.volume.is_some());
-    let lacking =
-        |(copy, size)| able.clone().filter(move |it| !it.has_copy(copy)).map(move |it| (copy, size, it));
-    from.copies().into_iter().flat_map(lacking).collect()
+    let mut gaps = Vec::new();
+    for (copy, size) in from.copies() {
+        let has_room = |it: &&Member| it.volume.as_ref().is_some_and(|it| it.disk.room_bytes() >= size);
+        let lacking = to.replicas.iter().filter(|it| it.state == MemberState::Ready && !it.has_copy(copy));
+        gaps.extend(lacking.filter(has_room).map(|replica| (copy, size, replica)));
+    }
+    gaps
 }
 
 impl Volumes {
@@ -54,8 +99,19 @@ impl Volumes {
     pub(super) async fn save(&self, set: &SetRecord) -> Result<String, Status> {
         let (sequence, size) = (self.states.checkpoint(set).await?, self.states.size(set).await);
         let order = KeepPart { sequence, size, bytes: Bytes::new() };
-        let keep = |replica| self.keep(replica, order.clone(), stream::empty().boxed());
-        self.agreed(set, join_all(set.replicas.iter().map(keep)).await).await
+        let keep = |(index, replica)| {
+            self.keep(replica, order.clone(), stream::empty().boxed()).map(move |name| (index, name))
+        };
+        let mut keeping: FuturesUnordered<_> = set.replicas.iter().enumerate().map(keep).collect();
+        let mut names = vec![Err(Status::unavailable("a replica is slow")); set.replicas.len()];
+        // Writes wait meanwhile, so a slow replica gets its copy from the others.
+        while let Ok(Some((index, name))) =
+            timeout(if agreed_name(set, &names).is_some() { GRACE } else { Duration::MAX }, keeping.next())
+                .await
+        {
+            names[index] = name;
+        }
+        self.agreed(set, names).await
     }
 
     /// Gives a new group the copies of the former one, and one more with that group's last proven state, whose name this returns.
@@ -69,11 +125,17 @@ impl Volumes {
         self.fill(&former, new).await;
         drop(turn);
         let first = KeepPart { size: self.states.size(&former).await, ..KeepPart::default() };
-        let mut skipped = 0;
+        // A replica holds the file in memory before it can check the proof.
+        let limit = former.deployed.as_ref().and_then(|code| code.version.settings.state_bytes_max());
+        let (bytes_max, mut skipped) = (3 * limit.unwrap_or(STATE_BYTES_MAX) + BESIDE_STATE_BYTES, 0);
         loop {
             let mut names = Vec::new();
             for replica in &new.replicas {
-                let state = self.states.saved(&former, 0, skipped).await?;
+                let mut sent = 0;
+                let state = self.states.saved(&former, 0, skipped).await?.try_take_while(move |part| {
+                    sent += part.len() as u64;
+                    ready(Ok(sent <= bytes_max))
+                });
                 names.push(self.keep(replica, first.clone(), state.boxed()).await);
             }
             match self.agreed(new, names).await {
@@ -85,7 +147,7 @@ impl Volumes {
 
     async fn keep(&self, replica: &Member, first: KeepPart, file: Parts) -> Result<String, Status> {
         let mut volume = self.states.volume_of(replica)?;
-        let patience = CHECKPOINT + Duration::from_secs(first.size / BYTES_PER_S_MIN);
+        let patience = time_for(first.size);
         // The replica notices a file that ends early.
         let rest =
             file.scan((), |(), part| ready(part.ok())).map(|bytes| KeepPart { bytes, ..KeepPart::default() });
@@ -95,14 +157,13 @@ impl Volumes {
 
     /// The name that all but f replicas have given their copies, once the record of their set has it. Other copies are deleted.
     async fn agreed(&self, set: &SetRecord, names: Vec<Result<String, Status>>) -> Result<String, Status> {
-        let enough = set.voters().len() - set.replication.faulty() as usize;
-        let written = || names.iter().flatten();
-        let agreed = written().find(|name| written().filter(|other| other == name).count() >= enough);
+        let agreed = agreed_name(set, &names);
         for (replica, name) in set.replicas.iter().zip(&names) {
             if let Some(name) =
                 name.as_ref().ok().filter(|name| Some(*name) != agreed && !replica.has_copy(name))
             {
-                let _ = self.delete(replica, name).await; // it only takes room
+                let (volumes, replica, name) = (self.clone(), replica.clone(), name.clone());
+                tokio::spawn(async move { volumes.delete(&replica, &name).await });
             }
         }
         let failures = || names.iter().filter_map(|name| name.as_ref().err());
@@ -143,32 +204,26 @@ impl Volumes {
 
     /// The file of a copy, from a replica that has just sent the right one.
     pub(super) async fn read(&self, set: &SetRecord, copy: &str) -> Result<Parts, Status> {
+        let size = set.copies().get(copy).copied().unwrap_or(0);
         let mut holders = Vec::from_iter(set.replicas.iter().filter(|replica| replica.has_copy(copy)));
         // One that lies only the second time must not be the first each time.
         let first = usize::from(uuid::Uuid::now_v7().as_bytes()[15]) % holders.len().max(1);
         holders.rotate_left(first);
         let mut failed = Status::not_found("no replica has this copy");
         for replica in holders {
-            match async { self.checked(replica, copy).await?.try_for_each(|_| ready(Ok(()))).await }.await {
-                Ok(()) => return self.checked(replica, copy).await,
+            let trial =
+                async { self.checked(replica, copy, size).await?.try_for_each(|_| ready(Ok(()))).await };
+            match within(time_for(size), trial).await {
+                Ok(()) => return self.checked(replica, copy, size).await,
                 Err(status) => failed = status,
             }
         }
         Err(failed)
     }
 
-    /// What a replica sends. It ends with an error unless it has the digest in the name.
-    async fn checked(&self, replica: &Member, copy: &str) -> Result<Parts, Status> {
+    async fn checked(&self, replica: &Member, copy: &str, size: u64) -> Result<Parts, Status> {
         let parts = within(CHECKPOINT, self.states.volume_of(replica)?.read(named(copy))).await?;
-        let parts = patiently(parts.into_inner().map_ok(|part| part.bytes)).boxed();
-        let start = (parts, Sha256::new(), copy.to_owned());
-        let checked =
-            stream::try_unfold(start, async |(mut parts, digest, copy)| match parts.try_next().await? {
-                Some(part) => Ok(Some((part.clone(), (parts, digest.chain_update(part), copy)))),
-                None if copy.ends_with(&copy_suffix(&digest.finalize().into())) => Ok(None),
-                None => Err(Status::data_loss("a replica has sent a damaged copy")),
-            });
-        Ok(checked.boxed())
+        Ok(checked(patiently(parts.into_inner().map_ok(|part| part.bytes)).boxed(), copy, size))
     }
 
     async fn delete(&self, replica: &Member, copy: &str) -> Result<(), Status> {
@@ -203,13 +258,9 @@ impl Volumes {
 
     async fn fill(&self, from: &SetRecord, to: &SetRecord) {
         for (copy, size, replica) in gaps(from, to) {
-            if replica.volume.as_ref().is_some_and(|volume| volume.disk.room_bytes() < size) {
-                continue; // the platform's health tells of such a volume
-            }
             let first = KeepPart { size, ..KeepPart::default() };
             match async { self.keep(replica, first, self.read(from, copy).await?).await }.await {
-                Ok(name) if name == copy => tracing::info!(pod = replica.pod, copy, "gave a replica a copy"),
-                Ok(other) => drop(self.delete(replica, &other).await),
+                Ok(_) => tracing::info!(pod = replica.pod, copy, "gave a replica a copy"),
                 Err(status) => {
                     tracing::warn!(
                         pod = replica.pod,
@@ -219,6 +270,28 @@ impl Volumes {
                     )
                 }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_formats::backup::copy_name;
+
+    #[tokio::test]
+    async fn the_end_of_a_file_passes_only_with_the_size_and_the_digest_of_its_copy() {
+        let copy = copy_name("bank-s1", 1, &Sha256::digest("abcd").into());
+        for (sent, passed, is_whole) in [
+            (&["ab", "cd"][..], "abcd", true),
+            (&["ab", "ce"], "ab", false),
+            (&["ab", "cde"], "ab", false),
+            (&["abc"], "abc", false),
+        ] {
+            let parts = stream::iter(sent.iter().map(|part| Ok(Bytes::from_static(part.as_bytes())))).boxed();
+            let got: Vec<_> = checked(parts, &copy, 4).collect().await;
+            let bytes = Vec::from_iter(got.iter().flatten().flatten().copied());
+            assert_eq!((&*bytes, got.iter().all(Result::is_ok)), (passed.as_bytes(), is_whole), "{sent:?}");
         }
     }
 }

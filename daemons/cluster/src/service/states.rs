@@ -38,7 +38,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 use switches::Installed;
 use tokio::task::JoinSet;
@@ -48,6 +48,9 @@ const ACTIONS_MAX: usize = 256;
 
 /// The memory that a machine is taken to have if it does not tell.
 const MEMORY_BYTES: u64 = 4 << 30;
+
+/// The pause until a snapshot that had no room is tried again.
+const ROOM_AGAIN: Duration = Duration::from_secs(15);
 
 /// A worker that merely restarts misses fewer questions than this.
 const UNANSWERED_MAX: u32 = 6;
@@ -110,6 +113,8 @@ pub(super) enum Finished {
     Restored {
         refusal: Option<String>,
     },
+    /// The backup's snapshot does not fit on the disk now.
+    NoRoom(String),
 }
 
 /// The records and files of one function.
@@ -199,6 +204,14 @@ impl Observations {
                         "can't ask a worker for the epoch of its state; undone calls go unnoticed meanwhile"
                     );
                 }
+            }
+            Finished::NoRoom(why) => {
+                (background.is_restoring, background.refusal) = (false, Some(why));
+                let name = name.clone();
+                self.tasks.spawn(async {
+                    tokio::time::sleep(ROOM_AGAIN).await;
+                    (name, Finished::Restored { refusal: None })
+                });
             }
             Finished::Restored { refusal } => {
                 (background.is_restoring, background.refusal) = (false, refusal)

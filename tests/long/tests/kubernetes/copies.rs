@@ -9,6 +9,8 @@ use serde_json::Value;
 use std::{fs, process::Command};
 
 const SET: &str = "quorate.io/set=account-s1-0";
+/// The folder of copies in a replica's container.
+const COPIES: &str = "/var/lib/quorate/copies";
 
 /// A platform whose ledger has one account.
 struct Bank {
@@ -67,7 +69,7 @@ impl Bank {
 }
 
 fn copies_of(replica: u32) -> String {
-    format!("/proc/{replica}/root/var/lib/quorate/copies")
+    format!("/proc/{replica}/root{COPIES}")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,7 +111,7 @@ async fn a_restore_that_does_not_fit_on_the_volumes_is_refused() {
         fs::create_dir_all(copies_of(replica)).expect("it is ours");
         let mut mount = Command::new("mount");
         mount.args(["--namespace", &replica.to_string(), "-t", "tmpfs", "-o", "size=20m", "small"]);
-        assert!(mount.arg("/var/lib/quorate/copies").status().is_ok_and(|status| status.success()));
+        assert!(mount.arg(COPIES).status().is_ok_and(|status| status.success()));
     }
     eventually_within(PATIENCE, "the warning", async || {
         let checked = bank.run(&["status", "--check"]).await;

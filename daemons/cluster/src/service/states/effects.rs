@@ -242,6 +242,9 @@ impl Cluster {
                 Err(status) if status.code() == tonic::Code::InvalidArgument => {
                     Some(status.message().to_owned())
                 }
+                Err(status) if status.code() == tonic::Code::ResourceExhausted => {
+                    return (name, Finished::NoRoom(status.message().to_owned()));
+                }
                 _ => None,
             };
             tokio::time::sleep(RESTORE_PAUSE).await;

@@ -95,7 +95,9 @@ pub(super) async fn send(
                 (_, reason) => Err(reason),
             }
         }
-        Err(status) if status.code() == Code::InvalidArgument => Err(status.message().into()),
+        Err(status) if matches!(status.code(), Code::InvalidArgument | Code::ResourceExhausted) => {
+            Err(status.message().into())
+        }
         Err(broken) => Ok((confirmed(gateway, set, upload, &broken).await?, RestoreReport::default())),
     };
     Ok(Sent { end, set_aside })

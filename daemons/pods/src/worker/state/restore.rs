@@ -80,7 +80,7 @@ impl Keepers {
             }
             snapshot::number(&mut part, upload);
             staged += part.to_bytes().len() as u64;
-            room.admit("the restore", staged).map_err(Status::invalid_argument)?;
+            room.admit("the restore", staged).map_err(Status::resource_exhausted)?;
             match order(part).await? {
                 (Reply::Done(_), _) => {}
                 (Reply::Invalid, _) => return Err(Status::unavailable(UPGRADING)),
