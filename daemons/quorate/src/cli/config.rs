@@ -6,13 +6,18 @@ use super::{
     output::{print, print_json},
 };
 use clap::{Args, Subcommand};
-use quorate_config::{LoadedConfig, ValueSource};
-use std::fmt::Write as _;
+use quorate_config::{LoadedConfig, PodBackend, ValueSource};
+use quorate_process::files::check_writable;
+use quorate_transport::{
+    identity::Identities,
+    tls::{ControlTls, public},
+};
+use std::fmt::{Display, Write as _};
 use unicode_width::UnicodeWidthStr;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
-    /// Checks the configuration and prints every setting with its value and source.
+    /// Checks the configuration and the files that it names, and prints every setting with its value and source.
     Check(Check),
 }
 
@@ -23,7 +28,10 @@ The first of these sources that has a setting wins:
   3. the file: --config FILE, QUORATE_CONFIG, or ./quorate.toml if it exists
   4. the default
 The section [functions.default] applies to all functions. The output is itself a valid
-configuration file.";
+configuration file.
+
+This opens the certificates, keys and tokens that a start would open, and checks that the folders
+for data and backups can be written. It changes nothing. Run it as the platform's user.";
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP)]
@@ -37,10 +45,40 @@ impl Config {
         let Self::Check(check) = self;
         let loaded = check.settings.load_own(&[])?;
         if global.json {
-            return print_json(&loaded.in_force().iter().map(as_json).collect::<Vec<_>>());
+            print_json(&loaded.in_force().iter().map(as_json).collect::<Vec<_>>())?;
+        } else {
+            print(&text(&loaded))?;
         }
-        print(&text(&loaded))
+        // Each pod has only the files of its daemon.
+        let (obstacles, is_elsewhere) =
+            (obstacles(&loaded.config), loaded.config.backend == PodBackend::Kubernetes);
+        for why in &obstacles {
+            eprintln!("{}: {why}", if is_elsewhere { "warning" } else { "error" });
+        }
+        if obstacles.is_empty() || is_elsewhere { Ok(()) } else { Err(Failure::Unusable) }
     }
+}
+
+/// Why a platform could not start here, or could not take its backups.
+fn obstacles(config: &quorate_config::Config) -> Vec<String> {
+    fn why<T>(result: Result<T, impl Display>) -> Option<String> {
+        result.err().map(|error| error.to_string())
+    }
+    let data = why(check_writable(&config.data));
+    let engines = &config.engines.settings;
+    [
+        data.map(|why| format!("can't write to the data folder {}: {why}", config.data.display())),
+        why(quorate_gateway::check_settings(config)),
+        why(Identities::at(&config.data).check()),
+        // Without a CA of the operator, the start creates one.
+        config.tls.ca.as_ref().and_then(|_| why(ControlTls::of(config))),
+        config.outbound.ca.as_ref().and_then(|ca| why(public::client(Some(ca)))),
+        why(quorate_cluster::backup::check_settings(config)),
+    ]
+    .into_iter()
+    .chain(engines.files.keys().map(|key| why(engines.read(key))))
+    .flatten()
+    .collect()
 }
 
 fn as_json(value: &quorate_config::EffectiveSetting) -> serde_json::Value {

@@ -239,6 +239,15 @@ impl Identities {
     }
 
     /// The file with the cluster service's key.
+    /// Reads the cluster service's key, if it has one, and creates none.
+    ///
+    /// # Errors
+    /// When it is unusable.
+    pub fn check(&self) -> Result<(), IdentityError> {
+        let path = self.operator();
+        if path.try_exists().is_ok_and(|exists| !exists) { Ok(()) } else { load(&path).map(drop) }
+    }
+
     fn operator(&self) -> PathBuf {
         self.folder.join("operator.der")
     }
