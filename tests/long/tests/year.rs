@@ -11,6 +11,7 @@ mod audit;
 mod bank;
 mod calendar;
 mod clients;
+mod drills;
 mod ledger;
 mod machine;
 mod operator;

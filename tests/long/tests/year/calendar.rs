@@ -15,13 +15,20 @@ pub(super) enum Chore {
     RollBack,
     /// Saves a bank, and restores it later.
     Restore,
+    /// Restores an old file by mistake, and takes that back.
+    WrongRestore,
+    /// Starts a second platform on an old backup, with the same folder for backups.
+    Drill,
+    /// Tries a large restore while the disk is nearly full.
+    FullDisk,
     /// Begins a new group after too many running replicas have lost their disks.
     Recover,
     /// The same after a loss while the platform was stopped.
     RecoverAtStart,
     /// Stops the platform, and starts it after one disk has come to harm.
     Restart(Harm),
-    /// The clients stay away until the banks sleep. One disk comes to harm, and the operator takes a backup.
+    /// The clients stay away until the banks sleep. The clock jumps by a year, one disk comes to harm, and the operator takes
+    /// a backup.
     Holiday(Harm),
     /// Backs up the whole platform, and starts on the backup later.
     StartOnBackup,
@@ -62,6 +69,7 @@ const CHORES: [&[Chore]; 2] = [
         Chore::RollBack,
         Chore::RollBack,
         Chore::Restore,
+        Chore::WrongRestore,
         Chore::Recover,
     ],
     &[
@@ -71,6 +79,8 @@ const CHORES: [&[Chore]; 2] = [
         Chore::Holiday(Harm::Loss),
         Chore::Holiday(Harm::Damage),
         Chore::StartOnBackup,
+        Chore::Drill,
+        Chore::FullDisk,
         Chore::Cause(Accident::LateFiles),
         Chore::Cause(Accident::OldJournals),
         Chore::Cause(Accident::BackupOverData),
@@ -166,10 +176,11 @@ impl Calendar {
         let kind = chores.draw(random, |_| true).expect("every chore fits");
         let chore = Event { kind, bank: below(random, 2), chance: below(random, 1 << 16) };
         // A group tolerates any number of crashes, but only one replica that forgets or lies.
-        let mut is_spent = [matches!(kind, Chore::StartOnBackup | Chore::Cause(_)); 2];
+        let mut is_spent = [matches!(kind, Chore::StartOnBackup | Chore::FullDisk | Chore::Cause(_)); 2];
         is_spent[chore.bank] |=
             matches!(kind, Chore::Recover | Chore::RecoverAtStart | Chore::Restart(_) | Chore::Holiday(_));
-        let count = [0, 1, 2, 2, 3, 3][below(random, 6)];
+        // A restore that breaks off and is repeated leaves two copies, of which the operator would have to choose.
+        let count = if kind == Chore::WrongRestore { 0 } else { [0, 1, 2, 2, 3, 3][below(random, 6)] };
         let draw = |_| {
             let bank = if below(random, 4) == 0 { 1 - chore.bank } else { chore.bank };
             let fits = |mishap| match mishap {

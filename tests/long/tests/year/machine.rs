@@ -5,10 +5,10 @@ use super::{
     site::{Door, Site},
 };
 use quorate_gateway::api::ProcessStatus;
-use quorate_tests::{Clock, Data, NONE, Output, PATIENCE, Platform, eventually, process};
+use quorate_tests::{Clock, Data, Http, NONE, Output, PATIENCE, Platform, eventually, process};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     fs,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
@@ -32,6 +32,8 @@ pub(crate) struct Machine {
     platform: RefCell<Option<Platform>>,
     data: RefCell<Rc<Data>>,
     clock: Clock,
+    /// Its offset from the real time.
+    offset: Cell<&'static str>,
     door: watch::Sender<Door>,
     /// The folders of replicas that have come to harm.
     harmed: RefCell<Vec<PathBuf>>,
@@ -58,6 +60,7 @@ impl Machine {
             platform: RefCell::default(),
             data: RefCell::new(Rc::new(Data::new())),
             clock: Clock::default(),
+            offset: Cell::new("+0"),
             door: watch::Sender::default(),
             harmed: RefCell::default(),
             log: RefCell::default(),
@@ -66,7 +69,7 @@ impl Machine {
         machine
     }
 
-    fn data(&self) -> Rc<Data> {
+    pub(super) fn data(&self) -> Rc<Data> {
         Rc::clone(&self.data.borrow())
     }
 
@@ -139,8 +142,42 @@ impl Machine {
     }
 
     /// Sets the clock of all processes to an offset such as `-10h`.
-    pub(super) fn set_clock(&self, offset: &str) {
+    pub(super) fn set_clock(&self, offset: &'static str) {
         self.clock.set(offset);
+        self.offset.set(offset);
+    }
+
+    /// Does something while the clock is wrong, for less time than the platform doubts a jump.
+    pub(super) async fn while_a_year_ahead<T>(&self, work: impl Future<Output = T>) -> T {
+        let url = self.door.borrow().url.clone().expect("it is running");
+        let year = async || {
+            let answer = Http::new(PATIENCE).get(&format!("{url}/healthz")).send().await.ok()?;
+            answer.headers["date"].to_str().ok()?.split(' ').nth(3).map(str::to_owned)
+        };
+        let before = eventually("the date", year).await;
+        self.clock.set("+400d");
+        eventually("the jump", async || year().await.filter(|now| *now != before)).await;
+        let done = work.await;
+        self.clock.set(self.offset.get());
+        done
+    }
+
+    /// Starts another platform with the same clock.
+    pub(super) async fn start_beside(&self, data: &Data) -> Platform {
+        let config = data.file("quorate.toml", NONE);
+        let platform = Platform::up_with("", |command| {
+            *command = data.command(&["up", "--listen", "127.0.0.1:0", "--config"]);
+            self.clock.give(command.arg(config));
+        });
+        platform.await
+    }
+
+    /// Stops the platform, moves its files to another folder, and starts it there.
+    pub(super) async fn move_to(&self, other: Data) {
+        self.stop().await;
+        self.shell(&format!("cp -a . '{}'", other.path().display())).await;
+        self.data.replace(Rc::new(other));
+        self.start().await;
     }
 
     /// Harms the disk of a replica that is not running.

@@ -27,7 +27,7 @@ pub(super) struct Operator<'a, S> {
     site: &'a S,
     pub(super) clients: Clients,
     /// The folder in which commands run.
-    desk: Data,
+    pub(super) desk: Data,
     http: Http,
     /// The migration of each edition that was written.
     editions: RefCell<Vec<Migration>>,
@@ -45,6 +45,15 @@ fn is_of(process: &ProcessStatus, daemon: &str, bank: usize) -> bool {
 fn whole_group(mut all: Vec<ProcessStatus>, bank: usize) -> Option<Vec<ProcessStatus>> {
     all.retain(|one| is_of(one, "replica", bank));
     (all.len() == 4 && all.iter().all(|one| one.state == "ready" && one.view.is_some())).then_some(all)
+}
+
+/// The entries among lines of JSON.
+pub(super) fn log_of(lines: &str) -> Log {
+    let entry = |line| {
+        let entry: StateEntry = serde_json::from_str(line).expect("each line is an entry");
+        entry.key.zip(entry.value).expect("the bank writes texts")
+    };
+    lines.lines().filter(|line| line.starts_with(r#"{"key"#)).map(entry).collect()
 }
 
 fn edition_of(function: &DeployedFunction, version: u32) -> usize {
@@ -152,12 +161,7 @@ impl<'a, S: Site> Operator<'a, S> {
 
     /// The log of a bank together with its journal.
     pub(super) async fn entries(&self, bank: usize) -> Log {
-        let lines = self.insist(&["state", BANKS[bank], "--json"], false).await.stdout;
-        let entry = |line| {
-            let entry: StateEntry = serde_json::from_str(line).expect("each line is an entry");
-            entry.key.zip(entry.value).expect("the bank writes texts")
-        };
-        lines.lines().filter(|line| !line.starts_with(r#"{"alarm""#)).map(entry).collect()
+        log_of(&self.insist(&["state", BANKS[bank], "--json"], false).await.stdout)
     }
 
     /// Calls a function of a bank that takes nothing and returns a number.
@@ -176,7 +180,7 @@ impl<'a, S: Site> Operator<'a, S> {
         answer.status.is_success().then(|| answer.json())
     }
 
-    async fn run(&self, arguments: &[&str]) -> Output {
+    pub(super) async fn run(&self, arguments: &[&str]) -> Output {
         let output =
             self.desk.run_within(S::PATIENCE, &[arguments, &["--url", &self.url().await]].concat()).await;
         if output.code != Some(0) {
@@ -277,6 +281,9 @@ impl<'a, S: Site> Operator<'a, S> {
             }
             Chore::RollBack => self.roll_back(bank, chance, is_calm).await,
             Chore::Restore => self.restore(bank, is_calm).await,
+            Chore::WrongRestore => self.take_back_a_restore(bank).await,
+            Chore::Drill => self.drill(is_calm).await,
+            Chore::FullDisk => self.live_on_a_full_disk(bank, is_calm).await,
             Chore::Recover | Chore::RecoverAtStart => self.recover(bank, kind, chance, is_calm).await,
             Chore::Restart(harm) => {
                 let replicas = self.replicas(bank).await;
@@ -298,6 +305,14 @@ impl<'a, S: Site> Operator<'a, S> {
         machine.stop().await;
         machine.start().await;
         self.in_status("the sleep of both banks", |all| {
+            (all.iter().filter(|one| one.state == "asleep").count() == BANKS.len()).then_some(())
+        })
+        .await;
+        machine.while_a_year_ahead(self.ask(bank, "edition")).await.expect("the bank wakes");
+        // Earlier months have moved the clock by hours.
+        let is_unharmed = |one: &ProcessStatus| one.time_ahead_s.is_none_or(|seconds| seconds < 86_400);
+        self.in_status("the sleep of both banks with their former time", |all| {
+            assert!(all.iter().all(is_unharmed), "{all:?}");
             (all.iter().filter(|one| one.state == "asleep").count() == BANKS.len()).then_some(())
         })
         .await;
