@@ -150,13 +150,16 @@ fn no_source_file_is_too_long_to_read() {
 /// another one (`Records::now_ms`, `Instant`).
 #[test]
 fn daemons_read_the_system_clock_only_for_dates() {
-    const DATES: [&str; 18] = [
+    const DATES: [&str; 21] = [
         "daemons/cluster/src/backup/identity.rs",
         "daemons/cluster/src/backup/schedule.rs",
         "daemons/cluster/src/backup/take.rs",
         "daemons/support/transport/src/calendar.rs",
         "daemons/gateway/src/metrics.rs", // messages have the agreed time
         "daemons/gateway/src/recent.rs",
+        "daemons/gateway/src/routes/health.rs", // so do backups
+        "daemons/gateway/src/client/states.rs",
+        "daemons/gateway/src/guard/recording.rs",
         "daemons/pods/src/worker/state/requests.rs", // servers name dates
         "daemons/quorate/src/cli/outbox.rs",         // messages have the agreed time
         "daemons/group/src/text.rs",                 // the agreed time follows it

@@ -1,6 +1,7 @@
 //! Functions that keep state.
 
 mod accidents;
+mod actions;
 mod alarms;
 mod backups;
 mod counter;
@@ -8,6 +9,8 @@ mod crowd;
 mod drills;
 mod edits;
 mod events;
+mod fence;
+mod health;
 mod members;
 pub(crate) mod messages;
 mod migrations;
@@ -16,6 +19,7 @@ pub(crate) mod programs;
 mod receipts;
 mod recovery;
 mod requests;
+mod room;
 mod runbook;
 mod saved;
 mod sizes;

@@ -88,6 +88,7 @@ async fn no_route_shows_or_changes_another_function() {
         ("GET /healthz", false),
         ("GET /readyz", false),
         ("GET /v1/functions", true),
+        ("GET /v1/health", false),
         ("GET /v1/requests", true),
         ("GET /v1/states", true),
         ("GET /v1/status", true),

@@ -219,6 +219,24 @@ tests:
             exp_annotations:
               summary: add-0-replica-1 has not been ready for five minutes
               description: One more fault may stop its group. See `quorate status` for its state, and `quorate faults` for the repair.
+  - name: a disk fills up, while an outbox has its own alert
+    interval: 1m
+    input_series:
+      - series: quorate_conditions{kind="low-disk", level="problem"}
+        values: 0x9 1x20
+      - series: quorate_conditions{kind="outbox-stuck", level="problem"}
+        values: 1x30
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: QuorateUnhealthy
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: QuorateUnhealthy
+        exp_alerts:
+          - exp_labels: {severity: critical, kind: low-disk}
+            exp_annotations:
+              summary: The platform has a problem of the kind low-disk
+              description: "`quorate status --check` says what is wrong, and what to do."
   - name: a function stops, and its backups are incomplete from then on
     interval: 1m
     input_series:

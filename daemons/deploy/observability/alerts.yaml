@@ -159,6 +159,15 @@ groups:
         annotations:
           summary: A stateful function waits for an operator
           description: "`quorate status` names the function, the cause and the command."
+      - alert: QuorateUnhealthy
+        # The other kinds have alerts of their own.
+        expr: max by (kind) (quorate_conditions{level="problem", kind=~"backup-failing|low-disk|restore-waiting|time-stalled"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The platform has a problem of the kind {{ $labels.kind }}"
+          description: "`quorate status --check` says what is wrong, and what to do."
       - alert: QuorateBackupOld
         expr: time() - quorate_backup_timestamp_seconds > 2 * quorate_backup_interval_seconds
         for: 15m

@@ -7,6 +7,7 @@ import { know, retell, start } from "./expression.js";
 import { showFaults } from "./faults.js";
 import { showFigures } from "./figures.js";
 import { doubtFunctions, refreshFunctions, showFunctions, showWorkers } from "./functions.js";
+import { showHealth } from "./health.js";
 import { showLies } from "./lies.js";
 import { showSets } from "./platform.js";
 import { showRequests } from "./requests.js";
@@ -15,6 +16,9 @@ import { learnScopes, may } from "./scopes.js";
 /** The time between two looks, and the number of looks between two that also read what seldom changes. */
 const EVERY_MS = 1000;
 const SELDOM = 10;
+
+/** The number of looks between two that also ask for the conditions. */
+const HEALTH = 3;
 
 /** Each so many functions make their list wait for one more look, because it is long then. */
 const FUNCTIONS_PER_LOOK = 100;
@@ -66,6 +70,7 @@ async function look(number) {
   await part("top", () => learnScopes(isSeldom));
   const [requests] = await Promise.all([
     may("read") && part("platform", lookAtPlatform),
+    may("read") && number % HEALTH === 0 && part("platform", async () => showHealth(await call("v1/health"))),
     may("list") && (number === 0 || number >= functionsDue) && part("functions", () => lookAtFunctions(number)),
   ]);
   // After a time without answers, nothing tells what has changed.

@@ -1,12 +1,14 @@
 //! The bodies of the gateway's HTTP API, for server and client. The OpenAPI document is generated from these
 //! types.
 
+mod health;
 mod outbox;
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
+pub use health::{Condition, ConditionKind, Level, Verdict};
 pub use outbox::{
     Action, Backlog, LaneStatus, Lost, MessagePart, OutboxChange, OutboxChanged, OutboxMessage, OutboxStatus,
     Shelf,
@@ -17,6 +19,7 @@ pub use quorate_formats::{
 };
 pub use quorate_process::build_info::BuildInfo;
 pub use quorate_records::{
+    actions::{ActionOutcome, RecordedAction},
     deployed::RefusedVersion,
     fault::{InjectedFault, Injection},
     function_log::{LogEntry, LogPart},

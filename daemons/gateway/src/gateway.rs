@@ -30,7 +30,10 @@ use quorate_request::{Failure, Request};
 use quorate_transport::network::Network;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, atomic::AtomicBool},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU64},
+    },
     time::Instant,
 };
 use tower_http::cors::CorsLayer;
@@ -69,6 +72,9 @@ pub(crate) struct Gateway {
     pub(crate) liars: Mutex<BTreeMap<String, Option<u32>>>,
     /// Whether the store is known to have the records of the backup in `backup.restore`.
     pub(crate) is_restored: AtomicBool,
+    pub(crate) started: Instant,
+    /// The number of actions that it has recorded.
+    pub(crate) actions: AtomicU64,
     /// True from when load balancers have to stop sending requests.
     pub(crate) leaving: Shutdown,
     pub(crate) shutdown: Shutdown,

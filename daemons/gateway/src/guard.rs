@@ -1,6 +1,7 @@
 //! The middleware that every request passes on its way to its route.
 
 mod confinement;
+mod recording;
 
 use crate::{
     api::Problem,
@@ -83,23 +84,26 @@ async fn guarded(gateway: &Arc<Gateway>, program: Option<Address>, request: Requ
     }
     let (mut head, body) = request.into_parts();
     match authorise(gateway, &mut head).await {
-        Ok(()) => next.run(Request::from_parts(head, body)).await,
+        Ok(true) => Box::pin(recording::recorded(Arc::clone(gateway), head, body, next)).await,
+        Ok(false) => next.run(Request::from_parts(head, body)).await,
         Err(problem) => problem.into_response(),
     }
 }
 
 /// Refuses unauthorised requests. The files of the page need no token, nor do unknown paths, which are answered with 404.
-async fn authorise(gateway: &Gateway, head: &mut Parts) -> Result<(), Problem> {
+/// Returns whether the request has to be recorded.
+async fn authorise(gateway: &Gateway, head: &mut Parts) -> Result<bool, Problem> {
     // Load balancers check a gateway's health by whatever name they know it.
     if gateway.scopes.is_public(head) {
-        return Ok(());
+        return Ok(false);
     }
     origins::check(&gateway.access, &gateway.config.gateway.origins, head)?;
     let route = head.extensions.get::<MatchedPath>().map(MatchedPath::as_str);
     let route = route.filter(|route| !matches!(*route, "/" | "/page/{file}"));
     let Some(scopes) = route.and_then(|route| gateway.scopes.get(&head.method, route)) else {
-        return Ok(());
+        return Ok(false);
     };
+    let is_action = route.is_some_and(|route| recording::is_action(&head.method, route, scopes));
     let (caller, grant) = gateway.access.check(&head.headers, scopes, Instant::now())?;
     if grant.functions().is_some() {
         Box::pin(confinement::check(gateway, &grant, head)).await?;
@@ -108,5 +112,5 @@ async fn authorise(gateway: &Gateway, head: &mut Parts) -> Result<(), Problem> {
     if !caller.0.is_empty() {
         head.extensions.insert(caller);
     }
-    Ok(())
+    Ok(is_action)
 }

@@ -89,6 +89,15 @@ pub enum GatewayError {
     Access(#[from] AccessError),
 }
 
+/// Reads the files that a gateway needs at its start, and checks that it would not be open to the network.
+///
+/// # Errors
+/// When it could not start.
+pub fn check_settings(config: &Config) -> Result<(), GatewayError> {
+    Access::new(config, config.listen)?;
+    Ok(serve::certificate(&config.gateway).map(drop)?)
+}
+
 /// Starts and serves until shutdown.
 ///
 /// # Errors
@@ -176,6 +185,8 @@ async fn prepare(
         injector,
         liars: Mutex::default(),
         is_restored: AtomicBool::new(false),
+        started: std::time::Instant::now(),
+        actions: 0.into(),
         leaving,
         shutdown: shutdown.clone(),
         config,

@@ -1,10 +1,12 @@
 //! The gateway's metrics, named after Prometheus' conventions: base units, and `_total` for counters.
 
+use crate::api::{Condition, ConditionKind, Level};
 use metrics::{
     Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 use quorate_engines::{clock, queue::Depth};
 use quorate_formats::{alarms::FailedAlarms, function::Function, state::outbox::Backlog};
+use quorate_process::machine::Disk;
 use quorate_request::Record;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,6 +45,11 @@ impl Metrics {
             "Dead letters: messages that were received too often without success"
         );
         describe_gauge!("quorate_expressions_accepted", "Requests that are accepted and not finished");
+        describe_gauge!(
+            "quorate_conditions",
+            "Conditions that need an operator's attention, by kind and level"
+        );
+        describe_gauge!("quorate_disk_free_bytes", Unit::Bytes, "Free space on the disk of the data folder");
         describe_gauge!("quorate_states_stopped", "Stateful functions that wait for an operator");
         describe_gauge!(
             "quorate_outbox_waiting",
@@ -87,8 +94,22 @@ impl Metrics {
         }
     }
 
+    pub(super) fn conditions(&self, all: &[Condition]) {
+        for kind in ConditionKind::ALL {
+            for level in [Level::Problem, Level::Notice] {
+                let count = all.iter().filter(|it| (it.kind, it.level) == (kind, level)).count();
+                gauge!("quorate_conditions", "kind" => label(kind), "level" => label(level))
+                    .set(count as f64);
+            }
+        }
+    }
+
     pub(super) fn stopped(&self, states: usize) {
         gauge!("quorate_states_stopped").set(states as f64);
+    }
+
+    pub(super) fn disk(&self, disk: Disk) {
+        gauge!("quorate_disk_free_bytes").set(float(disk.free_bytes));
     }
 
     /// The gauges of a function go back to 0 with its backlog.
@@ -160,6 +181,11 @@ impl Metrics {
     pub(super) fn accepted(&self, accepted: u64) {
         gauge!("quorate_expressions_accepted").set(float(accepted));
     }
+}
+
+/// The name that a value has in JSON.
+fn label(value: impl serde::Serialize) -> String {
+    serde_json::json!(value).as_str().unwrap_or_default().to_owned()
 }
 
 /// Gauges are floating-point numbers, which are exact up to 2^53.

@@ -94,11 +94,16 @@ pub(super) fn of_failure(failure: &Failure) -> Problem {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OverLimit;
 
+/// Tells the middleware the kind of the problem in a response.
+#[derive(Clone)]
+pub(crate) struct Failed(pub(crate) String);
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let body = serde_json::to_vec(&self).expect("plain strings and numbers serialise");
         let mut response = (status, body).into_response();
+        response.extensions_mut().insert(Failed(self.kind));
         if status == StatusCode::TOO_MANY_REQUESTS {
             response.extensions_mut().insert(OverLimit);
         }

@@ -1,5 +1,6 @@
 //! The routes of the HTTP API, one module for each subject. `requests` has what those that make requests share.
 
+pub(crate) mod actions;
 mod backups;
 pub(crate) mod calls;
 mod changes;
@@ -12,7 +13,9 @@ mod events;
 pub(crate) mod expressions;
 mod faults;
 mod functions;
+mod health;
 mod logs;
+mod metrics;
 mod outbox;
 mod page;
 mod platform;
@@ -61,6 +64,8 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
         routes!(recent::recent_requests),
         routes!(token::token),
         routes!(platform::status),
+        routes!(health::health),
+        routes!(actions::actions),
         routes!(faults::faults),
         routes!(faults::proof),
         routes!(platform::queues),
@@ -88,7 +93,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Gateway>> {
         routes!(platform::scale),
         routes!(platform::healthz),
         routes!(platform::readyz),
-        routes!(platform::metrics),
+        routes!(metrics::metrics),
     ];
     routes.into_iter().fold(OpenApiRouter::with_openapi(Document::openapi()), OpenApiRouter::routes)
 }

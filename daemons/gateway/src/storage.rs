@@ -3,8 +3,8 @@
 use crate::{api::Problem, problem::WithDetail};
 use quorate_config::Config;
 use quorate_engines::{records::Records, registry::EMBEDDED};
+use quorate_process::machine::Disk;
 use quorate_request::ProblemKind;
-use rustix::fs::statvfs;
 use std::{
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
@@ -44,7 +44,7 @@ impl Storage {
             is_due
         };
         if is_due && let Ok(Some(used)) = records.bytes().await {
-            let disk = disk_left(config).map_or(u64::MAX, |left| used.saturating_add(left));
+            let disk = data_disk(config).map_or(u64::MAX, |disk| used.saturating_add(disk.free_bytes));
             let limit = disk.min(config.limits.database_bytes as u64);
             let had_room = known().1.replace((used, limit)).is_none_or(|(used, limit)| used < limit);
             if had_room && used >= disk {
@@ -66,10 +66,8 @@ Priority::Token => format!(
     }
 }
 
-/// The free bytes of the disk, if requests are stored there and its file system tells them.
-pub(super) fn disk_left(config: &Config) -> Option<u64> {
+/// The disk, if requests are stored there and its file system tells its space.
+pub(super) fn data_disk(config: &Config) -> Option<Disk> {
     // The folder with the database may be a disk of its own.
-    let disk = statvfs(config.data.join("platform")).or_else(|_| statvfs(&config.data));
-    let disk = disk.ok().filter(|disk| config.engines.uses(EMBEDDED) && disk.f_blocks > 0)?;
-    Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+    config.engines.uses(EMBEDDED).then(|| Disk::of(&config.data.join("platform")))?
 }

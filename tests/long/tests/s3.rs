@@ -57,6 +57,8 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
     data.file("backup.key", &"b".repeat(64));
     let waiting = Platform::up_on(data, &config).await;
     assert!(waiting.data.run(&["deploy", ledger::MODULE]).await.stderr.contains("not restored yet"));
+    let checked = waiting.data.run(&["status", "--check", "--json"]).await;
+    assert!(checked.code == Some(1) && checked.stdout.contains("restore-waiting"), "{checked:?}");
     assert_eq!(waiting.get(&lost).await.json()["kind"], "unavailable");
     let data = waiting.stop().await;
     data.file("backup.key", &"a".repeat(64));

@@ -2,13 +2,14 @@
 
 use quorate_engines::store::{Entry, Store, StoreError};
 use quorate_records::{
+    actions::ACTIONS,
     deployed::{self, FunctionRecord},
     set::{CONDEMNED, DESIRED, LOST, SETS},
     states::STATES,
     triggers::{DEAD_LETTERS, FAILED_MESSAGES},
 };
 
-/// The records of functions, states, worker sets and dead letters.
+/// The records of functions, states, worker sets, dead letters and actions.
 pub(super) struct Metadata {
     functions: Vec<FunctionRecord>,
     entries: Vec<Entry>,
@@ -18,7 +19,7 @@ impl Metadata {
     /// This is quick, because it leaves out the modules.
     pub(super) async fn read(store: &dyn Store) -> Result<Self, StoreError> {
         let (functions, mut entries) = (deployed::ever(store).await?, Vec::new());
-        for prefix in [CONDEMNED, LOST, STATES, SETS, DESIRED, DEAD_LETTERS, FAILED_MESSAGES] {
+        for prefix in [CONDEMNED, LOST, STATES, SETS, DESIRED, DEAD_LETTERS, FAILED_MESSAGES, ACTIONS] {
             entries.extend(store.list(prefix).await?.0);
         }
         Ok(Self { functions, entries })

@@ -6,7 +6,7 @@ use super::{
     identity::{Identity, id_of},
     listing::number,
     manifest::{Manifest, time_in_name},
-    take::{Origin, fill, note_time, take},
+    take::{Origin, fill, note_success, take},
     vault::{Vault, read_key},
 };
 use crate::{backend::Backend, disks::entries};
@@ -131,7 +131,7 @@ pub async fn upload(
         Origin { engine: Arc::clone(&engine), key: (config.engines.store != EMBEDDED).then_some(key) };
     let manifest = fill(config, origin, Draft::begin(scratch.path())?, true).await?;
     let name = vault.upload(scratch.path(), &manifest).await?;
-    note_time(&engine, &manifest).await;
+    note_success(&engine, &manifest, Some(URL)).await;
     let prune = async {
         let own = |(name, its): (_, Option<Manifest>)| {
             Some((name, its.filter(|its| its.source == manifest.source)?))

@@ -31,6 +31,7 @@ use quorate_formats::{
 };
 use quorate_process::retry::until;
 use quorate_records::{
+    restore::{FOLDER, backup_failures},
     set::SetRecord,
     states::{CHECKPOINT, COMPLETE, Hold, Pause, States, backup_times, newest_set, within},
 };
@@ -100,7 +101,8 @@ pub async fn take(
                 let manifest =
                     fill(config, Origin { engine: Arc::clone(&engine), key: None }, draft, is_running)
                         .await?;
-                note_time(&engine, &manifest).await;
+                let is_scheduled = config.backup.folder.as_deref().is_some_and(|it| to.parent() == Some(it));
+                note_success(&engine, &manifest, is_scheduled.then_some(FOLDER)).await;
                 Ok(manifest)
             }
         }
@@ -153,10 +155,16 @@ pub(super) async fn fill(
     draft.finish().map(|()| manifest)
 }
 
-/// Stores the time of a complete backup for the metrics.
-pub(super) async fn note_time(engine: &Engine, manifest: &Manifest) {
+/// Stores the time of a complete backup, and that the schedule's place works, if it has gone there.
+pub(super) async fn note_success(engine: &Engine, manifest: &Manifest, place: Option<&str>) {
+    let note = async {
+        if let Some(place) = place {
+            backup_failures(engine.store()).delete(place).await?;
+        }
+        backup_times(engine.store()).put(COMPLETE, &manifest.taken_ms).await
+    };
     if manifest.lacks.is_empty()
-        && let Err(error) = backup_times(engine.store()).put(COMPLETE, &manifest.taken_ms).await
+        && let Err(error) = note.await
     {
         tracing::warn!(%error, "the backup is complete, but the platform can't note that");
     }

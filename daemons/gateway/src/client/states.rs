@@ -1,7 +1,7 @@
 //! Sends and receives saved states, which may be larger than the memory.
 
 use super::{Client, ClientError, WAIT, escaped, query};
-use crate::api::{Restoration, Restored, StateStatus, UndoneCall, UndonePart};
+use crate::api::{Condition, Restoration, Restored, StateStatus, UndoneCall, UndonePart, Verdict};
 use bytes::{Bytes, BytesMut};
 use futures::stream;
 use http_body_util::{BodyExt, StreamBody};
@@ -32,6 +32,21 @@ impl Client {
         match self.call(Method::GET, "/v1/states", Bytes::new(), WAIT).await {
             Err(ClientError::Problem(problem)) if problem.status == 404 => Ok(Vec::new()),
             listed => listed,
+        }
+    }
+
+    /// Whether the platform is well. For one of version 0.1.4 or before, this knows only the conditions of functions.
+    ///
+    /// # Errors
+    /// A problem that the platform reports, or a connection error.
+    pub async fn health(&mut self) -> Result<Verdict, ClientError> {
+        match self.call(Method::GET, "/v1/health", Bytes::new(), WAIT).await {
+            Err(ClientError::Problem(problem)) if problem.status == 404 => {
+                let (processes, states) = (self.status().await?, self.states().await?);
+                let unready = self.unready().await.map(|why| Condition::unready(&why));
+                Ok(Verdict::of(&processes, &states, unready, quorate_engines::clock::epoch_ms()))
+            }
+            verdict => verdict,
         }
     }
 

@@ -17,10 +17,11 @@ use axum::{
 use std::collections::HashMap;
 
 /// The routes whose handlers apply the [`Grant`], because the functions are in the body of the request or of the response.
-const DELEGATED: [(Method, &str); 7] = [
+const DELEGATED: [(Method, &str); 8] = [
     (Method::POST, "/v1/expressions"),
     (Method::POST, "/v1/functions"),
     (Method::GET, "/v1/functions"),
+    (Method::GET, "/v1/health"),
     (Method::GET, "/v1/requests"),
     (Method::GET, "/v1/states"),
     (Method::GET, "/v1/status"),

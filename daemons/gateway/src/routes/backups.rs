@@ -2,7 +2,10 @@
 
 mod upload;
 
-use super::copies::{copy_name, of_copies};
+use super::{
+    actions::{Subject, Trace},
+    copies::{copy_name, of_copies},
+};
 use crate::api::{Binary, Problem, Restoration, Restored, StateSize};
 use crate::{
     extract::{Path, Query},
@@ -129,7 +132,7 @@ async fn receiver(
     gateway: &Gateway,
     deployed: &FunctionRecord,
     function: Function,
-    how: Restoration,
+    (how, trace): (Restoration, &Trace),
 ) -> Result<(SetRecord, StateRecord), Problem> {
     let (store, name) = (gateway.engine.store(), &deployed.name);
     if how.new_group && catch_unreadable(StateRecord::of(store, name).await)?.is_err() {
@@ -157,6 +160,7 @@ async fn receiver(
     };
     let _hold = timeout(LAST_CHECKPOINT, last_checkpoint).await;
     if let Some(last) = state.life.next_number.checked_sub(1).filter(|_| needs_group) {
+        trace.note(Subject::Abandoned);
         deployed::abandon(store, function, &format!("{}-{last}", function.name())).await?;
         abandoned = Some(last);
     }
@@ -185,7 +189,9 @@ async fn set_aside(gateway: &Gateway, name: &str, function: Function) -> Result<
     let attempt = || async {
         let set = newest_set(gateway.engine.store(), function).await?;
         let status = gateway.states.ask(&set, &Order::Status).await?.0;
-        if matches!(status, Reply::Done(status) if status.bytes == 0) {
+        if matches!(status, Reply::Done(status) if status.bytes == 0)
+            && !matches!(gateway.states.ask(&set, &Order::Lanes).await?.0, Reply::Lanes(it) if !it.lanes.is_empty())
+        {
             return Ok(None);
         }
         let copy = copies.clone().set_aside(copy_name(name, String::new())).await?.into_inner().copy;
@@ -228,12 +234,13 @@ pub(super) async fn restore(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
     Query(how): Query<Restoration>,
+    trace: Trace,
     body: Body,
 ) -> Result<Json<Restored>, Problem> {
     let (deployed, function) = gateway.state_of(&name).await?;
-    let (set, state) = receiver(&gateway, &deployed, function, how).await?;
+    let (set, state) = receiver(&gateway, &deployed, function, (how, &trace)).await?;
     let is_first = how.new_group || set.is_waiting;
-    let inherited = if is_first { set_former_group_aside(&gateway, &name).await } else { None };
+    let inherited = if set.is_waiting { set_former_group_aside(&gateway, &name).await } else { None };
     let first = RestorePart {
         forced: how.skip_migration,
         upload: Uuid::now_v7().as_u64_pair().1,

@@ -3,6 +3,7 @@
 mod check;
 
 use super::{
+    actions::Trace,
     changes::Described,
     environment::{changes_of, read_deployment},
     functions::after_change,
@@ -20,6 +21,7 @@ use axum::{
     body::{Body, Bytes},
     extract::State,
     http::{HeaderMap, StatusCode},
+    response::{IntoResponse, Response},
 };
 use check::{CheckedModule, check, receivers};
 use quorate_engines::store::StoreError;
@@ -32,8 +34,6 @@ use std::sync::Arc;
 
 /// The largest amendment. In JSON, a character of a variable can take six bytes.
 const AMENDMENT_BYTES_MAX: usize = 128 << 10;
-
-type Deployed = (StatusCode, Json<DeployedFunction>);
 
 /// Deploys a WebAssembly module as a new version of a function, which new requests call from then on.
 #[utoipa::path(
@@ -56,9 +56,10 @@ pub(super) async fn deploy(
     State(gateway): State<Arc<Gateway>>,
     Query(how): Query<Deployment>,
     grant: Grant,
+    trace: Trace,
     headers: HeaderMap,
     body: Body,
-) -> Result<Deployed, Problem> {
+) -> Result<Response, Problem> {
     let (module, changes) = read_deployment(&gateway, &headers, body).await?;
     // The first deployment would cancel a restore that has not begun, and a later one could be overwritten.
     if let Some(why) = gateway.pending_restore().await? {
@@ -70,7 +71,8 @@ pub(super) async fn deploy(
         let before = deployed::find(gateway.engine.store(), &name).await?;
         let before =
             before.unwrap_or_else(|| FunctionRecord { name: name.clone(), ..FunctionRecord::default() });
-        if let Some(deployed) = follow(&gateway, &grant, before, &mut new, &changes, is_dry).await? {
+        if let Some(deployed) = follow(&gateway, (&grant, &trace), before, &mut new, &changes, is_dry).await?
+        {
             return Ok(deployed);
         }
     }
@@ -97,9 +99,10 @@ pub(super) async fn amend(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
     grant: Grant,
+    trace: Trace,
     headers: HeaderMap,
     body: Body,
-) -> Result<Deployed, Problem> {
+) -> Result<Response, Problem> {
     let body =
         gateway.bodies.read(&headers, body, (AMENDMENT_BYTES_MAX, "what an amendment may have")).await?;
     let amendment: Amendment = serde_json::from_slice(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&body))
@@ -131,7 +134,7 @@ pub(super) async fn amend(
             (Rule::of(current.rule).ok_or_else(later)?, again(&before.name, current).amended(&amendment));
         let mut new =
             NewVersion { amends: Some(current.version), ..checked(&gateway, &module, rule, how).await?.1 };
-        if let Some(deployed) = follow(&gateway, &grant, before, &mut new, &changes, false).await? {
+        if let Some(deployed) = follow(&gateway, (&grant, &trace), before, &mut new, &changes, false).await? {
             return Ok(deployed);
         }
     }
@@ -154,12 +157,12 @@ fn again(name: &str, version: &Version) -> Deployment {
 /// Lets a new version follow the current one of a record. Returns `None` if another deployment has come first.
 async fn follow(
     gateway: &Gateway,
-    grant: &Grant,
+    (grant, trace): (&Grant, &Trace),
     before: FunctionRecord,
     new: &mut NewVersion<'_>,
     changes: &VariableChanges,
     is_dry: bool,
-) -> Result<Option<Deployed>, Problem> {
+) -> Result<Option<Response>, Problem> {
     grant.check_version(&before, &new.settings.send_to)?;
     let name = &before.name;
     if new.functions.is_empty() && before.state().is_some() {
@@ -180,13 +183,14 @@ async fn follow(
     let changed = former.map(|former| former.changes(&Described::of_new(new), is_kept)).unwrap_or_default();
     if is_dry {
         let would_keep = gateway.try_version(&before, new).await?;
-        return Ok(Some((StatusCode::OK, Json(DeployedFunction { would_keep, changed, ..before.into() }))));
+        return Ok(Some(Json(DeployedFunction { would_keep, changed, ..before.into() }).into_response()));
     }
     let deployed = match deployed::deploy(gateway.engine.store(), name, new).await {
         Err(StoreError::Conflict { .. }) => return Ok(None),
         deployed => deployed?,
     };
     gateway.callees.forget();
+    trace.note_version(&deployed, &changed);
     tracing::info!(function = %name, version = deployed.next.unwrap_or(deployed.current), "deployed");
     // Another deployment may have added a version meanwhile. A function that was removed continues its numbers.
     let known =

@@ -3,6 +3,7 @@
 //! The change is a request like any other, whose expression is the call of an [`Edit`]: `shop._replace(key, old, value)`.
 
 use super::{
+    actions::{Subject, Trace},
     expressions::{Options, respond},
     requests::{identity, submit, unknown, waiting},
 };
@@ -49,6 +50,7 @@ pub(super) async fn change_entry(
     Path(name): Path<String>,
     Query(options): Query<Options>,
     Caller(caller): Caller,
+    trace: Trace,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -62,6 +64,7 @@ pub(super) async fn change_entry(
     let (deployed, _) = gateway.state_of(&name).await?;
     let request = Request { caller: caller.clone(), ..request(&deployed, change)? };
     let record = submit(&gateway, identity, request, wait, None).await?;
+    trace.note(Subject::Request(record.id));
     tracing::warn!(function = %deployed.name, request = %record.id, caller, "accepted a change of an entry");
     respond(&gateway, &headers, record, options, arrived)
 }

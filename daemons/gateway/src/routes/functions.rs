@@ -1,6 +1,6 @@
 //! The routes that list deployed functions, and select and remove their versions.
 
-use super::{changes::Described, requests::unknown};
+use super::{actions::Trace, changes::Described, requests::unknown};
 use crate::api::{
     Chosen, DeployedFunction, FunctionEnvironment, FunctionVersion, MessageCounts, ModuleFunction, Problem,
     Removed,
@@ -82,11 +82,9 @@ impl From<FunctionRecord> for DeployedFunction {
 }
 
 /// The response about a function after a change. If the replicas have not decided about it yet, it was only accepted.
-pub(super) fn after_change(
-    status: StatusCode,
-    function: DeployedFunction,
-) -> (StatusCode, Json<DeployedFunction>) {
-    (if function.next.is_some() { StatusCode::ACCEPTED } else { status }, Json(function))
+pub(super) fn after_change(status: StatusCode, function: DeployedFunction) -> Response {
+    let status = if function.next.is_some() { StatusCode::ACCEPTED } else { status };
+    (status, Json(function)).into_response()
 }
 
 /// Lists all deployed functions.
@@ -137,9 +135,10 @@ pub(super) async fn choose(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
     grant: Grant,
+    trace: Trace,
     headers: HeaderMap,
     body: Body,
-) -> Result<(StatusCode, Json<DeployedFunction>), Problem> {
+) -> Result<Response, Problem> {
     let body = gateway.bodies.read_small(&headers, body).await?;
     let Chosen { version, skip_migration } = serde_json::from_slice(&body)
         .map_err(|error| ProblemKind::MalformedBody.with(format!("{error}; expected {{\"version\": 1}}")))?;
@@ -161,6 +160,7 @@ pub(super) async fn choose(
         .await?
         .ok_or_else(unknown)?;
     gateway.callees.forget();
+    trace.note_version(&deployed, changed.as_deref().unwrap_or_default());
     let function = gateway.decided(deployed, is_bare).await?.into();
     Ok(after_change(StatusCode::OK, DeployedFunction { changed: changed.unwrap_or_default(), ..function }))
 }

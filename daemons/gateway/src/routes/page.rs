@@ -32,6 +32,7 @@ const FILES: &[(&str, &str, &str)] = &[
     script("figures.js", include_str!("../../page/figures.js")),
     script("functions.js", include_str!("../../page/functions.js")),
     script("graph.js", include_str!("../../page/graph.js")),
+    script("health.js", include_str!("../../page/health.js")),
     script("lies.js", include_str!("../../page/lies.js")),
     script("log.js", include_str!("../../page/log.js")),
     script("outbox.js", include_str!("../../page/outbox.js")),

@@ -1,22 +1,18 @@
-//! The routes for operators: processes, queues, dead letters, scaling, health and metrics.
+//! The routes for operators: processes, queues, dead letters, scaling and probes.
 
-use crate::{
-    api::{DeadMessage, Health, Problem, ProcessStatus, QueueStatus, Redriven, Scale},
-    monitor,
-};
-use crate::{extract::Path, gateway::Gateway, grant::Grant, problem::WithDetail, storage::disk_left};
-use axum::{Json, body::Body, extract::State, http::HeaderMap, response::Response};
+use crate::api::{DeadMessage, Health, Problem, ProcessStatus, QueueStatus, Redriven, Scale};
+use crate::{extract::Path, gateway::Gateway, grant::Grant, problem::WithDetail, storage::data_disk};
+use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use futures::future::join_all;
 use quorate_dag::BuiltIn;
 use quorate_engines::{
     clock::millis,
-    queue::{Depth, Queue, QueueName},
+    queue::{Queue, QueueName},
 };
 use quorate_formats::function::{Function, version_in};
 use quorate_records::{
     deployed,
     set::{AnnouncedDaemon, DaemonRecord, Member, MemberState, SetRecord, SetState, desired_sets},
-    states::{COMPLETE, backup_times},
 };
 use quorate_request::ProblemKind;
 use quorate_transport::{
@@ -49,36 +45,45 @@ pub(super) async fn status(
     State(gateway): State<Arc<Gateway>>,
     grant: Grant,
 ) -> Result<Json<Vec<ProcessStatus>>, Problem> {
-    let store = gateway.engine.store();
-    let (daemons, sets) = (AnnouncedDaemon::table(store), SetRecord::table(store));
-    let (daemons, sets) = tokio::try_join!(daemons.list(), sets.list())?;
-    let mut all: Vec<_> = daemons.readable.into_values().map(of_daemon).collect();
-    let (sleepers, sets): (Vec<_>, Vec<_>) = sets.readable.into_values().partition(|set| set.sleep.is_some());
-    let gateway = &*gateway;
-    gateway.replicas.retain(&sets);
-    // Asks all replicas at the same time, so that several silent ones cost only one time-out.
-    let replicas = sets.iter().flat_map(|set| {
-        set.replicas.iter().zip(0..).map(move |(replica, index)| async move {
-            let view = gateway.replicas.status(&gateway.network, replica).await;
-            let age_ms = gateway.engine.records().now_ms().saturating_sub(set.joined_ms(replica));
-            let key_age_s = set.function.keeps_state().then_some(age_ms / 1000);
-            ProcessStatus { key_age_s, ..of_replica(set, replica, index, view.as_ref()) }
-        })
-    });
-    let (replicas, mut builds) = tokio::join!(join_all(replicas), gateway.builds.of(&gateway.network, &sets));
-    let mut replicas = replicas.into_iter();
-    for set in &sets {
-        for pod in std::iter::once(of_worker(set)).chain(replicas.by_ref().take(set.replicas.len())) {
-            all.push(ProcessStatus { build: pod.pod.as_ref().and_then(|name| builds.remove(name)), ..pod });
-        }
-    }
-    all.extend(sleepers.iter().map(of_sleeper));
-    if grant.functions().is_some() {
-        all.retain(|one| {
-            one.function.as_deref().and_then(version_in).is_some_and(|(name, _)| grant.has(&name))
+    gateway.processes(&grant).await.map(Json)
+}
+
+impl Gateway {
+    pub(super) async fn processes(&self, grant: &Grant) -> Result<Vec<ProcessStatus>, Problem> {
+        let store = self.engine.store();
+        let (daemons, sets) = (AnnouncedDaemon::table(store), SetRecord::table(store));
+        let (daemons, sets) = tokio::try_join!(daemons.list(), sets.list())?;
+        let mut all: Vec<_> = daemons.readable.into_values().map(of_daemon).collect();
+        let (sleepers, sets): (Vec<_>, Vec<_>) =
+            sets.readable.into_values().partition(|set| set.sleep.is_some());
+        self.replicas.retain(&sets);
+        // Asks all replicas at the same time, so that several silent ones cost only one time-out.
+        let replicas = sets.iter().flat_map(|set| {
+            set.replicas.iter().zip(0..).map(move |(replica, index)| async move {
+                let view = self.replicas.status(&self.network, replica).await;
+                let age_ms = self.engine.records().now_ms().saturating_sub(set.joined_ms(replica));
+                let key_age_s = set.function.keeps_state().then_some(age_ms / 1000);
+                ProcessStatus { key_age_s, ..of_replica(set, replica, index, view.as_ref()) }
+            })
         });
+        let (replicas, mut builds) = tokio::join!(join_all(replicas), self.builds.of(&self.network, &sets));
+        let mut replicas = replicas.into_iter();
+        for set in &sets {
+            for pod in std::iter::once(of_worker(set)).chain(replicas.by_ref().take(set.replicas.len())) {
+                all.push(ProcessStatus {
+                    build: pod.pod.as_ref().and_then(|name| builds.remove(name)),
+                    ..pod
+                });
+            }
+        }
+        all.extend(sleepers.iter().map(of_sleeper));
+        if grant.functions().is_some() {
+            all.retain(|one| {
+                one.function.as_deref().and_then(version_in).is_some_and(|(name, _)| grant.has(&name))
+            });
+        }
+        Ok(all)
     }
-    Ok(Json(all))
 }
 
 fn of_daemon(AnnouncedDaemon { record: daemon, build, .. }: AnnouncedDaemon) -> ProcessStatus {
@@ -301,7 +306,7 @@ impl Gateway {
     }
 
     /// Every function that has a layer queue.
-    async fn functions(&self) -> Result<Vec<Function>, Problem> {
+    pub(super) async fn functions(&self) -> Result<Vec<Function>, Problem> {
         let wanted = desired_sets(self.engine.store()).list().await?.readable;
         let wanted = wanted.keys().filter_map(|name| Function::from_name(name));
         Ok(Function::built_in().chain(wanted.filter(|function| !function.is_built_in())).collect())
@@ -340,9 +345,18 @@ impl Gateway {
         Ok(response.into_inner().desired)
     }
 
+    /// Checks that this gateway can accept requests.
+    pub(super) async fn ready(&self) -> Result<(), Problem> {
+        if *self.leaving.borrow() {
+            return Err(ProblemKind::Unavailable.with("the gateway is shutting down"));
+        }
+        self.disk_has_room()?;
+        self.readiness.check(&self.engine).await
+    }
+
     /// Checks that the disk has room for the largest request, if requests are stored there.
     fn disk_has_room(&self) -> Result<(), Problem> {
-        match disk_left(&self.config) {
+        match data_disk(&self.config).map(|disk| disk.free_bytes) {
             Some(left) if left < self.config.limits.body_bytes as u64 => Err(ProblemKind::Unavailable.with(
                 format!("the disk has only {left} bytes left; make room on the disk of the data folder"),
             )),
@@ -369,67 +383,6 @@ pub(super) async fn healthz() -> Json<Health> {
     ),
 )]
 pub(super) async fn readyz(State(gateway): State<Arc<Gateway>>) -> Result<Json<Health>, Problem> {
-    if *gateway.leaving.borrow() {
-        return Err(ProblemKind::Unavailable.with("the gateway is shutting down"));
-    }
-    gateway.disk_has_room()?;
-    gateway.readiness.check(&gateway.engine).await?;
+    gateway.ready().await?;
     Ok(healthz().await)
-}
-
-/// Returns the metrics of this process in Prometheus' text format.
-#[utoipa::path(
-    get, path = "/metrics", security(("token" = ["read"])), tag = "platform",
-    responses((status = 200, description = "Metrics", body = String, content_type = "text/plain")),
-)]
-pub(super) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
-    gateway.measure_queues().await;
-    gateway.measure_states().await;
-    monitor::metrics().await
-}
-
-impl Gateway {
-    async fn measure_states(&self) {
-        if let Ok(states) = self.all_states().await {
-            self.metrics.stopped(states.iter().filter(|state| state.stopped.is_some()).count());
-        }
-        if let Ok(sets) = SetRecord::table(self.engine.store()).list().await {
-            let failed =
-                |set: &SetRecord| set.function.version().map(|(name, _)| name).zip(set.failed_alarms);
-            self.metrics.failed_alarms(sets.readable.values().filter_map(failed).collect());
-            let backlog = |set: SetRecord| set.function.version().map(|(name, _)| name).zip(set.backlog);
-            self.metrics.backlogs(sets.readable.into_values().filter_map(backlog).collect());
-        }
-        // A schedule that has never succeeded must raise the alert, too.
-        if let Ok(taken_ms) = backup_times(self.engine.store()).get(COMPLETE).await
-            && let Some(taken_ms) = taken_ms
-                .or((self.config.backup.folder.is_some() || self.config.backup.url.is_some()).then_some(0))
-        {
-            self.metrics.backup(Duration::from_millis(taken_ms), self.config.backup.every);
-        }
-    }
-
-    /// Updates the metrics of the queues, which are read only when metrics are requested. If an engine does
-    /// not answer, its last values stay.
-    async fn measure_queues(&self) {
-        if let Ok(depth) = self.inbound.depth().await {
-            self.metrics.inbound(depth);
-        }
-        if let Ok(accepted) = self.engine.records().accepted().await {
-            self.metrics.accepted(accepted);
-        }
-        let Ok(queues) = self.engine.queues.names().await else { return };
-        for function in self.functions().await.unwrap_or_default() {
-            let layer = QueueName::layer(function.name());
-            // Opening a queue would create it.
-            let depth = if queues.contains(&layer) {
-                let Ok(layer) = self.engine.queue(&layer).await else { return };
-                let Ok(depth) = layer.depth().await else { return };
-                depth
-            } else {
-                Depth::default()
-            };
-            self.metrics.layer(function, depth);
-        }
-    }
 }

@@ -192,6 +192,12 @@ pub(crate) enum Failure {
     InterruptedVote,
     #[error("{failed} of {all} checks have failed")]
     Checks { failed: usize, all: usize },
+    /// The conditions were printed.
+    #[error("the platform is not healthy")]
+    Unhealthy,
+    /// The obstacles were printed.
+    #[error("a platform could not start with this configuration")]
+    Unusable,
     #[error("interrupted")]
     Interrupted,
     #[error("can't start: {0}")]
@@ -312,6 +318,7 @@ impl Failure {
             | Self::Audit(_)
             | Self::Project(ProjectError::Failed { .. })
             | Self::Checks { .. }
+            | Self::Unhealthy
             | Self::Fault(_) => Exit::Expression,
             Self::Backup(quorate_cluster::backup::BackupError::Vault { .. }) => Exit::Unavailable,
             Self::Project(_)
@@ -365,6 +372,7 @@ impl Failure {
             | Self::Control
             | Self::Identity(_) => Exit::Unavailable,
             Self::Config(_)
+            | Self::Unusable
             | Self::Filter(_)
             | Self::Set { .. }
             | Self::ParameterTwice { .. }
@@ -394,7 +402,7 @@ impl Failure {
         match self {
             Self::Output(error) => error.kind() == io::ErrorKind::BrokenPipe,
             Self::Unconfirmed { cause, change } => change.is_made && cause.is_silent(),
-            Self::Control => true,
+            Self::Control | Self::Unhealthy | Self::Unusable => true,
             _ => false,
         }
     }

@@ -6,11 +6,12 @@ use super::{
     options::{GlobalOptions, PlatformOptions},
     output::{print, print_json},
     platform::Platform,
-    table::{age, cell, size_of, table},
+    table::{cell, size_of, table},
 };
 use clap::{Args, ValueEnum};
 use quorate_engines::clock::epoch_ms;
 use quorate_formats::target::{ALARMS, Target};
+use quorate_formats::words::{age, counted};
 use quorate_gateway::{
     api::{Action, LaneStatus, Lost, OutboxChange, OutboxMessage, OutboxStatus, Shelf},
     client::Client,
@@ -137,10 +138,6 @@ impl Outbox {
             )),
         }
     }
-}
-
-pub(super) fn counted(count: u64, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
 /// How long ago a time in milliseconds since 1970 was.

@@ -1,38 +1,61 @@
-//! `quorate status`: a platform's processes and queues.
+//! `quorate status`: a platform's processes, queues and conditions.
 
 use super::{
     copies::of_copies,
     failure::Failure,
     options::{GlobalOptions, PlatformOptions},
-    outbox::{counted, since},
     output::{print, print_json},
     platform::Platform,
-    table::{age, columns, size_of, table},
+    table::{columns, size_of, table},
 };
 use clap::Args;
-use quorate_formats::function::version_in;
+use quorate_formats::{function::version_in, words::age};
 use quorate_gateway::{
-    api::{Backlog, BuildInfo, ProcessStatus, QueueStatus},
+    api::{BuildInfo, Condition, Level, ProcessStatus, QueueStatus, Verdict},
     client::ClientError,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+const AFTER_HELP: &str = "\
+Examples:
+  quorate status
+  quorate status --check || mail -s 'quorate needs you' root
+
+The last lines name the conditions that need your attention, such as a stopped function, a failing
+backup or a disk that is nearly full. With --json, each process has its own under `conditions`, and
+the first gateway has all others.";
 
 #[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
 pub(crate) struct Status {
+    /// Prints only the conditions, and exits with 1 if one of them is a problem.
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     at: PlatformOptions,
+}
+
+/// A process in the JSON.
+#[derive(Serialize)]
+struct Row {
+    #[serde(flatten)]
+    process: ProcessStatus,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    conditions: Vec<Condition>,
 }
 
 impl Status {
     pub(super) async fn run(self, global: &GlobalOptions) -> Result<(), Failure> {
         let mut platform = Platform::find(&self.at).await?;
         let client = platform.client();
+        let verdict = client.health().await?;
+        if self.check {
+            return check(&verdict, global);
+        }
         let processes = client.status().await?;
         if global.json {
-            return print_json(&processes);
+            return print_json(&rows(processes, verdict.conditions));
         }
         let queues = match client.queues().await {
             // The token is limited to some functions.
@@ -40,24 +63,51 @@ impl Status {
             queues => of_queues(&queues?),
         };
         let states = client.states().await?;
-        let unready = client.unready().await.map(|why| format!("The gateway is not ready: {why}"));
-        let stops =
-            processes.iter().map(|process| &process.stopped).chain(states.iter().map(|state| &state.stopped));
-        let stops: BTreeSet<_> = stops.chain([&unready]).flatten().map(|why| format!("\n{why}.\n")).collect();
         print(&format!(
-            "platform at {}\n\n{}\n{}\n{}{}{}{}{}{}{}",
+            "platform at {}\n\n{}\n{}\n{}{}{}{}",
             client.url(),
             of_processes(&processes),
             queues,
             of_builds(&processes),
-            of_times(&processes),
             of_interpreters(&processes),
-            of_backlogs(&processes),
-            of_alarms(&processes),
             of_copies(&states),
-            String::from_iter(stops)
+            String::from_iter(verdict.conditions.iter().map(|it| format!("\n{}.\n", it.detail)))
         ))
     }
+}
+
+fn check(verdict: &Verdict, global: &GlobalOptions) -> Result<(), Failure> {
+    if global.json {
+        print_json(verdict)?;
+    } else {
+        let line = |Condition { level, detail, .. }: &Condition| {
+            format!("{}: {detail}.\n", if *level == Level::Problem { "problem" } else { "notice" })
+        };
+        let lines = String::from_iter(verdict.conditions.iter().map(line));
+        print(
+            &(lines
+                + if verdict.healthy { "The platform is healthy." } else { "The platform is not healthy." }),
+        )?;
+    }
+    if verdict.healthy { Ok(()) } else { Err(Failure::Unhealthy) }
+}
+
+/// Gives each condition to the worker of its function, or else to the first gateway.
+fn rows(processes: Vec<ProcessStatus>, conditions: Vec<Condition>) -> Vec<Row> {
+    let mut rows =
+        Vec::from_iter(processes.into_iter().map(|process| Row { process, conditions: Vec::new() }));
+    let name = |function: &str| version_in(function).map_or(function.to_owned(), |(name, _)| name);
+    let mut places = BTreeMap::new();
+    for (place, Row { process, .. }) in rows.iter().enumerate() {
+        if matches!(&*process.daemon, "worker" | "gateway") {
+            places.entry(process.function.as_deref().map(name)).or_insert(place);
+        }
+    }
+    for condition in conditions {
+        let place = places.get(&condition.function).or(places.get(&None)).copied().unwrap_or(0);
+        rows.get_mut(place).into_iter().for_each(|row| row.conditions.push(condition.clone()));
+    }
+    rows
 }
 
 fn of_processes(processes: &[ProcessStatus]) -> String {
@@ -124,44 +174,6 @@ fn of_builds(processes: &[ProcessStatus]) -> String {
         format!("version {build}: {which}\n")
     };
     builds.iter().enumerate().map(line).collect()
-}
-
-/// A line for each function whose messages are stuck.
-fn of_backlogs(processes: &[ProcessStatus]) -> String {
-    let line = |process: &ProcessStatus| {
-        let (Backlog { waiting, oldest_ms, dead, paused, full_percent }, (name, _)) =
-            (process.backlog?, version_in(process.function.as_ref()?)?);
-        let parts = [
-            oldest_ms
-                .map(|at_ms| format!("{} waiting for up to {}", counted(waiting, "message"), since(at_ms))),
-            (dead > 0).then(|| counted(dead, "dead letter")),
-            (paused > 0).then(|| counted(paused, "paused receiver")),
-            (full_percent > 0).then(|| format!("a lane that is at least {full_percent} % full")),
-        ];
-        let parts = Vec::from_iter(parts.into_iter().flatten()).join(", ");
-        Some(format!("\nThe outbox of {name} has {parts}; see `quorate outbox {name}`.\n"))
-    };
-    processes.iter().filter_map(line).collect()
-}
-
-/// A line for each function whose alarms have failed.
-fn of_alarms(processes: &[ProcessStatus]) -> String {
-    let line = |process: &ProcessStatus| {
-        let (failed, (name, _)) = (process.failed_alarms?, version_in(process.function.as_ref()?)?);
-        let (alarms, age) = (counted(failed.count, "alarm"), since(failed.latest_ms));
-        Some(format!("\n{alarms} of {name} failed, most recently {age} ago; see `quorate state {name}`.\n"))
-    };
-    processes.iter().filter_map(line).collect()
-}
-
-/// A line for each set whose agreed time is ahead of the clocks.
-fn of_times(processes: &[ProcessStatus]) -> String {
-    let ahead = processes.iter().filter_map(|process| Some((process.set.as_ref()?, process.time_ahead_s?)));
-    let line = |(set, seconds)| {
-        let rest = humantime::format_duration(Duration::from_secs(seconds));
-        format!("\nThe time of {set} stands still for up to {rest}, because it is ahead of the clocks.\n")
-    };
-    ahead.collect::<BTreeMap<_, _>>().into_iter().map(line).collect()
 }
 
 /// A line for each reason why functions stay in the interpreter.

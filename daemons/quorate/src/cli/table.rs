@@ -46,13 +46,6 @@ pub(super) fn size_of(bytes: u64) -> String {
     }
 }
 
-/// A time in the largest unit of which it has at least two.
-pub(super) fn age(seconds: u64) -> String {
-    let unit = [(86_400, "d"), (3600, "h"), (60, "min")].into_iter().find(|(size, _)| seconds >= 2 * size);
-    let (size, unit) = unit.unwrap_or((1, "s"));
-    format!("{} {unit}", seconds / size)
-}
-
 /// Somebody's text in one line, without anything that a terminal would act on.
 pub(super) fn cell(text: &str) -> String {
     tame(text).replace('\n', " ")

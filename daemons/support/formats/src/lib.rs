@@ -18,3 +18,4 @@ pub mod target;
 pub mod text;
 pub mod toleration;
 pub mod trigger;
+pub mod words;

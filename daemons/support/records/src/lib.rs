@@ -3,6 +3,7 @@
 //! The feature `openapi` describes the types for the OpenAPI document.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+pub mod actions;
 pub mod deployed;
 pub mod fault;
 pub mod function_log;

@@ -1,0 +1,129 @@
+//! The route that says whether the platform is well.
+
+use crate::{
+    api::{Condition, ConditionKind, Problem, Verdict},
+    gateway::Gateway,
+    grant::Grant,
+    storage::data_disk,
+};
+use axum::{Json, extract::State};
+use quorate_engines::clock::epoch_ms;
+use quorate_formats::words::age;
+use quorate_process::machine::{Disk, megabytes};
+use quorate_records::{
+    deployed,
+    restore::{FOLDER, URL, backup_failures},
+    set::SetRecord,
+    states::{COMPLETE, backup_times},
+};
+use std::{sync::Arc, time::Duration};
+
+/// How long a backup may take before it is overdue, besides two intervals of its schedule.
+const BACKUP_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// Lists the conditions that need an operator's attention.
+///
+/// A token that is limited to some functions sees only their conditions.
+#[utoipa::path(
+    get, path = "/v1/health", security(("token" = ["read"])), tag = "platform",
+    responses(
+        (status = 200, description = "The verdict, also if the platform is not healthy", body = Verdict),
+        (status = 503, description = "The store is not available", body = Problem, content_type = "application/problem+json"),
+    ),
+)]
+pub(super) async fn health(
+    State(gateway): State<Arc<Gateway>>,
+    grant: Grant,
+) -> Result<Json<Verdict>, Problem> {
+    gateway.verdict(&grant).await.map(Json)
+}
+
+fn of_platform(kind: ConditionKind, detail: String) -> Condition {
+    Condition::problem(kind, None, detail)
+}
+
+fn low_disk(disk: Option<Disk>, place: &str, advice: &str) -> Option<String> {
+    let Disk { free_bytes, total_bytes } = disk.filter(|disk| disk.is_low())?;
+    Some(format!("{place} has only {} of {} free; {advice}", megabytes(free_bytes), megabytes(total_bytes)))
+}
+
+impl Gateway {
+    pub(super) async fn verdict(&self, grant: &Grant) -> Result<Verdict, Problem> {
+        let (processes, mut states) = tokio::try_join!(self.processes(grant), self.all_states())?;
+        states.retain(|state| grant.has(&state.function));
+        let mut others = Vec::from_iter(self.ready().await.err().map(|why| Condition::unready(&why.detail)));
+        for set in SetRecord::table(self.engine.store()).list().await?.readable.into_values() {
+            let Some((name, _)) = set.function.version().filter(|(name, _)| grant.has(name)) else {
+                continue;
+            };
+            let waited = Duration::from_millis(self.engine.records().now_ms().saturating_sub(set.ordered_ms));
+            if set.start_ms.is_none()
+                && set.stopped.is_none()
+                && !set.is_waiting
+                && waited > 2 * self.config.timeouts.pod_start
+            {
+                let detail = format!(
+                    "{} has not started for {}; see `quorate faults`",
+                    set.name,
+                    age(waited.as_secs())
+                );
+                others.push(Condition::problem(ConditionKind::Down, Some(name.clone()), detail));
+            }
+            let place = format!("The volume of a replica of {name}");
+            let detail = low_disk(set.fullest_volume(), &place, "enlarge the volumes, or discard copies");
+            others
+                .extend(detail.map(|detail| Condition::problem(ConditionKind::LowDisk, Some(name), detail)));
+        }
+        if grant.functions().is_none() {
+            for (daemon, name) in [("cluster", "cluster service"), ("scheduler", "scheduler")] {
+                if processes.iter().all(|process| process.daemon != daemon) {
+                    others.push(of_platform(ConditionKind::Down, format!("No {name} is running")));
+                }
+            }
+            others.extend(
+                self.pending_restore().await?.map(|why| of_platform(ConditionKind::RestoreWaiting, why)),
+            );
+            others.extend(self.low_disks().map(|why| of_platform(ConditionKind::LowDisk, why)));
+            let failing = self.backup_troubles().await?;
+            others.extend(failing.into_iter().map(|why| of_platform(ConditionKind::BackupFailing, why)));
+        }
+        Ok(Verdict::of(&processes, &states, others, epoch_ms()))
+    }
+
+    fn low_disks(&self) -> impl Iterator<Item = String> {
+        let (data, backups) =
+            (data_disk(&self.config), self.config.backup.folder.as_deref().and_then(Disk::of));
+        let data = low_disk(data, "The disk of the data folder", "make room, or calls will fail");
+        data.into_iter().chain(low_disk(
+            backups,
+            "The disk of backup.folder",
+            "make room, or backups will fail",
+        ))
+    }
+
+    async fn backup_troubles(&self) -> Result<Vec<String>, Problem> {
+        let (store, settings) = (self.engine.store(), &self.config.backup);
+        let places = [settings.folder.as_ref().map(|_| FOLDER), settings.url.as_ref().map(|_| URL)];
+        let mut troubles = Vec::new();
+        for place in places.into_iter().flatten() {
+            let why = backup_failures(store).get(place).await?;
+            troubles.extend(why.map(|why| format!("The latest backup to {place} has failed: {why}")));
+        }
+        if !troubles.is_empty() || places == [None; 2] {
+            return Ok(troubles);
+        }
+        let taken_ms = backup_times(store).get(COMPLETE).await?;
+        let waited = taken_ms
+            .map_or(self.started.elapsed(), |ms| Duration::from_millis(epoch_ms().saturating_sub(ms)));
+        // A platform without functions takes none to S3.
+        if waited > settings.every.saturating_mul(2).saturating_add(BACKUP_MAX)
+            && (taken_ms.is_some() || !deployed::ever(store).await?.is_empty())
+        {
+            let (waited, every) = (age(waited.as_secs()), humantime::format_duration(settings.every));
+            troubles.push(format!(
+                "No backup has been completed for {waited}, although one is due every {every}"
+            ));
+        }
+        Ok(troubles)
+    }
+}
