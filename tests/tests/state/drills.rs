@@ -55,6 +55,22 @@ async fn a_drill_has_an_identity_of_its_own_and_its_backup_is_not_the_latest() {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn neither_an_empty_start_nor_an_old_copy_of_the_folder_has_the_latest_backup() {
+    let shelf = Data::empty();
+    let config = format!("{NONE}[backup]\nfolder = {:?}\n", shelf.place(""));
+    let data = counter::up(NONE, &["bank"]).await.stop().await;
+    let others = [Data::new(), data.copied()];
+    for (count, data) in (1..).zip([data].into_iter().chain(others)) {
+        let platform = Platform::up_on(data, &config).await;
+        eventually("its backup", async || (listed(&shelf, ".").await.len() == count).then_some(())).await;
+        let latest = platform.data.run(&["backup", "--verify", "latest"]).await;
+        assert_eq!(latest.stderr.contains("may be from a drill"), count > 1, "{latest:?}");
+        platform.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn no_word_of_another_command_becomes_a_folder_with_private_keys() {
     let data = Platform::up(NONE).await.stop().await;
     for (word, advice) in [

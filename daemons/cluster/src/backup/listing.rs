@@ -48,11 +48,15 @@ pub(super) fn of_folder(folder: &Path) -> Result<Listing, BackupError> {
 /// The backup of an older platform that has calls which the newest one may lack, because that is from a drill. A platform that has
 /// been alone for two intervals has taken its ancestor's place.
 fn rival<'a>(listing: &'a Listing, newest: &Manifest, every: Duration) -> Option<&'a String> {
-    let ancestor = newest.ancestor.as_ref()?;
     let is_rival = |other: &Manifest| {
+        // A service that starts on an empty disk takes a backup at once.
+        let Some(ancestor) = &newest.ancestor else {
+            return newest.states.is_empty() && !other.states.is_empty() && other.source != newest.source;
+        };
         other.lacks.is_empty()
             && other.ancestor.as_ref().is_none_or(|its| its.began_ms < ancestor.began_ms)
-            && other.taken_ms > ancestor.taken_ms.unwrap_or(ancestor.began_ms)
+            // Nothing tells how old the copy of a data folder was.
+            && Some(other.taken_ms) > ancestor.taken_ms
             && newest.taken_ms.saturating_sub(other.taken_ms.max(ancestor.began_ms)) / 2 < millis(every)
     };
     listing.iter().rfind(|(_, other)| other.as_ref().is_some_and(is_rival)).map(|(name, _)| name)
@@ -71,7 +75,7 @@ pub fn find(listing: &Listing, wanted: &str, every: Duration) -> Result<(String,
         }
         Some((name, Some(manifest))) => match rival(listing, manifest, every).filter(|_| wanted == LATEST) {
             Some(rival) => format!(
-                "has {name} as its newest backup, which may be from a drill: its platform began without the calls in {rival}"
+                "has {name} as its newest backup, which may be from a drill or from an empty start: its platform began without the calls in {rival}"
             ),
             None => return Ok((name.clone(), manifest.clone())),
         },
