@@ -109,7 +109,8 @@ impl Archive {
     pub fn damaged(&self, why: impl std::fmt::Display) -> Error {
         let what = if self.base.is_some() { "that folder" } else { "its files `log` and `index`" };
         Error::Unproven(format!(
-            "the archive in {} is damaged ({why}); remove {what}, and the member copies the others'",
+            "the archive in {} is damaged ({why}); its member repairs that when it starts. If it can't, stop it, and move \
+             {what} away, but delete nothing until it has copied the others'",
             self.folder.display()
         ))
     }
