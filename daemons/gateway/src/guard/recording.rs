@@ -203,6 +203,7 @@ async fn end_of(gateway: &Gateway, subject: &Subject) -> Result<Option<ActionOut
         {
             Some(now) if now.current == *version => Some(ActionOutcome::Done),
             Some(now) if now.next.is_some() => None,
+            Some(now) if now.untried.contains(version) => Some(ActionOutcome::Refused),
             // One that was overtaken may have been current for a moment.
             now => match now.and_then(|now| NotSwitched::of(*version, now.current, now.refused.as_ref())) {
                 Some(NotSwitched::Refused { .. }) => Some(ActionOutcome::Refused),

@@ -1,7 +1,7 @@
 //! The route that says whether the platform is well.
 
 use crate::{
-    api::{Condition, ConditionKind, Problem, Verdict},
+    api::{Condition, ConditionKind, Problem, ProcessStatus, Verdict},
     gateway::Gateway,
     grant::Grant,
     storage::data_disk,
@@ -17,6 +17,10 @@ use quorate_records::{
     states::{COMPLETE, backup_times},
 };
 use std::{sync::Arc, time::Duration};
+use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
+
+/// How long the cluster service may take to respond.
+const REACH: Duration = Duration::from_secs(3);
 
 /// How long a backup may take before it is overdue, besides two intervals of its schedule.
 const BACKUP_MAX: Duration = Duration::from_secs(15 * 60);
@@ -52,42 +56,55 @@ impl Gateway {
         let (processes, mut states) = tokio::try_join!(self.processes(grant), self.all_states())?;
         states.retain(|state| grant.has(&state.function));
         let mut others = Vec::from_iter(self.ready().await.err().map(|why| Condition::unready(&why.detail)));
-        for set in SetRecord::table(self.engine.store()).list().await?.readable.into_values() {
-            let Some((name, _)) = set.function.version().filter(|(name, _)| grant.has(name)) else {
-                continue;
-            };
-            let waited = Duration::from_millis(self.engine.records().now_ms().saturating_sub(set.ordered_ms));
-            if set.start_ms.is_none()
-                && set.stopped.is_none()
-                && !set.is_waiting
-                && waited > 2 * self.config.timeouts.pod_start
-            {
-                let detail = format!(
-                    "{} has not started for {}; see `quorate faults`",
-                    set.name,
-                    age(waited.as_secs())
-                );
-                others.push(Condition::problem(ConditionKind::Down, Some(name.clone()), detail));
-            }
-            let place = format!("The volume of a replica of {name}");
-            let detail = low_disk(set.fullest_volume(), &place, "enlarge the volumes, or discard copies");
-            others
-                .extend(detail.map(|detail| Condition::problem(ConditionKind::LowDisk, Some(name), detail)));
-        }
+        let sets = SetRecord::table(self.engine.store()).list().await?.readable;
+        let of_sets = sets.values().flat_map(|set| self.of_record(set));
+        others.extend(of_sets.filter(|it| it.function.as_ref().is_some_and(|name| grant.has(name))));
         if grant.functions().is_none() {
-            for (daemon, name) in [("cluster", "cluster service"), ("scheduler", "scheduler")] {
-                if processes.iter().all(|process| process.daemon != daemon) {
-                    others.push(of_platform(ConditionKind::Down, format!("No {name} is running")));
-                }
-            }
-            others.extend(
-                self.pending_restore().await?.map(|why| of_platform(ConditionKind::RestoreWaiting, why)),
+            let (missing, waiting, failing) = (
+                self.missing_daemons(&processes).await,
+                self.pending_restore().await?,
+                self.backup_troubles().await?,
             );
+            others.extend(missing.into_iter().map(|why| of_platform(ConditionKind::Down, why.into())));
+            others.extend(waiting.map(|why| of_platform(ConditionKind::RestoreWaiting, why)));
             others.extend(self.low_disks().map(|why| of_platform(ConditionKind::LowDisk, why)));
-            let failing = self.backup_troubles().await?;
             others.extend(failing.into_iter().map(|why| of_platform(ConditionKind::BackupFailing, why)));
         }
         Ok(Verdict::of(&processes, &states, others, epoch_ms()))
+    }
+
+    /// The conditions of a set that the list of processes does not show.
+    fn of_record(&self, set: &SetRecord) -> impl Iterator<Item = Condition> {
+        let name = set.function.version().map_or(set.function.name().into(), |(name, _)| name);
+        let waited = Duration::from_millis(self.engine.records().now_ms().saturating_sub(set.ordered_ms));
+        let is_starting = set.start_ms.is_none() && set.stopped.is_none() && !set.is_waiting;
+        let late = (is_starting && waited > 2 * self.config.timeouts.pod_start).then(|| {
+            format!("{} has not started for {}; see `quorate faults`", set.name, age(waited.as_secs()))
+        });
+        let place = format!("The volume of a replica of {name}");
+        let low = low_disk(set.fullest_volume(), &place, "enlarge the volumes, or discard copies");
+        [(ConditionKind::Down, late), (ConditionKind::LowDisk, low)]
+            .into_iter()
+            .filter_map(move |(kind, detail)| Some(Condition::problem(kind, Some(name.clone()), detail?)))
+    }
+
+    async fn missing_daemons(&self, processes: &[ProcessStatus]) -> Vec<&'static str> {
+        let runs = |daemon| processes.iter().any(|process| process.daemon == daemon);
+        let mut missing = Vec::from_iter((!runs("scheduler")).then_some("No scheduler is running"));
+        if !runs("cluster") {
+            missing.push("No cluster service is running");
+        } else if !self.reaches_cluster().await {
+            missing.push("The gateway can't reach the cluster service; check the network, and the certificates under [tls]");
+        }
+        missing
+    }
+
+    async fn reaches_cluster(&self) -> bool {
+        let ask = async {
+            let mut cluster = HealthClient::new(self.cluster_channel(REACH).await.ok()?);
+            cluster.check(HealthCheckRequest::default()).await.ok()
+        };
+        matches!(tokio::time::timeout(REACH, ask).await, Ok(Some(_)))
     }
 
     fn low_disks(&self) -> impl Iterator<Item = String> {

@@ -69,7 +69,11 @@ fn obstacles(config: &quorate_config::Config) -> Vec<String> {
     [
         data.map(|why| format!("can't write to the data folder {}: {why}", config.data.display())),
         why(quorate_gateway::check_settings(config)),
-        why(Identities::at(&config.data).check()),
+        why(Identities::at(&config.data).check()).map(|why| {
+            format!(
+                "{why}; but it protects the variables of functions, so take it from a backup if you have one"
+            )
+        }),
         // Without a CA of the operator, the start creates one.
         config.tls.ca.as_ref().and_then(|_| why(ControlTls::of(config))),
         config.outbound.ca.as_ref().and_then(|ca| why(public::client(Some(ca)))),
