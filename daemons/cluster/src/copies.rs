@@ -22,7 +22,7 @@ use quorate_lifecycle::{
     recovery::{self, Kept, NoOffer},
 };
 use quorate_pods::state::{Saved, inspect, rewrite};
-use quorate_process::machine::{Disk, megabytes};
+use quorate_process::machine::{Claim, megabytes};
 use quorate_records::{
     set::{SetRecord, life},
     states::{StateRecord, States, newest_set, patiently},
@@ -181,10 +181,11 @@ impl CopyService {
     /// Writes the running state, whose last change was at `changed_ms`, to a file. Returns its name.
     async fn save_to_folder(
         &self,
-        folder: &Path,
+        state: &Path,
         function: Function,
         changed_ms: u64,
     ) -> Result<String, Status> {
+        let folder = &state.join("states");
         let store = self.engine.store();
         let unwritten = |error: io::Error| {
             Status::resource_exhausted(format!("can't write to {}: {error}", folder.display()))
@@ -192,8 +193,9 @@ impl CopyService {
         let sequence = self.states.checkpoint(&newest_set(store, function).await?).await?;
         let set = newest_set(store, function).await?;
         let size = self.states.size(&set).await;
-        if let Some(disk) = Disk::of(folder).filter(|disk| disk.room_bytes() < size) {
-            let (needed, room) = (megabytes(size), megabytes(disk.room_bytes()));
+        let claim = Claim::new(state, folder);
+        if let Err(room) = claim.set(size) {
+            let (needed, room) = (megabytes(size), megabytes(room));
             return Err(Status::resource_exhausted(format!(
                 "its copy needs {needed} in {}, which has room for {room}",
                 folder.display()
@@ -280,9 +282,7 @@ impl Copies for CopyService {
         let copy = match (&self.state, status.is_waiting) {
             // The journals of the former group are its copy.
             (Some(_), true) => String::new(),
-            (Some(state), false) => {
-                self.save_to_folder(&state.join("states"), function, status.changed_ms).await?
-            }
+            (Some(state), false) => self.save_to_folder(state, function, status.changed_ms).await?,
             (None, true) => self.volumes.inherit(&set).await?,
             (None, false) => self.volumes.save(&set).await?,
         };

@@ -38,9 +38,13 @@ async fn what_does_not_fit_is_refused_and_calls_go_on() {
     fs::remove_file(filler).expect("it is ours");
 
     let _filler = data.fill_up_to(26);
-    assert_fails(&data.run(&["deploy", &module, "--dry-run"]).await, 2, "the migration needs at least");
-    assert_fails(&data.run(&["deploy", &module]).await, 2, "the migration needs at least");
-    assert_fails(&data.run(&["functions", "restore", "shelf", "large.jsonl"]).await, 2, "the restore needs");
+    assert_fails(&data.run(&["deploy", &module, "--dry-run"]).await, 2, "the migration needs 2");
+    assert_fails(&data.run(&["deploy", &module]).await, 2, "the migration needs 2");
+    assert_fails(
+        &data.run(&["functions", "restore", "shelf", "large.jsonl"]).await,
+        2,
+        "the restore needs 25 MB",
+    );
     gets_back(data, 26 << 20).await;
     assert_eq!(data.answer(&["call", "shelf.raise", "new"]).await, "1");
     assert_eq!(platform.get("/v1/states").await.json()[0]["copies"], serde_json::json!([]));
@@ -55,7 +59,7 @@ async fn a_start_on_a_backup_names_its_lack_of_room_and_goes_on_when_there_is_so
     shell(&platform.stop().await, &format!("cp -a monday/. '{}'", backup.path().display())).await;
     let filler = backup.fill_up_to(30);
     let platform = Platform::up_on(backup, NONE).await;
-    advises(&platform, "the restore needs at least").await;
+    advises(&platform, "the restore needs 2").await;
     fs::remove_file(filler).expect("it is ours");
     let digit = async || {
         Some(platform.data.run(&["call", "shelf.digit", "0007"]).await).filter(|it| it.code == Some(0))
@@ -78,5 +82,25 @@ async fn a_dry_run_and_a_refused_restore_give_their_room_back() {
     data.file("cut.jsonl", &whole[..whole.len() - 100]);
     assert_fails(&data.run(&["functions", "restore", "shelf", "cut.jsonl"]).await, 2, "line 300");
     gets_back(data, free_bytes).await;
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "needs root: tests/all slow"]
+async fn restores_at_the_same_time_do_not_count_on_the_same_room() {
+    let platform = stocked().await;
+    let (data, names) = (&platform.data, ["x", "y", "z"]);
+    for name in names {
+        data.answer(&["deploy", &shelf(data, ""), "--name", name]).await;
+        data.answer(&["call", &format!("{name}.raise"), "a"]).await;
+    }
+    // Each needs 25 MB.
+    let _filler = data.fill_up_to(16 + 26);
+    let restore = async |name| data.run(&["functions", "restore", name, "large.jsonl"]).await;
+    let ends = futures::future::join_all(names.map(restore)).await;
+    let refused = Vec::from_iter(ends.iter().filter(|end| end.code != Some(0)));
+    assert!(refused.len() >= 2, "{ends:?}");
+    refused.into_iter().for_each(|end| assert_fails(end, 2, "needs"));
+    assert_eq!(data.answer(&["call", "shelf.raise", "new"]).await, "1");
     platform.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use super::error::{BackupError, reading, refused, writing};
 use crate::disks::{entries, name_of};
-use quorate_process::machine::{Disk, RESERVE_BYTES};
+use quorate_process::machine::{Claim, Disk, RESERVE_BYTES};
 use quorate_transport::{check_owner, identity};
 use std::{
     fs::{self, File, TryLockError},
@@ -74,16 +74,15 @@ impl<'a> Draft<'a> {
         self.files.path()
     }
 
-    /// Refuses a backup of this size unless its disk has room. A full disk would stop a platform that uses it, too.
-    pub(super) fn check_room(&self, bytes: u64) -> Result<(), BackupError> {
-        match Disk::of(self.to).filter(|disk| disk.room_bytes() < bytes) {
-            Some(Disk { free_bytes, .. }) => Err(BackupError::NoRoom {
-                folder: self.to.into(),
-                free_bytes,
-                needed_bytes: bytes.saturating_add(RESERVE_BYTES),
-            }),
-            None => Ok(()),
-        }
+    /// Refuses a backup of this size unless its disk has room. A full disk would stop a platform that uses it, too. The other
+    /// work of a platform in the folder `state` leaves that room alone, until the result is dropped.
+    pub(super) fn claim_room(&self, state: Option<&Path>, bytes: u64) -> Result<Claim, BackupError> {
+        let claim = Claim::new(state.unwrap_or(self.to), self.to);
+        claim.set(bytes).map(|()| claim).map_err(|room| BackupError::NoRoom {
+            folder: self.to.into(),
+            free_bytes: Disk::of(self.to).map_or(0, |disk| disk.free_bytes.min(room + RESERVE_BYTES)),
+            needed_bytes: bytes.saturating_add(RESERVE_BYTES),
+        })
     }
 
     /// Gives the files their places. The last one makes the folder a platform's data.

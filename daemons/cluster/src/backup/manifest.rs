@@ -139,7 +139,7 @@ impl Manifest {
 
     /// Copies its backup.
     pub(super) fn duplicate(&self, from: &Path, to: Draft<'_>) -> Result<(), BackupError> {
-        to.check_room(self.bytes)?;
+        to.claim_room(None, self.bytes)?;
         let mut files = self.files.keys().map(String::as_str).chain([MANIFEST]);
         files.try_for_each(|file| copy(&from.join(file), &to.path().join(file)))?;
         to.finish()

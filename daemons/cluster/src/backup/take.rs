@@ -138,7 +138,8 @@ pub(super) async fn fill(
     let (states, (skipped, broken, slow)) =
         (States::new(Network::of_daemon(tls.as_ref())), Default::default());
     let (data, to, pause) = (&config.data, draft.path(), None);
-    draft.check_room(expected_bytes(&engine, &states, &state_folder(data)).await?)?;
+    let state = state_folder(data);
+    let _room = draft.claim_room(Some(&state), expected_bytes(&engine, &states, &state).await?)?;
     let sleepers = Sleepers::new(state_folder(data), to)?;
     let mut taking = Taking { key, data, to, engine, states, sleepers, pause, skipped, broken, slow };
     let mut attempts = ATTEMPTS.map(Duration::from_secs).into_iter().peekable();

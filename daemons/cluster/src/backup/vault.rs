@@ -166,7 +166,7 @@ impl Vault {
     pub async fn fetch(&self, name: &str, manifest: &Manifest, to: &Path) -> Result<(), BackupError> {
         let draft = Draft::begin(to)?;
         manifest.check_paths(Path::new(name))?;
-        draft.check_room(manifest.bytes)?;
+        draft.claim_room(None, manifest.bytes)?;
         for (file, stem) in stems(name, manifest) {
             let path = draft.path().join(file);
             path.parent().map_or(Ok(()), fs::create_dir_all).map_err(writing(to))?;

@@ -8,7 +8,7 @@ use quorate_formats::{
     encoding::Encoded,
     state::{
         Adoption, Lineage, MessageCounts, Order, RULES_OF_LINEAGE, RULES_OF_OUTCOMES, Reply, RestoreReport,
-        Status as StateStatus,
+        STATE_BYTES_MAX, Status as StateStatus,
     },
 };
 use quorate_transport::{parts, proto::RestorePart};
@@ -73,14 +73,22 @@ impl Keepers {
         });
         let (mut saved_ids, mut saved_messages) = (HashSet::new(), MessageCounts::default());
         let (room, mut staged) = (self.disks.room(), 0);
+        let size = |part: &Order| part.to_bytes().len() as u64;
         while let Some(mut part) = parts.recv().await {
             for (id, shelf) in snapshot::messages(&part) {
                 saved_ids.insert(id);
                 saved_messages.add(shelf);
             }
             snapshot::number(&mut part, upload);
-            staged += part.to_bytes().len() as u64;
-            room.admit("the restore", staged).map_err(Status::resource_exhausted)?;
+            let mut bytes = staged + size(&part);
+            if let Err(shortage) = room.admit(bytes, staged) {
+                // The refusal names the room for the whole file.
+                while let Some(part) = parts.recv().await.filter(|_| bytes < 2 * STATE_BYTES_MAX) {
+                    bytes += size(&part);
+                }
+                return Err(Status::resource_exhausted(shortage.refusal("the restore", bytes)));
+            }
+            staged = bytes;
             match order(part).await? {
                 (Reply::Done(_), _) => {}
                 (Reply::Invalid, _) => return Err(Status::unavailable(UPGRADING)),

@@ -1,6 +1,8 @@
 //! Asks the replicas for another version, or for a dry run of one, and drives its migration.
 
-use super::{AGAIN, Failed, Keepers, UPGRADING, UPKEEP, idle::Purpose, progress::Progress, wanted::Wanted};
+use super::{
+    AGAIN, Failed, Keepers, UPGRADING, UPKEEP, disks::Room, idle::Purpose, progress::Progress, wanted::Wanted,
+};
 use bytes::Bytes;
 use quorate_formats::state::{
     Install, MODULE_PART_BYTES_MAX, Migrating, ModulePart, Order, RULES_OF_LINEAGE, RULES_OF_OUTCOMES,
@@ -17,7 +19,7 @@ use tokio::{
 /// The size of a part of a large module. Calls wait for one part at most.
 const UPLOAD_BYTES: usize = 1 << 20;
 
-const MIGRATION: &str = "the migration";
+const DISK_FULL: &str = "the disk has filled up during the migration; make room, and try again";
 
 /// A reply with the reason of a refusal.
 type Explained = Result<(Reply, String), Failed>;
@@ -98,16 +100,17 @@ impl Keepers {
         let order = order(Install { module: Bytes::new(), ..install });
         // One that a former worker has begun has its copy of the state.
         let uncopied = if begun.steps == 0 { self.status().await.bytes } else { 0 };
-        let reply = match self.disks.room().admit(MIGRATION, uncopied) {
-            Ok(()) => self.migrate(&order, release.version, successor).await,
-            Err(why) => Ok((Reply::Invalid, why)),
+        let room = self.disks.room();
+        let reply = match room.admit(uncopied, 0) {
+            Ok(()) => self.migrate(&order, release.version, (successor, room)).await,
+            Err(shortage) => Ok((Reply::Invalid, shortage.refusal("the migration", uncopied))),
         };
         self.give_room_back().await;
         reply
     }
 
     /// Repeats an order until its migration has ended. Calls that only read are answered meanwhile.
-    async fn migrate(&self, order: &Order, version: u32, successor: &Successor) -> Explained {
+    async fn migrate(&self, order: &Order, version: u32, (successor, room): (&Successor, Room)) -> Explained {
         let mut hold = Some(self.migrating.write().await);
         self.insist(&Order::Lineage).await?;
         self.opened.notify_one();
@@ -132,9 +135,9 @@ impl Keepers {
             }
             progress.note(steps);
             // The steps may add entries, and others write to the disk, too.
-            if let Err(why) = self.disks.room().admit(MIGRATION, 1) {
-                progress.end(&why);
-                return Ok((Reply::Invalid, why));
+            if room.is_used_up() {
+                progress.end(DISK_FULL);
+                return Ok((Reply::Invalid, DISK_FULL.into()));
             }
         }
     }
