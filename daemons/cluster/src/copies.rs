@@ -22,7 +22,7 @@ use quorate_lifecycle::{
     recovery::{self, Kept, NoOffer},
 };
 use quorate_pods::state::{Saved, inspect, rewrite};
-use quorate_process::machine::{Claim, megabytes};
+use quorate_process::machine::{Disk, megabytes};
 use quorate_records::{
     set::{SetRecord, life},
     states::{StateRecord, States, newest_set, patiently},
@@ -193,9 +193,9 @@ impl CopyService {
         let sequence = self.states.checkpoint(&newest_set(store, function).await?).await?;
         let set = newest_set(store, function).await?;
         let size = self.states.size(&set).await;
-        let claim = Claim::new(state, folder);
-        if let Err(room) = claim.set(size) {
-            let (needed, room) = (megabytes(size), megabytes(room));
+        // The worker has claimed this room.
+        if let Some(disk) = Disk::of(folder).filter(|disk| disk.room_bytes() < size) {
+            let (needed, room) = (megabytes(size), megabytes(disk.room_bytes()));
             return Err(Status::resource_exhausted(format!(
                 "its copy needs {needed} in {}, which has room for {room}",
                 folder.display()

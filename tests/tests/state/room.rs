@@ -43,7 +43,7 @@ async fn what_does_not_fit_is_refused_and_calls_go_on() {
     assert_fails(
         &data.run(&["functions", "restore", "shelf", "large.jsonl"]).await,
         2,
-        "the restore needs 25 MB",
+        "the restore needs 28 MB",
     );
     gets_back(data, 26 << 20).await;
     assert_eq!(data.answer(&["call", "shelf.raise", "new"]).await, "1");

@@ -30,6 +30,15 @@ pub(super) enum Room {
     },
 }
 
+/// The size of a migration or a restore.
+#[derive(Clone, Copy)]
+pub(super) struct Work {
+    /// The bytes that it adds to the state.
+    pub(super) added: u64,
+    /// Those of the former state that it sets aside, once on each disk.
+    pub(super) copied: u64,
+}
+
 /// How much room some work has lacked.
 #[derive(Clone, Copy)]
 pub(super) struct Shortage {
@@ -55,16 +64,22 @@ impl Disks {
     }
 }
 
+impl Work {
+    /// Its room for so many replicas, if they have stored some of its bytes already.
+    fn room(self, replicas: u64, stored: u64) -> u64 {
+        (self.added.saturating_mul(STORED) - stored).saturating_mul(replicas).saturating_add(self.copied)
+    }
+}
+
 impl Room {
-    /// Makes sure that work fits which adds `bytes` to the state, and of which the replicas have stored some already.
-    pub(super) fn admit(&self, bytes: u64, stored: u64) -> Result<(), Shortage> {
-        let needed = bytes.saturating_mul(STORED);
+    /// Makes sure that work fits, of whose added bytes the replicas have stored some already.
+    pub(super) fn admit(&self, work: Work, stored: u64) -> Result<(), Shortage> {
         match self {
             Self::Shared { claim, replicas } => claim
-                .set((needed - stored).saturating_mul(*replicas))
+                .set(work.room(*replicas, stored))
                 .map_err(|room| Shortage { room: room + stored * replicas, replicas: Some(*replicas) }),
             Self::Volumes { first, .. } => first
-                .filter(|room| *room < needed)
+                .filter(|room| *room < work.room(1, 0))
                 .map_or(Ok(()), |room| Err(Shortage { room, replicas: None })),
         }
     }
@@ -79,12 +94,11 @@ impl Room {
 }
 
 impl Shortage {
-    /// The refusal of work that would add so many bytes to the state.
-    pub(super) fn refusal(self, work: &str, bytes: u64) -> String {
-        let needed = megabytes(bytes.saturating_mul(STORED * self.replicas.unwrap_or(1)));
+    pub(super) fn refusal(self, what: &str, work: Work) -> String {
+        let needed = megabytes(work.room(self.replicas.unwrap_or(1), 0));
         let place = if self.replicas.is_some() { "the disk" } else { "the volume of each replica" };
         format!(
-            "{work} needs {needed} on {place}, which has room for {} besides other large work and the {} that stay free for \
+            "{what} needs {needed} on {place}, which has room for {} besides other large work and the {} that stay free for \
              calls; make room, and try again",
             megabytes(self.room),
             megabytes(RESERVE_BYTES),

@@ -1,6 +1,6 @@
 //! Reads a saved state or lines of entries, and stages them at the replicas.
 
-use super::{Keepers, UPGRADING, progress::Progress};
+use super::{Keepers, UPGRADING, disks::Work, progress::Progress};
 use crate::state::snapshot::{self, Found};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
@@ -53,10 +53,11 @@ impl Keepers {
         let order = async |order| {
             self.explained(&order, false).await.map_err(|(_, detail)| Status::unavailable(detail))
         };
-        let StateStatus { release: runs, is_waiting, .. } = match order(Order::Status).await?.0 {
-            Reply::Done(status) => status,
-            _ => StateStatus::default(),
-        };
+        let StateStatus { release: runs, is_waiting, bytes, answer_bytes, .. } =
+            match order(Order::Status).await?.0 {
+                Reply::Done(status) => status,
+                _ => StateStatus::default(),
+            };
         // Another recovery may have ended meanwhile, and calls have followed it.
         if first.first && !is_waiting {
             return Err(Status::invalid_argument(
@@ -72,7 +73,7 @@ impl Keepers {
             (found, file)
         });
         let (mut saved_ids, mut saved_messages) = (HashSet::new(), MessageCounts::default());
-        let (room, mut staged) = (self.disks.room(), 0);
+        let (room, mut work) = (self.disks.room(), Work { added: 0, copied: bytes + answer_bytes });
         let size = |part: &Order| part.to_bytes().len() as u64;
         while let Some(mut part) = parts.recv().await {
             for (id, shelf) in snapshot::messages(&part) {
@@ -80,15 +81,15 @@ impl Keepers {
                 saved_messages.add(shelf);
             }
             snapshot::number(&mut part, upload);
-            let mut bytes = staged + size(&part);
-            if let Err(shortage) = room.admit(bytes, staged) {
+            let staged = work.added;
+            work.added += size(&part);
+            if let Err(shortage) = room.admit(work, staged) {
                 // The refusal names the room for the whole file.
-                while let Some(part) = parts.recv().await.filter(|_| bytes < 2 * STATE_BYTES_MAX) {
-                    bytes += size(&part);
+                while let Some(part) = parts.recv().await.filter(|_| work.added < 2 * STATE_BYTES_MAX) {
+                    work.added += size(&part);
                 }
-                return Err(Status::resource_exhausted(shortage.refusal("the restore", bytes)));
+                return Err(Status::resource_exhausted(shortage.refusal("the restore", work)));
             }
-            staged = bytes;
             match order(part).await? {
                 (Reply::Done(_), _) => {}
                 (Reply::Invalid, _) => return Err(Status::unavailable(UPGRADING)),

@@ -1,7 +1,11 @@
 //! Asks the replicas for another version, or for a dry run of one, and drives its migration.
 
 use super::{
-    AGAIN, Failed, Keepers, UPGRADING, UPKEEP, disks::Room, idle::Purpose, progress::Progress, wanted::Wanted,
+    AGAIN, Failed, Keepers, UPGRADING, UPKEEP,
+    disks::{Room, Work},
+    idle::Purpose,
+    progress::Progress,
+    wanted::Wanted,
 };
 use bytes::Bytes;
 use quorate_formats::state::{
@@ -100,10 +104,10 @@ impl Keepers {
         let order = order(Install { module: Bytes::new(), ..install });
         // One that a former worker has begun has its copy of the state.
         let uncopied = if begun.steps == 0 { self.status().await.bytes } else { 0 };
-        let room = self.disks.room();
-        let reply = match room.admit(uncopied, 0) {
+        let (room, work) = (self.disks.room(), Work { added: uncopied, copied: 0 });
+        let reply = match room.admit(work, 0) {
             Ok(()) => self.migrate(&order, release.version, (successor, room)).await,
-            Err(shortage) => Ok((Reply::Invalid, shortage.refusal("the migration", uncopied))),
+            Err(shortage) => Ok((Reply::Invalid, shortage.refusal("the migration", work))),
         };
         self.give_room_back().await;
         reply
