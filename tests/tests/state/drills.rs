@@ -62,10 +62,22 @@ async fn neither_an_empty_start_nor_an_old_copy_of_the_folder_has_the_latest_bac
     let data = counter::up(NONE, &["bank"]).await.stop().await;
     let others = [Data::new(), data.copied()];
     for (count, data) in (1..).zip([data].into_iter().chain(others)) {
+        let before = listed(&shelf, ".").await.len();
         let platform = Platform::up_on(data, &config).await;
-        eventually("its backup", async || (listed(&shelf, ".").await.len() == count).then_some(())).await;
+        eventually("its backup", async || (listed(&shelf, ".").await.len() > before).then_some(())).await;
         let latest = platform.data.run(&["backup", "--verify", "latest"]).await;
         assert_eq!(latest.stderr.contains("may be from a drill"), count > 1, "{latest:?}");
+        if count == 2 {
+            // An automatic deployment does not make it the real platform.
+            counter::deploy(&platform, "bank", None, &[]).await;
+            platform.result("bank.add(0)").await;
+            platform.data.answer(&["backups", "take"]).await;
+            assert_fails(
+                &platform.data.run(&["backup", "--verify", "latest"]).await,
+                2,
+                "from an empty start",
+            );
+        }
         platform.stop().await;
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     error::{BackupError, reading, refused},
     files::MANIFEST,
+    identity::id_of,
     manifest::Manifest,
 };
 use crate::disks::{entries, name_of};
@@ -45,19 +46,25 @@ pub(super) fn of_folder(folder: &Path) -> Result<Listing, BackupError> {
     Ok(listing)
 }
 
-/// The backup of an older platform that has calls which the newest one may lack, because that is from a drill. A platform that has
-/// been alone for two intervals has taken its ancestor's place.
+/// The backup of an older platform that has calls which the newest one may lack, because that is from a drill or has begun empty. A
+/// platform that has been alone for two intervals has taken the other's place.
 fn rival<'a>(listing: &'a Listing, newest: &Manifest, every: Duration) -> Option<&'a String> {
-    let is_rival = |other: &Manifest| {
+    let is_recent = |ms: u64| newest.taken_ms.saturating_sub(ms) / 2 < millis(every);
+    let is_rival = |other: &Manifest| match &newest.ancestor {
+        Some(ancestor) => {
+            other.lacks.is_empty()
+                && other.ancestor.as_ref().is_none_or(|its| its.began_ms < ancestor.began_ms)
+                // Nothing tells how old the copy of a data folder was.
+                && Some(other.taken_ms) > ancestor.taken_ms
+                && is_recent(other.taken_ms.max(ancestor.began_ms))
+        }
         // A service that starts on an empty disk takes a backup at once.
-        let Some(ancestor) = &newest.ancestor else {
-            return newest.states.is_empty() && !other.states.is_empty() && other.source != newest.source;
-        };
-        other.lacks.is_empty()
-            && other.ancestor.as_ref().is_none_or(|its| its.began_ms < ancestor.began_ms)
-            // Nothing tells how old the copy of a data folder was.
-            && Some(other.taken_ms) > ancestor.taken_ms
-            && newest.taken_ms.saturating_sub(other.taken_ms.max(ancestor.began_ms)) / 2 < millis(every)
+        None => {
+            other.source != newest.source
+                && other.ancestor.as_ref().is_none_or(|its| its.platform != id_of(&newest.source))
+                && !other.states.is_empty()
+                && (newest.states.is_empty() || is_recent(other.taken_ms))
+        }
     };
     listing.iter().rfind(|(_, other)| other.as_ref().is_some_and(is_rival)).map(|(name, _)| name)
 }
