@@ -117,7 +117,7 @@ impl Archive {
 
     pub(crate) fn failed(&self, error: io::Error) -> Error {
         if error.kind() == io::ErrorKind::UnexpectedEof {
-            self.damaged(error)
+            self.damaged("a file ends too early")
         } else {
             Error::at(&self.folder)(error)
         }
