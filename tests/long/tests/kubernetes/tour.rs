@@ -137,6 +137,12 @@ impl Tour {
         self.send("post /v1/functions/account/state?wait=60", r#"{"key": "eve", "value": "5"}"#, 200).await;
         self.run("state account --key eve --old 5 --delete", 0, "deleted the entry").await;
         self.run("state account", 0, "ada").await;
+        let actions = self.json("get /v1/actions", "").await;
+        assert!(
+            actions.as_array().is_some_and(|all| all.iter().any(|it| it["action"] == "restore")),
+            "{actions}"
+        );
+        assert!(self.json("get /v1/health", "").await["conditions"].is_array());
         self.send("get /v1/functions/account/undone", "", 501).await;
         self.run("functions undone account", 3, "only the embedded database").await;
 
