@@ -5,7 +5,7 @@ use super::{
     books::{Books, FAILED, LINEAGE, PAST, name_of},
     mail_restore,
     migration::{Migrated, Migration, NotDone, Purpose, migrates},
-    restore::swap_sides,
+    restore::{note_undone, swap_sides},
 };
 use bytes::Bytes;
 use quorate_formats::{
@@ -119,6 +119,7 @@ impl StateModule {
         let mut lineage = self.next_lineage(context, adoption, books, state);
         if context.version >= RULES_OF_OUTCOMES {
             note_doubt(adoption, &mut lineage, books);
+            note_undone(books, state);
         }
         state.write(LINEAGE, &lineage.to_bytes());
         if context.version >= RULES_OF_MESSAGES {

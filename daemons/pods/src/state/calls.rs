@@ -4,7 +4,7 @@
 //!
 //! * *upon an ordered call that is remembered*: repeat its answer. That holds for reads and refusals, too, so every attempt at
 //!   an expression sees the same.
-//! * *upon one that is not, but may have been forgotten*: say so, and execute nothing.
+//! * *upon one that is not, but may have been forgotten, or that a restore has undone*: say so, and execute nothing.
 //! * *upon the last attempt at any other one*: remember that it is cancelled.
 //! * *upon any other one*: execute it, and remember it. If it fails, it changes nothing. With `undo_5xx`, neither does a
 //!   request that its program answers with a server error.
@@ -172,10 +172,18 @@ fn is_server_error(answer: &Answer) -> bool {
 /// What is remembered of a call, unless it is about an earlier request whose key had expired before this one came.
 fn remembered(call: &Call, release: &Release, books: &Books, state: &State) -> Option<Kept> {
     let is_alive = |kept: &Kept| call.accepted_ms.saturating_sub(kept.accepted_ms) / 1000 < release.keep_s;
-    books.live.kept(call.id, state).filter(is_alive)
+    // A later request with the same key may make an undone call again.
+    books
+        .live
+        .kept(call.id, state)
+        .filter(is_alive)
+        .filter(|it| !it.is_undone() || it.accepted_ms == call.accepted_ms)
 }
 
 fn repeated(call: &Call, kept: Kept, state: &State) -> Reply {
+    if kept.is_undone() {
+        return Reply::Forgotten;
+    }
     // The record of the first request is gone, as after a restore, so the gateway could not compare them.
     let is_other = |first| call.content.as_ref().is_none_or(|content| content.digest() != first);
     if kept.accepted_ms != call.accepted_ms && kept.content.is_some_and(is_other) {

@@ -18,6 +18,9 @@ use quorate_pbft::{Context, State};
 /// How many expired answers and records of spare mail one order removes at most.
 const REMOVALS: usize = 10_000;
 
+/// For how long after its request a further attempt at a call is expected.
+const UNDER_WAY_MS: u64 = 600_000;
+
 pub(super) fn tidy(books: &mut Books, state: &mut State) -> Reply {
     books.upload = 0;
     migration::abandon(books, state);
@@ -57,10 +60,26 @@ pub(super) fn stage_mail(
     reply
 }
 
+/// Remembers the latest changes that the staged side lacks. A second attempt at such a call may still be on its way. If that were
+/// executed, the call would be in both states, while its request can name only one.
+pub(super) fn note_undone(books: &mut Books, state: &mut State) {
+    let (room, since_ms) = (books.room(), books.live.newest_ms.saturating_sub(UNDER_WAY_MS));
+    for (id, kept) in books.live.all_kept(&state.clone()) {
+        if (kept.fate == Fate::Changed || kept.is_undone())
+            && kept.accepted_ms >= since_ms
+            && books.spare.kept(id, state).is_none()
+        {
+            books.spare.keep(id, kept.undone(), room, state);
+        }
+    }
+}
+
 /// Makes the staged side the live one.
 pub(super) fn swap_sides(origin: Option<Origin>, books: &mut Books, state: &mut State) {
     // A call that was told to have failed stays so, although the saved state has not heard of it.
-    let has_failed = |(_, kept): &(CallId, Kept)| matches!(kept.fate, Fate::Refused | Fate::Cancelled);
+    let has_failed = |(_, kept): &(CallId, Kept)| {
+        matches!(kept.fate, Fate::Refused | Fate::Cancelled) && !kept.is_undone()
+    };
     let room = books.room();
     for (id, kept) in books.live.all_kept(&state.clone()).filter(has_failed) {
         books.spare.keep(id, kept, room, state);

@@ -347,6 +347,20 @@ encoded! {
     }
 }
 
+impl Kept {
+    /// What is left of a call whose change a restore has undone. No other cancelled call has a position.
+    #[must_use]
+    pub fn undone(self) -> Self {
+        Self { fate: Fate::Cancelled, position: self.position.max(1), content: None, answer: None, ..self }
+    }
+
+    /// Whether it is [undone](Self::undone).
+    #[must_use]
+    pub fn is_undone(&self) -> bool {
+        self.fate == Fate::Cancelled && self.position > 0
+    }
+}
+
 encoded! {
     /// What became of a call.
     #[derive(Copy)]

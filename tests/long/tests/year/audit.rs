@@ -51,7 +51,12 @@ fn may_be_lost(note: &Note, payment: &Payment, setbacks: &[Setback]) -> bool {
 fn expected(note: &Note, payment: &Payment, setbacks: &[Setback]) -> RangeInclusive<u8> {
     let of_bank = || setbacks.iter().filter(|setback| setback.bank == payment.bank);
     let is_within = |time: &Range<Instant>| time.start < note.sent && note.ended < time.end;
-    if !is_confirmed(note, payment) || of_bank().filter_map(|setback| setback.undone.as_ref()).any(is_within)
+    // Of a call that a restore has overtaken, a second attempt may be the first to end.
+    let is_unknown = matches!(&note.told, Told::Failed(problem) if problem.kind == "outcome-unknown");
+    if is_unknown && may_be_lost(note, payment, setbacks) {
+        0..=1
+    } else if !is_confirmed(note, payment)
+        || of_bank().filter_map(|setback| setback.undone.as_ref()).any(is_within)
     {
         0..=0
     } else if may_be_lost(note, payment, setbacks) {
@@ -82,7 +87,7 @@ fn flaw(note: &Note, setbacks: &[Setback]) -> Option<&'static str> {
                 Some("a call took effect without the one before it")
             } else if matches!(&*problem.kind, "deadline" | "function-unavailable")
                 || is_own && order.is_doomed
-                || problem.kind == "undone"
+                || matches!(&*problem.kind, "undone" | "outcome-unknown")
                     && payments.iter().any(|payment| may_be_lost(note, payment, setbacks))
             {
                 None

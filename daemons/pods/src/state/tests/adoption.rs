@@ -189,3 +189,22 @@ fn a_read_changes_nothing_when_it_is_ordered() {
     assert!(matches!(replica.execute(&Order::Read(call(3, "value"))), Reply::Read(_)));
     assert_eq!(replica.read(&Order::Status), before);
 }
+
+#[test]
+fn a_second_attempt_at_a_call_is_not_executed_on_the_other_side_of_a_restore() {
+    let mut replica = Replica::after(&[&counter("")]);
+    let early = replica.save();
+    replica.count(10);
+    let copy = replica.save();
+    replica.restore(&early);
+    for attempt in [Attempt::First, Attempt::Again, Attempt::Last] {
+        assert_eq!(replica.attempt(attempt, 10, "count"), Reply::Forgotten);
+    }
+    replica.count(11);
+    replica.restore(&copy);
+    assert_eq!(answered(replica.attempt(Attempt::Again, 10, "count")).0, Fate::Changed);
+    assert_eq!(replica.attempt(Attempt::Again, 11, "count"), Reply::Forgotten);
+    let later = call(11, "count");
+    let later = Order::Call(Call { accepted_ms: later.accepted_ms + 1, ..later });
+    assert_eq!(answered(replica.execute(&later)).0, Fate::Changed);
+}
