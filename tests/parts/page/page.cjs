@@ -520,6 +520,7 @@ test("a refused version, and a function that waits for an operator, are explaine
   lost.forEach(({ pid }) => process.kill(pid, "SIGKILL"));
   await page.getByText(/It waits for an operator.*quorate functions recover account/).waitFor();
   await page.getByText("The state can't be read now").waitFor();
+  await page.locator("#conditions [data-level=problem]", { hasText: /^Problem: .*have lost their journals/ }).waitFor();
   await picture(page, "waiting");
   await close(page);
 });
