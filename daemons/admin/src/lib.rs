@@ -1,9 +1,11 @@
 //! The admin daemon: detects pods that have failed or don't answer, classifies the fault and publishes it.
 //!
-//! It has two sources: the cluster service records pods that have ended, and probes of the gRPC health
-//! protocol detect pods that hang. The set's record shows the kind of fault: 1 for the worker, 2 for the
-//! primary, 3 for a backup. The admin pauses dispatching to the set's worker, writes the fault to the store
-//! and publishes it on the event bus. The cluster service then replaces the member.
+//! The cluster service records which pods are down. The admin finds the kind of fault in the set's record: 1 for the worker, 2 for
+//! the primary, 3 for a backup. It writes the fault to the store and publishes it on the event bus, and the cluster service then
+//! replaces the member.
+//!
+//! Probes of the gRPC health protocol detect pods that hang. The admin itself may be cut off, so it only publishes a suspicion,
+//! which changes no record. The cluster service examines it.
 //!
 //! The admin can't detect Byzantine replicas itself. Other pods accuse them ([`quorate_transport::witness`]), and
 //! the admin decides whether the evidence suffices (`cases`). A convicted replica is published as a fault,
@@ -22,7 +24,7 @@ use quorate_config::Config;
 use quorate_engines::{
     Engine,
     queue::{QueueError, QueueName},
-    store::{Revision, StoreError},
+    store::StoreError,
 };
 use quorate_process::{
     retry::Retries,
@@ -31,7 +33,7 @@ use quorate_process::{
 use quorate_records::{
     fault::{FailureMode, Fault, Repair, keep},
     set::{LOST, Member, MemberState, SetRecord, SetState},
-    table::{Changed, catch_unreadable},
+    table::Changed,
 };
 use quorate_transport::network::Network;
 use std::{
@@ -45,6 +47,9 @@ use witnesses::WitnessReport;
 /// The fault of a pod that is still down is published again after this time, because an event is lost if its
 /// receiver crashes. The cluster service recognizes repetitions by the pod's incarnation.
 const REPEAT: Duration = Duration::from_secs(3);
+
+/// A pod that is down within this time after a suspicion counts as stopped, and not as ended.
+const SUSPICION: Duration = Duration::from_secs(10);
 
 /// Why the admin's last step failed. The admin retries.
 #[derive(Debug, thiserror::Error)]
@@ -83,14 +88,14 @@ struct Admin {
     sets: BTreeMap<String, SetRecord>,
     /// The sets that sleep. They have nothing to probe, and only their cases stay.
     sleepers: BTreeMap<String, SetRecord>,
-    /// The revisions of this admin's own changes of these records, because the watch may still deliver older ones.
-    revisions: HashMap<String, Revision>,
     probes: probe::Probes,
     witnesses: witnesses::Witnesses,
     /// The cases against replicas; `None` until they are loaded from the store.
     cases: Option<Cases>,
     /// Faults of pods that are still down, and when they were last published.
     published: HashMap<(String, u64), (Instant, Fault)>,
+    /// The pods that miss their probes, and when that was last published.
+    suspected: HashMap<(String, u64), (Instant, Fault)>,
     /// At most one for each existing pod.
     open: Vec<OpenFault>,
 }
@@ -116,11 +121,11 @@ impl Admin {
             network: network.clone(),
             sets: BTreeMap::new(),
             sleepers: BTreeMap::new(),
-            revisions: HashMap::new(),
             probes: probe::Probes::new(&config.timeouts, network.clone(), missed),
             witnesses: witnesses::Witnesses::new(network, report),
             cases: None,
             published: HashMap::new(),
+            suspected: HashMap::new(),
             open: Vec::new(),
         }
     }
@@ -138,7 +143,6 @@ impl Admin {
         }
         let (listing, mut changes) = SetRecord::table(engine.store()).watch().await?;
         (self.sleepers, self.sets) = listing.readable.into_iter().partition(|(_, set)| set.sleep.is_some());
-        self.revisions.clear();
         let mut again = tokio::time::interval(REPEAT);
         loop {
             self.look().await?;
@@ -156,11 +160,7 @@ impl Admin {
         }
     }
 
-    fn on_change(&mut self, Changed { name, record, revision, .. }: Changed<SetRecord>) {
-        if self.revisions.get(&name).is_some_and(|own| revision <= *own) {
-            return;
-        }
-        self.revisions.remove(&name);
+    fn on_change(&mut self, Changed { name, record, .. }: Changed<SetRecord>) {
         self.sets.remove(&name);
         self.sleepers.remove(&name);
         if let Some(set) = record {
@@ -187,8 +187,9 @@ impl Admin {
             is_down
                 || (fault.how == FailureMode::Lying && self.sets.values().any(|set| set.name == fault.set))
         });
+        self.suspected.retain(|_, (at, _)| at.elapsed() < SUSPICION);
         for (set, member) in down {
-            self.publish(&set, &member, FailureMode::Killed, "the process ended").await?;
+            self.publish(&set, &member).await?;
         }
         self.press().await
     }
@@ -316,69 +317,56 @@ impl Admin {
         }
     }
 
-    /// Handles missed probes. The pod counts as down, even if its process still runs.
+    /// Tells the cluster service that a pod misses its probes.
     async fn on_miss(&mut self, miss: probe::MissedProbes) -> Result<(), AdminError> {
         let found = self.sets.values().find_map(|set| Some((set, set.member(&miss.pod)?)));
         let Some((set, member)) = found else { return Ok(()) };
         if member.incarnation != miss.incarnation || member.state != MemberState::Ready {
             return Ok(());
         }
-        let (name, member) = (set.name.clone(), member.clone());
-        tracing::warn!(set = %name, pod = %miss.pod, probes = miss.probes, "probes missed");
-        self.mark_down(&name, &member).await?;
-        self.publish(&name, &member, FailureMode::Stopped, "probes missed").await
-    }
-
-    async fn mark_down(&mut self, name: &str, member: &Member) -> Result<(), AdminError> {
-        let mark = |set: &mut Option<SetRecord>| {
-            let set = set.as_mut()?;
-            let known =
-                set.member_mut(&member.pod).filter(|known| known.incarnation == member.incarnation)?;
-            known.state = MemberState::Down;
-            if set.worker.pod == member.pod && set.state == SetState::Ready {
-                set.state = SetState::Paused;
+        let key = (miss.pod, miss.incarnation);
+        let fault = match self.suspected.get(&key) {
+            Some((_, fault)) => fault.clone(),
+            None => {
+                tracing::warn!(set = %set.name, pod = %member.pod, probes = miss.probes, "probes missed");
+                self.fault(&set.name, member, FailureMode::Stopped, "probes missed").await
             }
-            Some(set.clone())
         };
-        let marked = SetRecord::table(self.engine.store()).update(name, mark).await;
-        if let Ok((Some(set), Some(revision))) = catch_unreadable(marked)? {
-            self.revisions.insert(name.into(), revision);
-            self.sets.insert(name.into(), set);
-        }
+        self.emit(&fault).await?;
+        self.suspected.insert(key, (Instant::now(), fault));
         Ok(())
     }
 
-    async fn publish(
-        &mut self,
-        set: &str,
-        member: &Member,
-        how: FailureMode,
-        seen: &str,
-    ) -> Result<(), AdminError> {
+    async fn fault(&self, set: &str, member: &Member, how: FailureMode, seen: &str) -> Fault {
+        Fault {
+            id: uuid::Uuid::now_v7(),
+            kind: self.classify(set, member).await,
+            set: set.into(),
+            pod: member.pod.clone(),
+            incarnation: member.incarnation,
+            seen: seen.into(),
+            how,
+            lie: None,
+            replaced_ms: None,
+            repair: None,
+        }
+    }
+
+    /// Publishes the fault of a pod that is down.
+    async fn publish(&mut self, set: &str, member: &Member) -> Result<(), AdminError> {
         let key = (member.pod.clone(), member.incarnation);
         if self.published.get(&key).is_some_and(|(at, _)| at.elapsed() < REPEAT) {
             return Ok(());
         }
-        let fault = match self.published.get(&key) {
+        let fault = match self.published.get(&key).or(self.suspected.get(&key)) {
             Some((_, fault)) => fault.clone(),
-            None => Fault {
-                id: uuid::Uuid::now_v7(),
-                kind: self.classify(set, member).await,
-                set: set.into(),
-                pod: member.pod.clone(),
-                incarnation: member.incarnation,
-                seen: seen.into(),
-                how,
-                lie: None,
-                replaced_ms: None,
-                repair: None,
-            },
+            None => self.fault(set, member, FailureMode::Killed, "the process ended").await,
         };
         let first = !self.published.contains_key(&key);
         // First the event for the cluster service, which repairs the pod, then the record for operators.
         self.send(fault.clone()).await?;
         if first {
-            tracing::warn!(%set, pod = %fault.pod, kind = fault.kind, %seen, "fault");
+            tracing::warn!(%set, pod = %fault.pod, kind = fault.kind, seen = %fault.seen, "fault");
             keep(&self.engine, &fault).await?;
             let configuration = self.set(set).map_or(0, SetRecord::number);
             self.open.push(OpenFault { fault, since: Instant::now(), configuration });
@@ -387,9 +375,14 @@ impl Admin {
     }
 
     /// Puts a fault on the event bus.
+    async fn emit(&self, fault: &Fault) -> Result<(), AdminError> {
+        let value = bytes::Bytes::from(serde_json::to_vec(fault).expect("a fault is plain data"));
+        Ok(self.engine.queue(&QueueName::events()).await?.send(vec![value]).await?)
+    }
+
+    /// Does that for a fault that is certain.
     async fn send(&mut self, fault: Fault) -> Result<(), AdminError> {
-        let value = bytes::Bytes::from(serde_json::to_vec(&fault).expect("a fault is plain data"));
-        self.engine.queue(&QueueName::events()).await?.send(vec![value]).await?;
+        self.emit(&fault).await?;
         self.published.insert((fault.pod.clone(), fault.incarnation), (Instant::now(), fault));
         Ok(())
     }

@@ -7,6 +7,7 @@
 
 mod creation;
 mod environment;
+mod inquiry;
 mod journals;
 mod leftovers;
 mod members;
@@ -188,7 +189,7 @@ async fn work(mut setup: Setup) -> Result<(), ClusterError> {
     let identities = Identities::at(&setup.config.data);
     let (inspections, inspected) = mpsc::channel(REQUESTS_MAX);
     let state = (setup.config.backend == PodBackend::Process).then(|| setup.state.clone());
-    let states = Arc::new(States::new(setup.network));
+    let states = Arc::new(States::new(setup.network.clone()));
     let volumes = Volumes::new(Arc::clone(&engine), Arc::clone(&states));
     let copies =
         CopyService { state, engine, backend, identities: identities.clone(), states, volumes, inspections };
@@ -226,6 +227,7 @@ async fn work(mut setup: Setup) -> Result<(), ClusterError> {
         sized: HashMap::new(),
         delays: HashMap::new(),
         interpreted: BTreeSet::new(),
+        inquiries: inquiry::Inquiries::new(setup.network),
         states: states::Observations::new(copies)?,
         stock_after: Some(Instant::now()),
         shutdown: setup.shutdown,
@@ -311,6 +313,7 @@ struct Cluster {
     delays: HashMap<String, upkeep::Delay>,
     /// The functions that stay in the interpreter, each with its version, of which the log has told.
     interpreted: BTreeSet<(Function, u32)>,
+    inquiries: inquiry::Inquiries,
     states: states::Observations,
 }
 
@@ -395,6 +398,7 @@ impl Cluster {
         let now = Instant::now();
         self.started.retain(|_, at| now.duration_since(*at) < RECENT);
         self.on_listed(&running);
+        self.inquiries.retain(&self.sets);
         let mut events = Vec::new();
         let mut missing = Vec::new();
         for member in self.sets.values().filter(|set| set.sleep.is_none()).flat_map(SetRecord::members) {
@@ -478,6 +482,7 @@ impl Cluster {
                         self.states.on_finished(name, finished);
                         Ok(())
                     }
+                    Some(Ok((set, heard))) = self.inquiries.tasks.join_next() => self.on_inquired(&set, &heard).await,
                     Some(message) = fault_messages.recv() => self.on_fault_message(&bus, message).await,
                     Some(name) = changed_functions.recv() => {
                         self.clean_soon();

@@ -200,14 +200,18 @@ impl Service {
         let incarnation = self.pods.pods.lock().unwrap().remove(&member.pod).unwrap();
         let ended = PodEvent::Ended { pod: member.pod.clone(), incarnation, status: "gone".into() };
         self.pods.events.send(ended).unwrap();
+        self.report(set, member, FailureMode::Killed).await;
+    }
+
+    async fn report(&self, set: &SetRecord, member: &Member, how: FailureMode) {
         let fault = Fault {
             id: uuid::Uuid::now_v7(),
             kind: 3,
             set: set.name.clone(),
             pod: member.pod.clone(),
-            incarnation,
-            seen: "the process ended".into(),
-            how: FailureMode::Killed,
+            incarnation: member.incarnation,
+            seen: String::new(),
+            how,
             lie: None,
             replaced_ms: None,
             repair: None,
@@ -414,5 +418,26 @@ async fn a_worker_without_its_data_folder_is_restarted() {
     let set = service.sets_when(ready(1)).await.remove(0);
     service.lose(&set, &set.worker).await;
     assert_eq!(service.sets_when(ready(2)).await[0].name, "add-0");
+    service.stop().await;
+}
+
+#[tokio::test]
+async fn a_set_that_nobody_reaches_loses_one_replica_and_keeps_its_worker() {
+    let replicated = |config: &mut Config| {
+        config.functions.of_mut(BuiltIn::Add).replication = Replication::Byzantine { f: 1 };
+    };
+    let mut service = Service::new(1, replicated).await;
+    let is_whole = |set: &SetRecord| set.members().all(|member| member.state == MemberState::Ready);
+    let set = service.sets_when(|sets| sets.iter().any(is_whole)).await.remove(0);
+    service.pods.startup.set(Duration::from_secs(3600)).unwrap();
+    let starts = |set: &SetRecord| Vec::from_iter(set.members().map(|member| member.incarnation));
+    for member in set.members() {
+        service.report(&set, member, FailureMode::Stopped).await;
+    }
+    service.sets_when(|sets| starts(&sets[0]) != [1; 5]).await;
+    // The service takes this fault after those.
+    service.lose(&set, &set.replicas[3]).await;
+    let set = service.sets_when(|sets| sets[0].replicas[3].incarnation == 2).await.remove(0);
+    assert_eq!(starts(&set), [1, 2, 1, 1, 2]);
     service.stop().await;
 }

@@ -49,10 +49,6 @@ fn answered(id: &str) -> impl Fn(&Event) -> bool {
     move |event| matches!(&event.what, What::Does(what) if what.starts_with(&start))
 }
 
-fn reads(who: &'static str, key: &'static str) -> impl Fn(&Event) -> bool {
-    move |event| event.who == who && event.what == What::Reads { key: key.into() }
-}
-
 fn writes(who: &'static str, key: &'static str, is: impl Fn(&Value) -> bool) -> impl Fn(&Event) -> bool {
     move |event| matches!(&event.what, What::Writes { key: of, value } if event.who == who && of == key && is(value))
 }
@@ -163,10 +159,15 @@ async fn a_hanging_worker_is_restarted_and_answers_the_waiting_request() {
         &events,
         &[
             ("the worker is down", &does("stops the worker")),
-            ("(a), (b) the admin, which missed probes, looks up whose", &reads("admin", "sets/add-0")),
-            ("(c) dispatch to it pauses", &writes("admin", "sets/add-0", set_is("paused", None, "down", 1))),
-            ("(d) the admin puts the fault on the event bus", &sends("admin", "events", f1.clone())),
-            ("(e) the cluster service takes it", &received("cluster", "events", f1)),
+            (
+                "(a), (b) the admin misses probes, and puts that on the event bus",
+                &sends("admin", "events", f1.clone()),
+            ),
+            ("(c) the cluster service takes it", &received("cluster", "events", f1)),
+            (
+                "(d), (e) it misses its own probe, too, and dispatch pauses",
+                &writes("cluster", "sets/add-0", set_is("paused", None, "down", 1)),
+            ),
             (
                 "(f) a new life is written down",
                 &writes("cluster", "sets/add-0", set_is("paused", None, "starting", 2)),
@@ -221,10 +222,15 @@ async fn a_hanging_primary_is_voted_out_before_it_is_restarted() {
         &events,
         &[
             ("the primary is down", &does("stops the primary")),
-            ("(a), (b) the admin, which missed probes, looks up whose", &reads("admin", "sets/add-0")),
-            ("(c) dispatch goes on", &writes("admin", "sets/add-0", set_is("ready", at, "down", 1))),
-            ("(d) the admin puts the fault on the event bus", &sends("admin", "events", f2.clone())),
-            ("(e) the cluster service takes it", &received("cluster", "events", f2)),
+            (
+                "(a), (b) the admin misses probes, and puts that on the event bus",
+                &sends("admin", "events", f2.clone()),
+            ),
+            ("(c) the cluster service takes it", &received("cluster", "events", f2)),
+            (
+                "(d), (e) it misses its own probe, too, and dispatch goes on",
+                &writes("cluster", "sets/add-0", set_is("ready", at, "down", 1)),
+            ),
             (
                 "(f) a new life is written down",
                 &writes("cluster", "sets/add-0", set_is("ready", at, "starting", 2)),

@@ -57,6 +57,9 @@ impl Cluster {
             let Some(after) = &self.sets.get(&name).cloned() else { continue };
 
             for event in &events {
+                if let Some(member) = before.member(event.of().0) {
+                    self.inquiries.on_pod_event(member, event);
+                }
                 log(&name, event, after.state);
             }
             let listened = events
@@ -105,11 +108,19 @@ impl Cluster {
         }
     }
 
-    /// Handles a fault from the event bus: restarts the member, unless this has already happened.
+    /// Handles a fault from the event bus. That a member is silent is only a suspicion until its record says that it is down.
     pub(super) async fn on_fault(&mut self, fault: Fault) -> Result<(), ClusterError> {
-        if fault.how == FailureMode::Lying {
-            return self.condemn(&fault).await;
+        let is_down = self.member(&fault.pod).is_some_and(|member| member.state == MemberState::Down);
+        match fault.how {
+            FailureMode::Lying => return self.condemn(&fault).await,
+            FailureMode::Stopped if !is_down => self.inquire(fault),
+            FailureMode::Stopped | FailureMode::Killed => self.repair(fault).await?,
         }
+        Ok(())
+    }
+
+    /// Restarts a member that is down, unless this has already happened.
+    pub(super) async fn repair(&mut self, fault: Fault) -> Result<(), ClusterError> {
         let current = self.member(&fault.pod).is_some_and(|member| member.incarnation == fault.incarnation);
         if !current
             || self.states.due.contains_key(&fault.pod)

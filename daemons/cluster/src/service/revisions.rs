@@ -1,10 +1,15 @@
 //! Finds the members that run another image or have other settings than a start would give them now.
 //!
-//! A set without state is then replaced by a new one. The life cycle of a state restarts its members one at a time.
+//! A set without state is then replaced by a new one. The life cycle of a state restarts its members one at a time. Only a few
+//! functions do either at once, so that a cluster needs little spare room, moves few volumes, and a bad image stops early.
 
 use super::{Cluster, ClusterError};
-use quorate_records::set::{Code, Member, SetRecord};
+use quorate_formats::function::Function;
+use quorate_records::set::{Code, Member, SetRecord, SetState};
 use std::collections::BTreeSet;
+
+/// The most functions with state whose members restart in turn, and the most without whose sets are replaced.
+const ROLLING_MAX: usize = 4;
 
 impl Cluster {
     pub(super) fn revision(&self, set: &SetRecord) -> Option<String> {
@@ -31,10 +36,34 @@ impl Cluster {
         .await
     }
 
+    fn outdated_sets(&self) -> impl Iterator<Item = &SetRecord> {
+        let staying = self.sets.values().filter(|set| set.state != SetState::Draining);
+        staying.filter(|set| set.members().any(|member| self.is_outdated(set, member)))
+    }
+
+    /// Whether the group of a state has begun to restart its outdated members, or may do so now.
+    pub(super) fn may_roll(&self, function: Function) -> bool {
+        // Most of the time, this spares a look at all sets.
+        let is_outdated = |set: &SetRecord| set.members().any(|member| self.is_outdated(set, member));
+        if self.backend.revision().is_none()
+            || !self.keepers().any(|set| set.function == function && is_outdated(set))
+        {
+            return true;
+        }
+        let has_begun = |set: &&SetRecord| {
+            let is_new = |member| !self.is_outdated(set, member) || self.states.due.contains_key(&member.pod);
+            set.function.keeps_state() && set.stopped.is_none() && set.members().any(is_new)
+        };
+        let rolling = BTreeSet::from_iter(self.outdated_sets().filter(has_begun).map(|set| set.function));
+        rolling.len() < ROLLING_MAX || rolling.contains(&function)
+    }
+
     /// The names of the sets that are or were to be replaced, for a fault or for their revision.
     pub(super) fn superseded(&self) -> BTreeSet<String> {
-        let outdated =
-            self.sets.values().filter(|set| set.members().any(|member| self.is_outdated(set, member)));
+        let outdated = Vec::from_iter(self.outdated_sets().filter(|set| !set.function.keeps_state()));
+        let functions = BTreeSet::from_iter(outdated.iter().map(|set| set.function));
+        let in_turn = BTreeSet::from_iter(functions.into_iter().take(ROLLING_MAX));
+        let outdated = outdated.into_iter().filter(|set| in_turn.contains(&set.function));
         outdated.map(|set| &set.name).chain(&self.replaced).cloned().collect()
     }
 }

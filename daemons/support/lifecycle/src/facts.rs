@@ -32,6 +32,8 @@ pub struct Facts {
     pub is_alarm_near: bool,
     /// Whether the machine has room for the group although nobody needs it: for its alarm if that is near, and else for upkeep.
     pub has_room: bool,
+    /// Whether it is the group's turn to restart its outdated members.
+    pub may_roll: bool,
     /// Whether a backup fixes its moment just now.
     pub is_paused: bool,
     /// A number that changes when the service starts, and when it stops.

@@ -14,9 +14,11 @@
 //! 6. The current version is one that the replicas have reported.
 //! 7. New rules of execution begin only when no member with older ones runs.
 //! 8. A group sleeps only if no call can have changed its state since its worker has described it.
-//! 9. A group that nobody needs wakes, or takes its state from a backup, only if the machine has room for it.
+//! 9. A group that nobody needs wakes, or takes its state from a backup, only if the machine has room for it. An upgrade
+//!    waits for its turn, too.
 //! 10. Unless an operator insists, a [recovery] takes the latest state that is left, and never that of another function.
-//! 11. Once faults end, the function reaches its size and version, or names why it has stopped, even if it sleeps. A recovery
+//! 11. A [repair] ends no member that an observer hears, and never takes more than f healthy replicas from a group.
+//! 12. Once faults end, the function reaches its size and version, or names why it has stopped, even if it sleeps. A recovery
 //!     then works. An idle group ends all its processes, and one that is needed wakes.
 
 mod action;
@@ -26,6 +28,7 @@ mod groups;
 mod members;
 mod record;
 pub mod recovery;
+pub mod repair;
 mod sleep;
 mod stamps;
 mod upgrades;

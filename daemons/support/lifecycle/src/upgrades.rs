@@ -23,7 +23,9 @@ pub(crate) fn may_adopt_rules(group: &Group) -> bool {
 
 /// Restarts the next outdated member: one that is absent anyway, and any other one only while no replica is absent.
 pub(crate) fn roll(facts: &Facts) -> Option<Action> {
-    let group = facts.keeper().filter(|_| matches!(facts.record.stop, None | Some(Stop::NoState)))?;
+    let group = facts
+        .keeper()
+        .filter(|_| facts.may_roll && matches!(facts.record.stop, None | Some(Stop::NoState)))?;
     let outdated = || group.pods().filter(|(_, pod)| pod.is_outdated && pod.is_running());
     let is_absent = |replica: &Replica| !replica.pod.takes_part() || replica.is_unready;
     let next = match group.replicas.iter().filter(|replica| is_absent(replica)).count() {

@@ -1,17 +1,20 @@
 //! Runs the state machine against a model of store, pods and disks, in which a seed draws faults and commands.
 //!
 //! `world` has the model, `service` carries out actions and checks them, `pods` lets processes make progress, `events`
-//! has what operators and accidents do, and `recovery` gives groups their states. `SEED=n` runs one seed and prints its steps.
+//! has what operators and accidents do, `repair` has hanging members and blind observers, and `recovery` gives groups their states.
+//! `SEED=n` runs one seed and prints its steps.
 
 mod events;
 mod pods;
 mod recovery;
+mod repair;
 mod service;
 mod world;
 
 use quorate_lifecycle::{
     Deployed, Facts, Group, Process, Rest, Stop,
     recovery::{File, Kept},
+    repair::Finding,
 };
 use world::{Checked, Invariant, Mistakes, World, ensure};
 
@@ -29,10 +32,12 @@ fn live(mut world: World) -> Checked<World> {
     for _ in 0..STEPS {
         match world.random.u32(..calm) {
             0 => world.disturb()?,
+            1 => _ = world.probe()?,
             turn if turn % 2 == 0 => _ = world.act()?,
             _ => _ = world.let_pods_work(false)?,
         }
     }
+    world.restore_sight();
     world.deploy();
     come_to_rest(&mut world)?;
     if let Some(stop) = world.store.record.stop {
@@ -53,7 +58,7 @@ fn live(mut world: World) -> Checked<World> {
 fn check_call(world: &mut World) -> Checked {
     world.is_called = true;
     come_to_rest(world)?;
-    ensure(!world.is_called, Invariant::Progress)?;
+    ensure(!world.is_called && world.silence.is_over(), Invariant::Progress)?;
     let facts = world.facts();
     let (Some(group), Deployed::Stateful(wish)) = (facts.keeper(), facts.deployed) else {
         return Err(Invariant::Progress);
@@ -85,7 +90,7 @@ fn check_sleep(world: &mut World) -> Checked {
 
 fn come_to_rest(world: &mut World) -> Checked {
     for _ in 0..STEPS {
-        if !world.act()? && !world.let_pods_work(true)? {
+        if !world.act()? && !world.let_pods_work(true)? && !world.probe()? {
             return Ok(());
         }
     }
@@ -184,7 +189,7 @@ fn a_mistake_is_noticed_for_each_invariant() {
         let starting = replicas(facts).filter(|replica| replica.pod.process == Process::Starting);
         starting.for_each(|replica| replica.pod.process = Process::CaughtUp);
     }
-    let mistakes: [(&str, Invariant, Mistake); 23] = [
+    let mistakes: [(&str, Invariant, Mistake); 24] = [
         ("a retired worker is left running", OneGroup, |facts| {
             facts.groups.retain(|group| !group.is_retired)
         }),
@@ -243,6 +248,7 @@ fn a_mistake_is_noticed_for_each_invariant() {
         ("all states of a backup start at once", WithinRoom, |facts| {
             facts.has_room |= facts.record.is_backup
         }),
+        ("all groups roll at once", WithinRoom, |facts| facts.may_roll = true),
         ("a call wakes nobody", Progress, |facts| facts.is_needed = false),
         ("a backup's pause never ends", Progress, |facts| facts.is_paused = true),
         ("a liar stays", Progress, |facts| replicas(facts).for_each(|it| it.has_lied = false)),
@@ -277,5 +283,28 @@ fn a_mistake_in_the_choice_of_a_state_is_noticed() {
             (0..5000).any(|seed| run(seed).err() == Some(Invariant::LatestState)),
             "nothing notices that {what}"
         );
+    }
+}
+
+#[test]
+fn a_mistake_in_a_repair_is_noticed() {
+    fn mistake_for(replicas: &mut [Finding], found: Finding, taken_for: Finding) {
+        replicas.iter_mut().filter(|it| **it == found).for_each(|it| *it = taken_for);
+    }
+    let mistakes: [(&str, Invariant, repair::Mistake); 4] = [
+        ("one observer's word is enough", Invariant::FairRepair, |_, replicas| {
+            mistake_for(replicas, Finding::Silent, Finding::Failed)
+        }),
+        ("nobody waits for a successor", Invariant::FairRepair, |_, replicas| {
+            mistake_for(replicas, Finding::Awaited, Finding::Absent)
+        }),
+        ("a blind service ends the worker", Invariant::FairRepair, |_, replicas| {
+            mistake_for(replicas, Finding::Failed, Finding::Answers)
+        }),
+        ("a hanging worker stays", Invariant::Progress, |worker, _| *worker = Finding::Silent),
+    ];
+    for (what, invariant, repair_mistake) in mistakes {
+        let run = |seed| live(World { repair_mistake, ..World::new(seed, |_| (), false) });
+        assert!((0..5000).any(|seed| run(seed).err() == Some(invariant)), "nothing notices that {what}");
     }
 }

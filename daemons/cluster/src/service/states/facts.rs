@@ -48,6 +48,7 @@ impl Cluster {
             is_needed: self.is_needed(stored),
             is_alarm_near: claim.is_for_alarm,
             has_room: self.states.room.admits(claim),
+            may_roll: function.is_some_and(|function| self.may_roll(function)),
             is_paused: may_pause && Pause::exists(self.engine.store()).await?,
             has_snapshot: since.is_some() && latest >= since,
             record: stored.state.life.clone(),

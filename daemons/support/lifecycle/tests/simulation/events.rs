@@ -9,7 +9,7 @@ use quorate_lifecycle::{Backup, Deployed, Journal, Process, Rest, Stop, Wish};
 
 impl World {
     pub(super) fn disturb(&mut self) -> Checked {
-        let events: [(&str, u32, fn(&mut Self)); 21] = [
+        let events: [(&str, u32, fn(&mut Self)); 23] = [
             ("deploy", 6, Self::deploy),
             ("remove", 1, Self::remove),
             ("resize", 1, Self::resize),
@@ -22,6 +22,8 @@ impl World {
             ("save", 3, Self::save),
             ("renew", 3, |world| world.store.groups.iter_mut().for_each(|group| group.is_renewal_due = true)),
             ("kill or lie", 4, Self::strike),
+            ("hang", 2, Self::hang),
+            ("cut observers off", 2, Self::blind),
             ("lose a disk", 3, Self::lose_disk),
             ("crash the service", 4, Self::crash),
             ("upgrade the service", 1, Self::upgrade),

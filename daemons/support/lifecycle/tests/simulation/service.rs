@@ -40,6 +40,7 @@ impl World {
         if let Action::Start(id, _) = *action {
             ensure(self.store.group(id).rest != Rest::Asleep, Invariant::TrueSleep)?;
         }
+        ensure(!matches!(action, Action::Restart(..)) || !self.is_crowded, Invariant::WithinRoom)?;
         if let (Action::Create(1.., _) | Action::Wake(..), Deployed::Stateful(wish)) =
             (action, self.store.deployed)
         {
@@ -134,6 +135,7 @@ impl World {
                 let group = store.group(id);
                 *pod(group, member) = Pod { process: Process::Starting, is_due: false, is_outdated: false };
                 self.outdated.remove(&(id, member));
+                self.silence.on_start((id, member));
                 match member.map(|index| (index, group.replicas[index])) {
                     None => {
                         (group.report, group.incarnation) = (None, group.incarnation + 1);

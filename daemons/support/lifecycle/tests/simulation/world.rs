@@ -22,6 +22,7 @@ pub(super) enum Invariant {
     TrueSleep,
     WithinRoom,
     LatestState,
+    FairRepair,
     Progress,
 }
 
@@ -119,6 +120,8 @@ pub(super) struct World {
     pub(super) random: fastrand::Rng,
     pub(super) mistake: fn(&mut Facts),
     pub(super) recovery_mistakes: Mistakes,
+    pub(super) repair_mistake: super::repair::Mistake,
+    pub(super) silence: super::repair::Silence,
     pub(super) is_shown: bool,
     pub(super) accidents: Accidents,
     pub(super) now_ms: u64,
@@ -170,6 +173,8 @@ impl World {
             random,
             mistake,
             recovery_mistakes: (|_| (), |_| ()),
+            repair_mistake: |_, _| (),
+            silence: super::repair::Silence::default(),
             is_shown,
             accidents,
             now_ms: 1,
@@ -238,6 +243,7 @@ impl World {
             is_needed: self.is_called,
             is_alarm_near: self.has_alarm,
             has_room: !self.is_crowded,
+            may_roll: !self.is_crowded,
             is_paused: self.is_paused,
             run: self.run,
             now_ms: self.now_ms,
