@@ -4,6 +4,7 @@
 
 mod damage;
 mod halted;
+mod moved;
 mod old_copy;
 mod panics;
 mod refusals;

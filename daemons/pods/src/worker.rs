@@ -124,7 +124,7 @@ async fn serve_with(
         // A deployment and a dry run bring their module.
         routes = routes.add_service(states.max_decoding_message_size(MODULE_BYTES_MAX + MESSAGE_BYTES_MAX));
     }
-    let server = network.listen(listener, "worker", &[Role::Control])?.serve(routes, None);
+    let server = network.listen(listener, "worker", &[Role::Control])?.with_pings().serve(routes, None);
     let reporting = async {
         loop {
             health.set_service_status(service, ServingStatus::Serving).await;

@@ -26,8 +26,9 @@ use super::{
 
 /// Frames are collected in pieces of about this size in bytes, each of which is written by one system call.
 const PIECE_BYTES: usize = 64 << 10;
-/// The connection for large messages may be idle for days. Without traffic, a firewall would silently forget it.
-const KEEPALIVE: std::time::Duration = std::time::Duration::from_secs(30);
+/// A connection ends when its peer has acknowledged nothing for this long. A machine that loses power closes no connection, and
+/// Linux would retransmit to it for a quarter of an hour.
+const SILENCE: std::time::Duration = std::time::Duration::from_secs(10);
 /// The size of a read in bytes. It is below the size at which glibc trims its heap when the buffer is freed.
 const READ_BYTES: usize = 48 << 10;
 
@@ -71,7 +72,11 @@ impl ConnectionWriter {
         bytes_max: usize,
     ) -> (Rc<Self>, OwnedReadHalf) {
         let _ = stream.set_nodelay(true); // optional: flushed bytes are already collected
-        let _ = SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE));
+        // The connection for large messages may be idle for days. Without traffic, a firewall would silently forget it.
+        let probes = TcpKeepalive::new().with_time(SILENCE / 2).with_interval(SILENCE / 10);
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&probes);
+        #[cfg(target_os = "linux")]
+        let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE));
         let (incoming, stream) = stream.into_split();
         let (state, noted, wake, stepped) = Default::default();
         let session = session.map(RefCell::new);

@@ -102,7 +102,8 @@ async fn dial<D: Dialler>(
         if let Some(address) = &address
             && let Ok(Ok(stream)) =
                 timeout(dialler.transport().greeting_timeout, TcpStream::connect(address)).await
-            && let Some(lasted) = serve(&*dialler, peer, stream).await
+            && let Some(lasted) =
+                serve(&*dialler, peer, stream, has_moved(peers.clone(), peer, address)).await
         {
             backoff.on_connection_ended(lasted);
         }
@@ -119,8 +120,20 @@ async fn dial<D: Dialler>(
     }
 }
 
-/// Serves the connection until it ends. Returns how long it has lasted, if the peer has greeted.
-async fn serve<D: Dialler>(dialler: &D, peer: ReplicaId, stream: TcpStream) -> Option<Duration> {
+/// Returns when a replica has another address. Its former machine may be gone, and so never close a connection.
+async fn has_moved(mut peers: watch::Receiver<AddressBook>, peer: ReplicaId, from: &str) {
+    if peers.wait_for(|book| book.get(peer).is_some_and(|address| address != from)).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Serves the connection until it ends or its peer has `moved`. Returns how long it has lasted, if the peer has greeted.
+async fn serve<D: Dialler>(
+    dialler: &D,
+    peer: ReplicaId,
+    stream: TcpStream,
+    moved: impl Future<Output = ()>,
+) -> Option<Duration> {
     let session = dialler.transport().protection.dial(peer);
     let (outgoing, incoming) = ConnectionWriter::new(stream, session, dialler.transport().queue_bytes_max);
     outgoing.put_bytes(&dialler.hello());
@@ -135,7 +148,11 @@ async fn serve<D: Dialler>(dialler: &D, peer: ReplicaId, stream: TcpStream) -> O
         patience: UsefulShare::new(began),
         due: began + dialler.transport().greeting_timeout,
     };
-    let ended = connection::run(&outgoing, incoming, &mut reader).await;
+    let ended = tokio::select! {
+        biased;
+        ended = connection::run(&outgoing, incoming, &mut reader) => ended,
+        () = moved => connection::Ended::Closed,
+    };
     let greeted = reader.greeted;
     outgoing.close();
     dialler.on_end(peer, &outgoing, ended.refusal());

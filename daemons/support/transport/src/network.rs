@@ -3,7 +3,7 @@
 //! This module creates all of them, so that none lacks protection by mistake. A [`Network`] uses either
 //! mutual TLS ([`crate::tls`]), or no TLS if the network protects the connections itself. A server lists the
 //! roles that may connect, and limits the time and the number of unfinished handshakes ([`Incoming`]). A
-//! client names the process that it wants to reach.
+//! client names the process that it wants to reach. Each connection ends within seconds if the machine at its other end falls silent.
 
 mod handshakes;
 mod incoming;
@@ -69,8 +69,7 @@ impl Network {
     /// When no process listens there, or it is not the expected one.
     pub async fn dial(&self, address: impl ToSocketAddrs, whom: &Name) -> io::Result<Stream> {
         let stream = TcpStream::connect(address).await?;
-        // Writes are already buffered, so Nagle's algorithm would only delay them.
-        stream.set_nodelay(true)?;
+        stream::prepare(&stream)?;
         let Some(credentials) = &self.credentials else { return Ok(Stream::Plain(stream)) };
         match credentials.connect(stream, whom).await {
             Ok(stream) => Ok(Stream::Protected(Box::new(stream.into()))),

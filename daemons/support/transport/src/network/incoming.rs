@@ -4,6 +4,7 @@ use super::{
     Stream,
     handshakes::{HANDSHAKES_MAX, Handshakes},
     refusals::Refusals,
+    stream::{IDLE, SILENCE, prepare},
 };
 use crate::tls::{Credentials, HandshakeError, Role};
 use futures::Stream as Items;
@@ -41,6 +42,7 @@ const REST: Duration = Duration::from_millis(50);
 pub struct Incoming {
     ready: mpsc::Receiver<Stream>,
     listening: JoinHandle<()>,
+    pings: bool,
 }
 
 impl Drop for Incoming {
@@ -60,7 +62,15 @@ impl Incoming {
     ) -> io::Result<Self> {
         let (tell, ready) = mpsc::channel(READY_MAX);
         let door = Acceptor { listener, port, checked, tell, handshakes: Handshakes::new() };
-        Ok(Self { ready, listening: tokio::spawn(door.keep()) })
+        Ok(Self { ready, listening: tokio::spawn(door.keep()), pings: false })
+    }
+
+    /// Lets [`serve`](Self::serve) also end the connections of a client that hangs on a machine that works. A server needs that if
+    /// it hands work to its clients. Each ping wakes both processes.
+    #[must_use]
+    pub fn with_pings(mut self) -> Self {
+        self.pings = true;
+        self
     }
 
     /// The next connection; `None` when there are no more.
@@ -82,6 +92,8 @@ impl Incoming {
         };
         Server::builder()
             .accept_http1(true)
+            .http2_keepalive_interval(self.pings.then_some(IDLE))
+            .http2_keepalive_timeout(Some(SILENCE))
             .initial_stream_window_size(WINDOW_BYTES.0)
             .initial_connection_window_size(WINDOW_BYTES.1)
             .add_routes(routes)
@@ -114,8 +126,8 @@ impl Acceptor {
             tokio::select! {
                 accepted = self.listener.accept(), if self.handshakes.has_room() => match accepted {
                     Ok((stream, peer)) => {
-                        // Writes are already buffered, so Nagle's algorithm would only delay them.
-                        let _ = stream.set_nodelay(true);
+                        // This fails only if the connection has ended.
+                        let _ = prepare(&stream);
                         if self.begin(stream, peer).await.is_err() {
                             return;
                         }

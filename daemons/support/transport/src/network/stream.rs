@@ -1,9 +1,11 @@
 //! A connection with or without TLS.
 
+use socket2::{SockRef, TcpKeepalive};
 use std::{
     io::{self, IoSlice},
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -11,6 +13,23 @@ use tokio::{
 };
 use tokio_rustls::TlsStream;
 use tonic::transport::server::Connected;
+
+/// A machine that loses power closes no connection, and Linux would retransmit to it for a quarter of an hour (`tcp_retries2`).
+/// So a connection ends when its peer has acknowledged nothing for this long.
+pub(super) const SILENCE: Duration = Duration::from_secs(5);
+
+/// An idle connection is probed after this time.
+pub(super) const IDLE: Duration = Duration::from_secs(2);
+
+/// Sets the options of a new connection. The kernels exchange its probes, so they wake no idle process.
+pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
+    // Writes are already buffered, so Nagle's algorithm would only delay them.
+    stream.set_nodelay(true)?;
+    let socket = SockRef::from(stream);
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(SILENCE))?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE).with_interval(Duration::from_secs(1)))
+}
 
 /// An authenticated connection.
 #[derive(Debug)]

@@ -277,3 +277,20 @@ fn frames_with_the_handshake_of_a_stranger_are_not_processed() {
     assert!(ends[1].open().1.expect_err("refused").0.contains("not for the role"));
     assert!(!ends[1].session.is_ready());
 }
+
+#[tokio::test]
+async fn a_server_with_pings_ends_the_connection_of_a_client_that_hangs() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let (network, listener) = (Network::plain(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let incoming = network.listen(listener, "worker", &[]).unwrap().with_pings();
+    tokio::spawn(incoming.serve(tonic::service::Routes::default(), None));
+    // The preface of HTTP/2, and empty settings.
+    client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+    let mut frames = Vec::new();
+    tokio::time::timeout(Duration::from_secs(40), client.read_to_end(&mut frames))
+        .await
+        .expect("it ends")
+        .unwrap();
+    assert!(frames.windows(9).any(|head| head == b"\0\0\x08\x06\0\0\0\0\0"), "it has sent a ping");
+}
