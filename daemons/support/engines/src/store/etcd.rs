@@ -41,8 +41,8 @@ pub struct EtcdStore {
     members: Arc<Members>,
     prefix: String,
     watch_capacity: usize,
-    /// The task that compacts the history, which ends with the store.
-    compacting: JoinSet<()>,
+    /// The tasks that compact the history and keep connections, which end with the store.
+    tasks: JoinSet<()>,
 }
 
 impl EtcdStore {
@@ -57,10 +57,11 @@ impl EtcdStore {
         }
         let members = Arc::new(Members::new(&options));
         let EtcdOptions { prefix, watch_capacity, history, .. } = options;
-        let mut store = Self { members, prefix, watch_capacity, compacting: JoinSet::new() };
+        let mut store = Self { members, prefix, watch_capacity, tasks: JoinSet::new() };
         store.get("").await?;
+        store.members.stay_connected(&store.key(""), &mut store.tasks);
         if let Some(history) = history {
-            store.compacting.spawn(compaction::run(Arc::clone(&store.members), store.key(""), history));
+            store.tasks.spawn(compaction::run(Arc::clone(&store.members), store.key(""), history));
         }
         Ok(store)
     }

@@ -168,6 +168,23 @@ async fn without_a_quorum_requests_fail_within_the_time_limit_and_succeed_afterw
 }
 
 #[tokio::test]
+async fn a_watch_leaves_a_silent_member_when_the_requests_do() {
+    let etcd = Etcd::start(3);
+    // No ping ends a connection within this test.
+    let connect_timeout = Duration::from_secs(3600);
+    let options =
+        EtcdOptions { request_timeout: TIMEOUT, connect_timeout, ..EtcdOptions::new(etcd.endpoints()) };
+    let store = EtcdStore::connect(options).await.expect("it answers");
+    let mut watch = store.watch("k/", Revision(0)).await.expect("watching");
+    for (member, key) in ["k/0", "k/1", "k/2"].into_iter().enumerate() {
+        etcd.freeze(member);
+        works(|| store.put(key, "".into(), None)).await;
+        assert_eq!(soon(until(&mut watch, key)).await.last().map(|change| change.key()), Some(key));
+        etcd.thaw(member);
+    }
+}
+
+#[tokio::test]
 async fn a_holder_notices_that_an_operator_revoked_its_lease() {
     let etcd = Etcd::start(1);
     let folder = tempfile::tempdir().expect("a temporary folder");

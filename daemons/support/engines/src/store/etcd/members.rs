@@ -1,23 +1,20 @@
 //! Connections to the members of an etcd cluster.
 //!
 //! Each member has its own connection. Requests go to the member that answered last, and to the next one if
-//! it fails. With load balancing over all members, requests would reach a failed one again and again.
+//! it fails. With load balancing over all members, requests would reach a failed one again and again. Watches follow
+//! the requests, because a stream would notice a silent member only after eight seconds.
 
 use super::options::EtcdOptions;
 use crate::{
     error_causes::{causes, with_causes},
     store::StoreError,
 };
-use etcd_client::{Client, ConnectOptions, Error};
+use etcd_client::{Client, ConnectOptions, Error, GetOptions};
 use rand::RngExt;
-use std::{
-    error::Error as _,
-    fmt,
-    sync::atomic::{AtomicUsize, Ordering},
-    time::Duration,
-};
+use std::{error::Error as _, fmt, sync::Arc, time::Duration};
 use tokio::{
-    sync::OnceCell,
+    sync::{OnceCell, watch},
+    task::JoinSet,
     time::{Instant, timeout_at},
 };
 use tonic::{Code, ConnectError};
@@ -30,6 +27,9 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_m
 const PATIENCE: u32 = 4;
 const HASTY: u32 = 2;
 
+/// The pause between two requests that only keep the connection to a member open.
+const TOUCH: Duration = Duration::from_secs(5);
+
 /// How many different errors of one member are reported.
 const WORDS: usize = 3;
 
@@ -40,7 +40,7 @@ const OLD_TOKEN: &str = "etcdserver: revision of auth store is old";
 pub(super) struct Members {
     members: Vec<Member>,
     /// The index of the member that requests are sent to.
-    current: AtomicUsize,
+    current: watch::Sender<usize>,
     timeout: Duration,
 }
 
@@ -102,13 +102,38 @@ impl Members {
         };
         let members: Vec<_> = options.endpoints.iter().map(member).collect();
         // Begin with a random member to distribute the load of all daemons.
-        let current = AtomicUsize::new(rand::rng().random_range(0..members.len().max(1)));
+        let current = watch::Sender::new(rand::rng().random_range(0..members.len().max(1)));
         Self { members, current, timeout: options.request_timeout }
     }
 
     /// The time limits of a request that begins now.
     pub(super) fn limit(&self) -> TimeLimit {
         TimeLimit { ends: Instant::now() + self.timeout, each: self.timeout }
+    }
+
+    /// Keeps connections to all members, by reading `key` from each. The node that takes a member with it may take a DNS server
+    /// along, and a new connection would then wait for that.
+    pub(super) fn stay_connected(self: &Arc<Self>, key: &str, tasks: &mut JoinSet<()>) {
+        for at in (0..self.members.len()).filter(|_| self.members.len() > 1) {
+            let (all, key) = (Arc::clone(self), key.to_owned());
+            let read = move |mut client: Client| {
+                let key = key.clone();
+                async move { client.get(key, Some(GetOptions::new().with_serializable())).await }
+            };
+            tasks.spawn(async move {
+                loop {
+                    // It has no time limit, because only a connection with an open request sends the pings that can end it.
+                    let _ = all.members[at].ask(&read).await;
+                    tokio::time::sleep(TOUCH).await;
+                }
+            });
+        }
+    }
+
+    /// Returns when requests go to another member than this one.
+    pub(super) async fn have_left(&self, member: usize) {
+        // This is the sender, so the channel stays open.
+        let _ = self.current.subscribe().wait_for(|current| *current != member).await;
     }
 
     /// Sends a request to one member after the other until one answers.
@@ -121,12 +146,25 @@ impl Members {
     where
         F: Future<Output = Result<T, Error>>,
     {
+        Ok(self.ask_any(limit, twice, request).await?.1)
+    }
+
+    /// Does the same, and also returns which member has answered.
+    pub(super) async fn ask_any<T, F>(
+        &self,
+        limit: TimeLimit,
+        twice: Repetition,
+        request: impl Fn(Client) -> F,
+    ) -> Result<(usize, T), Failure>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
         let mut failure = Failure { kind: Kind::Undone, twice, asked: Vec::new() };
         if self.members.is_empty() {
             return Err(failure);
         }
         for attempt in 0_u32.. {
-            let at = self.current.load(Ordering::Relaxed);
+            let at = *self.current.borrow();
             let member = &self.members[at];
             let each = match twice {
                 Repetition::Same if attempt < HASTY => limit.each / PATIENCE,
@@ -134,7 +172,7 @@ impl Members {
             };
             let until = limit.ends.min(Instant::now() + each);
             let (kind, said) = match timeout_at(until, member.ask(&request)).await {
-                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Ok(answer)) => return Ok((at, answer)),
                 Ok(Err(failed)) => failed,
                 Err(_) => (Kind::Unknown, "no answer in time".into()),
             };
@@ -145,7 +183,8 @@ impl Members {
             }
             // If several requests fail at the same member, they switch only once.
             let next = (at + 1) % self.members.len();
-            let _ = self.current.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
+            self.current
+                .send_if_modified(|current| *current == at && std::mem::replace(current, next) != next);
             let pause = pause(attempt);
             if kind == Kind::Unknown && twice == Repetition::More || Instant::now() + pause >= limit.ends {
                 break;

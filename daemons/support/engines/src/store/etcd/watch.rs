@@ -39,6 +39,7 @@ struct Opened {
     stream: WatchStream,
     /// The member's revision at the beginning. Changes up to it happened before the watch.
     began: Revision,
+    member: usize,
 }
 
 /// Why reading from a stream ended.
@@ -65,7 +66,7 @@ impl Watcher {
     async fn open(&self, next: Revision) -> Result<Opened, Failure> {
         let key = format!("{}{}", self.platform, self.prefix);
         let before = i64::try_from(next.0.saturating_sub(1).max(1)).unwrap_or(i64::MAX);
-        let opened = self.members.ask(self.members.limit(), Repetition::Same, |client| {
+        let opened = self.members.ask_any(self.members.limit(), Repetition::Same, |client| {
             let key = key.clone();
             async move {
                 let mut watches = client.watch_client().max_decoding_message_size(super::MESSAGE_BYTES_MAX);
@@ -82,7 +83,7 @@ impl Watcher {
                         return Err(Error::WatchError("the stream ended before the first response".into()));
                     };
                     if !created.canceled() {
-                        return Ok(Opened { stream, began: revision(&created) });
+                        return Ok((stream, revision(&created)));
                     }
                     // Watches report an expired token in this way, other requests with a specific error.
                     if renewed {
@@ -93,7 +94,8 @@ impl Watcher {
                 }
             }
         });
-        opened.await
+        let (member, (stream, began)) = opened.await?;
+        Ok(Opened { stream, began, member })
     }
 
     async fn run(self, mut next: Revision, mut change_buffer: ChangeBuffer, mut opened: Opened) {
@@ -138,6 +140,7 @@ impl Watcher {
         loop {
             let answer = tokio::select! {
                 () = change_buffer.feed() => return End::Unwanted,
+                () = self.members.have_left(opened.member) => return End::Broken("its member has failed a request".into()),
                 answer = opened.stream.message() => answer,
             };
             let answer = match answer {
