@@ -88,7 +88,7 @@ pub fn find(listing: &Listing, wanted: &str, every: Duration) -> Result<(String,
         },
         Some((name, None)) => {
             return Err(format!(
-                "has the backup {name}, but that was encrypted with another key than backup.key, or is damaged"
+                "has the backup {name}, but that was encrypted with another key than backup.key, or is damaged or unreadable"
             ));
         }
         None if wanted == LATEST => return Err("has no backup".into()),

@@ -12,7 +12,7 @@ use super::{
 };
 use quorate_config::Config;
 use quorate_engines::{
-    bucket::{self, Bucket},
+    bucket::{self, Bucket, Unreadable},
     registry::Failure,
 };
 use quorate_formats::{
@@ -102,14 +102,14 @@ impl Vault {
 
     /// `None` if the key does not open it.
     async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, BackupError> {
-        let mut object =
-            self.bucket.get(name).await.map_err(|error| self.error(format!("{name}: {error}")))?;
-        let Some((nonce, sealed)) = object.split_first_chunk_mut::<NONCE_LEN>() else { return Ok(None) };
-        Ok(self
-            .key
-            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(name), sealed)
-            .ok()
-            .map(|content| content.to_vec()))
+        let object = self.bucket.get(name).await.map_err(|error| self.error(format!("{name}: {error}")))?;
+        Ok(self.decrypt(name, object))
+    }
+
+    fn decrypt(&self, name: &str, mut object: Vec<u8>) -> Option<Vec<u8>> {
+        let (nonce, sealed) = object.split_first_chunk_mut::<NONCE_LEN>()?;
+        let content = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(name), sealed);
+        Some(content.ok()?.to_vec())
     }
 
     /// The objects of backups, each as its backup and the rest of its name. Others may share the prefix.
@@ -124,11 +124,19 @@ impl Vault {
         Ok(all)
     }
 
-    /// The finished backups, the newest last, with the manifest of each that this key opens.
+    /// The finished backups, the newest last, with the manifest of each that S3 hands out and this key opens.
     pub async fn list(&self) -> Result<Listing, BackupError> {
         let mut all = Vec::new();
         for (backup, _) in self.objects().await?.into_iter().filter(|(_, rest)| rest == "manifest") {
-            let manifest = self.get(&format!("{backup}/manifest")).await?;
+            let name = format!("{backup}/manifest");
+            let manifest = match self.bucket.get(&name).await {
+                Ok(object) => self.decrypt(&name, object),
+                Err(error) if error.is::<Unreadable>() => {
+                    tracing::warn!(backup, %error, "can't read a backup");
+                    None
+                }
+                Err(error) => return Err(self.error(format!("{name}: {error}"))),
+            };
             all.push((backup, manifest.and_then(|json| serde_json::from_slice(&json).ok())));
         }
         Ok(all)

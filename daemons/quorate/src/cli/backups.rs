@@ -98,7 +98,7 @@ fn row((name, manifest): &(String, Option<Manifest>)) -> [String; 5] {
     /// More names than these are counted.
     const NAMES_MAX: usize = 6;
     let Some(manifest @ Manifest { states, lacks, ancestor, .. }) = manifest else {
-        return [name, "?", "has another key, or is damaged", "?", ""].map(str::to_owned);
+        return [name, "?", "has another key, or is unreadable", "?", ""].map(str::to_owned);
     };
     let states = match states.len() {
         0 => "-".into(),

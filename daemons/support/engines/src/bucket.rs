@@ -15,7 +15,7 @@ pub trait Bucket: Send + Sync {
     /// Writes an object. Readers see all of it or nothing.
     async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), Failure>;
 
-    /// Reads an object, which has to exist.
+    /// Reads an object. The error is [`Unreadable`] if another attempt would not help.
     async fn get(&self, name: &str) -> Result<Vec<u8>, Failure>;
 
     /// The names of all objects.
@@ -24,6 +24,11 @@ pub trait Bucket: Send + Sync {
     /// Deletes an object if it exists.
     async fn delete(&self, name: &str) -> Result<(), Failure>;
 }
+
+/// One object can't be read, although others may be: it is gone or archived, or its key in KMS is not available to this role.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Unreadable(pub String);
 
 /// The bucket and the prefix in `s3://BUCKET/PREFIX`.
 #[must_use]
