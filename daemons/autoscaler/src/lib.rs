@@ -265,7 +265,7 @@ impl Autoscaler {
         if sample.is_none() {
             return observation;
         }
-        let depth = if scaled.is_at_rest() {
+        let depth = if scaled.is_at_rest() || scaled.function.keeps_state() {
             Depth::default()
         } else {
             let depth = async { self.engine.queue(&QueueName::layer(name)).await?.depth().await };

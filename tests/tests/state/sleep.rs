@@ -70,6 +70,7 @@ async fn calls_wake_a_sleeper_and_each_takes_effect_once() {
     asleep(&platform, "counter").await;
     assert_eq!((add("before".into()).await, value(&platform, "counter").await), ("2".into(), "7".into()));
     assert_eq!(platform.get("/v1/faults").await.json(), Value::Array(Vec::new()));
+    assert!(!platform.get("/v1/queues").await.text.contains("layer-counter"), "a state needs no queue");
     platform.stop().await;
 }
 

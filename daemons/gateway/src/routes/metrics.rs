@@ -58,8 +58,8 @@ impl Gateway {
         let Ok(queues) = self.engine.queues.names().await else { return };
         for function in self.functions().await.unwrap_or_default() {
             let layer = QueueName::layer(function.name());
-            // Opening a queue would create it.
-            let depth = if queues.contains(&layer) {
+            // Opening a queue would create it. Earlier releases have left empty ones for states.
+            let depth = if queues.contains(&layer) && !function.keeps_state() {
                 let Ok(layer) = self.engine.queue(&layer).await else { return };
                 let Ok(depth) = layer.depth().await else { return };
                 depth

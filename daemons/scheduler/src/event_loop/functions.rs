@@ -23,13 +23,16 @@ pub(super) struct FunctionState {
 }
 
 impl EventLoop {
-    /// Returns the state of a function. The first call also starts to receive from its layer queue.
+    /// Returns the state of a function. The first call also starts to receive from its layer queue, unless it keeps state and so
+    /// has none.
     pub(super) fn know(&mut self, function: Function) -> &mut FunctionState {
         let Self { functions, takers, context, .. } = self;
         functions.entry(function).or_insert_with(|| {
             let (credit, room) = watch::channel(0);
             let layers = Arc::clone(&context.layers);
-            takers.spawn(async move { layers.take(function, room).await });
+            if !function.keeps_state() {
+                takers.spawn(async move { layers.take(function, room).await });
+            }
             FunctionState { credit, asked: None }
         })
     }
