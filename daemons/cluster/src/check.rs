@@ -18,6 +18,9 @@ pub struct Finding {
     pub what: String,
     /// Why it does not work; `None` if it does.
     pub problem: Option<String>,
+    /// A risk that remains although it works.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// What one pod of a check prints.
@@ -64,11 +67,19 @@ impl Report {
             who: self.who.clone(),
             what: what.into(),
             problem: result.as_ref().err().cloned(),
+            warning: None,
         });
         result.ok()
     }
 
-    /// Does the same for work that may hang.
+    /// Adds a warning to the last result.
+    pub fn warn(&mut self, warning: Option<String>) {
+        if let Some(last) = self.findings.last_mut() {
+            last.warning = warning;
+        }
+    }
+
+    /// Notes the result of work that may hang.
     pub async fn attempt<T>(
         &mut self,
         what: &str,

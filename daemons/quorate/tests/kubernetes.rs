@@ -200,8 +200,10 @@ async fn sets_answer_and_deleted_pods_are_replaced() {
         cluster.no_pods().await;
         assert!(budgets.list(&ListParams::default()).await.unwrap().items.is_empty());
         let secrets: Api<Secret> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
-        let kept =
-            secrets.list(&ListParams::default().labels("app.kubernetes.io/name=quorate")).await.unwrap();
+        let kept = secrets
+            .list(&ListParams::default().labels("app.kubernetes.io/name=quorate,!quorate.io/key"))
+            .await
+            .unwrap();
         let kept: Vec<_> = kept.items.into_iter().map(|secret| secret.metadata.name.unwrap()).collect();
         assert_eq!(
             kept,

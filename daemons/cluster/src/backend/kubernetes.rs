@@ -295,15 +295,13 @@ fn unavailable(asked: &'static str) -> impl FnOnce(CallError) -> BackendError {
 #[async_trait]
 impl Backend for KubernetesBackend {
     async fn start(&self, daemon: PodDaemon, spec: &PodSpec) -> Result<(), BackendError> {
+        // The pod's former incarnation may be the only one that tells of a silent node.
+        let silent = self.incarnations.lock().silent_nodes(Instant::now());
         self.end(&spec.pod, Stop::Now).await.map_err(unavailable("started"))?;
-        let owner = match (&self.authority, &spec.identity) {
-            (None, None) => None,
-            (None, Some(_)) => self.secrets.owner(&spec.set).await.map_err(unavailable("started"))?,
-            (Some(authority), _) => match self.secrets.certify(authority, spec).await {
-                Ok(owner) => owner,
-                Err(CertifyError::Secret(error)) => return Err(unavailable("started")(error)),
-                Err(CertifyError::Certificate(error)) => return self.can_t_start(spec, error.to_string()),
-            },
+        let owner = match self.secrets.hand_out(self.authority.as_deref(), spec).await {
+            Ok(owner) => owner,
+            Err(CertifyError::Secret(error)) => return Err(unavailable("started")(error)),
+            Err(CertifyError::Certificate(error)) => return self.can_t_start(spec, error.to_string()),
         };
         if owner.is_none() && spec.identity.is_some() {
             let name = secrets::name(&self.settings, &spec.set);
@@ -325,7 +323,9 @@ impl Backend for KubernetesBackend {
             Ok(seed) => hex::encode(&seed[..3]),
             Err(error) => return self.can_t_start(spec, error.to_string()),
         };
-        let object = manifest::pod(&self.settings, &self.arguments, daemon, spec, &unique, owner.as_ref());
+        let mut object =
+            manifest::pod(&self.settings, &self.arguments, daemon, spec, &unique, owner.as_ref());
+        manifest::avoid(&mut object, &silent);
         let name = object.metadata.name.clone().expect("the manifest names it");
         let parameters =
             PostParams { field_manager: Some(labels::FIELD_MANAGER.into()), ..PostParams::default() };

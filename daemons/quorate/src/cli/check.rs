@@ -21,7 +21,7 @@ It starts a short-lived copy of each daemon's pod, with the same service account
 and configuration, and stand-ins for a worker and a replica. They try the requests and connections
 that the real ones need, and one writes to a new volume of 1 GiB. The command then deletes all of
 them. It uses kubectl's current context, also works while the daemons crash, and is safe under load.
-It exits with code 1 if anything is missing.
+It exits with code 1 if anything is missing. Groups that one zone would take down are only a warning.
 
 Examples:
   quorate check
@@ -45,15 +45,18 @@ impl Check {
         let mut findings = inspect(&self.namespace, self.timeout).await?;
         drop(progress);
         // What is missing stays on the screen.
-        findings.sort_by_key(|finding| (finding.problem.is_some(), finding.who.clone()));
+        findings.sort_by_key(|finding| {
+            (finding.problem.is_some(), finding.warning.is_some(), finding.who.clone())
+        });
         let (all, failed) =
             (findings.len(), findings.iter().filter(|finding| finding.problem.is_some()).count());
         if global.json {
             print_json(&findings)?;
         } else {
-            let row = |Finding { who, what, problem, .. }| match problem {
-                None => ["ok".into(), who, what],
-                Some(problem) => ["FAILED".into(), who, format!("{what}: {problem}")],
+            let row = |Finding { who, what, problem, warning, .. }| match (problem, warning) {
+                (None, None) => ["ok".into(), who, what],
+                (None, Some(warning)) => ["warning".into(), who, format!("{what}: {warning}")],
+                (Some(problem), _) => ["FAILED".into(), who, format!("{what}: {problem}")],
             };
             print(&table(["RESULT", "WHO", "CHECK"], &Vec::from_iter(findings.into_iter().map(row))))?;
         }

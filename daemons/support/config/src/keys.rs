@@ -70,7 +70,7 @@ keys! {
         "timeouts.lease" => Time(timeouts.lease, from_ms(100, 12 * HOUR)), "after a scheduler crashes, another one takes over its requests when this time has passed; `10s` with SQS";
         "timeouts.operation" => Time(timeouts.operation, from_ms(10, HOUR)), "how long a worker may take for an operation of a built-in function before it is retried on another worker; a deployed function may run until the request's deadline";
         "timeouts.probe_every" => Time(timeouts.probe_every, from_ms(10, HOUR)), "interval between health probes of a worker or replica that missed the last probe; one that responds is probed at most once a second. `1s` in Kubernetes";
-        "timeouts.probes_missed" => Count(timeouts.probes_missed, 1..=100), "missed probes in a row after which a worker or replica counts as failed";
+        "timeouts.probes_missed" => Count(timeouts.probes_missed, 1..=100), "missed probes in a row after which the admin suspects a worker or replica";
         "timeouts.fault_pause" => Time(timeouts.fault_pause, seconds(0, HOUR)), "how long a failed worker may take to come back before its worker set is replaced, unless the set is stateful";
         "timeouts.pod_start" => Time(timeouts.pod_start, from_ms(100, HOUR)), "how long a worker or replica may take to start; `2m` in Kubernetes";
         "backup.folder" => File(backup.folder), "folder for [scheduled backups](data.md#scheduled-backups), best on another disk; turns them on";
@@ -100,6 +100,7 @@ keys! {
         "kubernetes.node_selector" => Pairs(kubernetes.node_selector), "labels that a node needs to run workers and replicas, such as `{ pool = \"quorate\" }`";
         "kubernetes.tolerations" => List(kubernetes.tolerations, TAINTS), "taints that workers and replicas tolerate, each as `KEY=VALUE:EFFECT`; without the value or the effect, any matches";
         "kubernetes.annotations" => Pairs(kubernetes.annotations), "additional annotations of workers and replicas";
+        "kubernetes.priority_class" => Optional(kubernetes.priority_class, TextRule::WORD), "priority class of workers and replicas, so that other pods make room for them in a full zone";
     }
 
     /// The keys of each `[triggers.NAME]`.

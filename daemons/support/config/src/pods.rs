@@ -46,6 +46,9 @@ pub struct Kubernetes {
     /// Additional annotations of the pods.
     #[serde(default)]
     pub annotations: BTreeMap<String, String>,
+    /// The priority class of the pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority_class: Option<String>,
     /// Whether an upgrade becomes final by itself.
     #[serde(default)]
     pub upgrades: Upgrades,
@@ -76,11 +79,12 @@ impl Default for Kubernetes {
             // The largest state with its answers needs nearly 4 GiB, and twice as much while it is restored.
             disk: "10Gi".into(),
             storage_class: None,
-            // A node that fails is usually replaced by then, and its volumes are detached.
-            replace_after: Duration::from_secs(15 * 60),
+            // An autoscaler has added a node by then. The next drain waits for this replica, and EKS gives that up after 15 minutes.
+            replace_after: Duration::from_secs(4 * 60),
             node_selector: BTreeMap::new(),
             tolerations: Vec::new(),
             annotations: BTreeMap::new(),
+            priority_class: None,
             upgrades: Upgrades::Final,
         }
     }

@@ -141,6 +141,7 @@ fn every_key_can_be_set_in_the_file() {
         node_selector = { pool = "quorate" }
         tolerations = ["pool"]
         annotations = { team = "shop" }
+        priority_class = "high"
         "#,
     )
     .expect("loads");

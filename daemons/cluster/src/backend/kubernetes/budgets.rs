@@ -34,20 +34,22 @@ impl Budgets {
 
     /// Creates or updates the budget of a pod's set.
     pub(super) async fn keep(&self, spec: &PodSpec, owner: Option<&OwnerReference>) -> Result<(), CallError> {
-        match self.apply(CURRENT, spec, owner).await {
-            Err(error) if error.is_not_found() => self.apply(FORMER, spec, owner).await,
+        let budget = |version| manifest::budget(&self.settings, version, spec, owner);
+        // A group without a quorum has no ready replica, and would hold up the drain of each of its nodes.
+        let mut lenient = budget(CURRENT);
+        lenient["spec"]["unhealthyPodEvictionPolicy"] = "AlwaysAllow".into();
+        match self.apply(CURRENT, spec, lenient).await {
+            Err(error) if error.is_not_found() => self.apply(FORMER, spec, budget(FORMER)).await,
+            // Kubernetes knows that field since 1.26.
+            Err(CallError::Refused { message, .. }) if message.contains("unhealthyPodEvictionPolicy") => {
+                self.apply(CURRENT, spec, budget(CURRENT)).await
+            }
             applied => applied,
         }
     }
 
-    async fn apply(
-        &self,
-        version: &str,
-        spec: &PodSpec,
-        owner: Option<&OwnerReference>,
-    ) -> Result<(), CallError> {
-        let name = manifest::name(&self.settings, &spec.set);
-        let budget = Patch::Apply(manifest::budget(&self.settings, version, spec, owner));
+    async fn apply(&self, version: &str, spec: &PodSpec, budget: serde_json::Value) -> Result<(), CallError> {
+        let (name, budget) = (manifest::name(&self.settings, &spec.set), Patch::Apply(budget));
         // The platform owns this object and overwrites changes by others.
         let parameters = PatchParams::apply(FIELD_MANAGER).force();
         let api = self.api(version);

@@ -3,7 +3,7 @@
 
 use super::{
     labels::{INCARNATION, POD},
-    manifest::ATTACH_PORT,
+    manifest::{self, ATTACH_PORT},
     pod_connection::{ConnectionEvent, maintain_connection},
     status::{self, Condition},
 };
@@ -31,11 +31,20 @@ const REMOVE_AGAIN: Duration = Duration::from_secs(5);
 /// A pod that is being deleted counts as ended this long after its grace period.
 const OVERTIME: Duration = Duration::from_secs(3);
 
+/// How long new pods avoid a node that has fallen silent. Kubernetes calls it ready for another 50 s (`node-monitor-grace-period`),
+/// and prefers it for being empty.
+const AVOID: Duration = Duration::from_secs(120);
+
+/// A kubelet acknowledges a new pod within about a second, before it pulls an image or mounts a volume.
+const ACKNOWLEDGE: Duration = Duration::from_secs(10);
+
 /// All incarnations that have an object in Kubernetes, by the object's name.
 pub(super) struct Incarnations {
     incarnations: BTreeMap<String, Incarnation>,
     /// The replicas with disks whose latest incarnations did not start in time, by the pod's name.
     unplaced: BTreeMap<String, Unplaced>,
+    /// The nodes that were silent, and when that was last seen.
+    silent: BTreeMap<String, Instant>,
     /// The connections to pods.
     network: Network,
     /// The time limit for starting a pod.
@@ -61,6 +70,9 @@ struct Incarnation {
     incarnation: u64,
     /// The claim of its disk.
     claim: Option<String>,
+    node: Option<String>,
+    /// Since when it waits for the kubelet of its node; `None` if it has no better node to go to.
+    unacknowledged: Option<Instant>,
     state: State,
     /// When it was first known.
     since: Instant,
@@ -100,6 +112,8 @@ impl Incarnation {
             pod: pod.into(),
             incarnation,
             claim: None,
+            node: None,
+            unacknowledged: None,
             state: State::Waits,
             since: now,
             shown: false,
@@ -132,8 +146,8 @@ impl Incarnations {
         remove: mpsc::UnboundedSender<String>,
         connection_events: mpsc::Sender<(String, ConnectionEvent)>,
     ) -> Self {
-        let (incarnations, unplaced) = (BTreeMap::new(), BTreeMap::new());
-        Self { incarnations, unplaced, network, pod_start, events, remove, connection_events }
+        let (incarnations, unplaced, silent) = Default::default();
+        Self { incarnations, unplaced, silent, network, pod_start, events, remove, connection_events }
     }
 
     /// Adds a pod whose object was just created.
@@ -179,6 +193,10 @@ impl Incarnations {
         entry.claim =
             volumes.find_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.clone()));
         entry.passes_probe = status::is_ready(object);
+        entry.node = object.spec.as_ref().and_then(|spec| spec.node_name.clone());
+        let is_taken = object.status.as_ref().is_some_and(|status| status.start_time.is_some());
+        let waits = !is_taken && entry.node.as_ref().is_some_and(|node| !manifest::avoids(object, node));
+        entry.unacknowledged = waits.then(|| entry.unacknowledged.unwrap_or(now));
         let condition = status::condition(object);
         if !matches!(condition, Condition::Waiting(_)) {
             // It has got a node. If it fails there, another disk would not help.
@@ -261,7 +279,10 @@ impl Incarnations {
     pub(super) fn on_connection_event(&mut self, object: &str, event: ConnectionEvent, now: Instant) {
         let Some(entry) = self.incarnations.get_mut(object).filter(|entry| !entry.is_over()) else { return };
         match event {
-            ConnectionEvent::Connected => entry.answers = true,
+            ConnectionEvent::Connected => {
+                entry.answers = true;
+                self.silent.retain(|node, _| entry.node.as_ref() != Some(node));
+            }
             ConnectionEvent::Lost => {
                 entry.answers = false;
                 if entry.leaving.is_some() {
@@ -302,6 +323,10 @@ impl Incarnations {
                         format!("it did not start within {:?}: {}", self.pod_start, entry.why),
                     ));
                 }
+                State::Waits if entry.unacknowledged.is_some_and(|since| now >= since + ACKNOWLEDGE) => {
+                    self.silent.extend(entry.node.clone().map(|node| (node, now)));
+                    late.push((object.clone(), format!("its node did not take it within {ACKNOWLEDGE:?}")));
+                }
                 _ if entry.leaving.as_ref().is_some_and(|(_, by)| now >= *by) => {
                     late.push((object.clone(), String::new()));
                 }
@@ -311,6 +336,16 @@ impl Incarnations {
         for (object, status) in late {
             self.end(&object, &status, now);
         }
+    }
+
+    /// The nodes that a new pod should avoid: those with running pods of which none answers, now or a short time ago.
+    pub(super) fn silent_nodes(&mut self, now: Instant) -> Vec<String> {
+        let running = || self.incarnations.values().filter(|entry| entry.state == State::Runs);
+        let heard = BTreeSet::from_iter(running().filter(|it| it.answers).filter_map(|it| it.node.as_ref()));
+        let silent = running().filter_map(|it| it.node.as_ref()).filter(|node| !heard.contains(node));
+        self.silent.extend(silent.map(|node| (node.clone(), now)));
+        self.silent.retain(|_, seen| now < *seen + AVOID);
+        self.silent.keys().cloned().collect()
     }
 
     /// Reports a pod as ended and deletes its object.

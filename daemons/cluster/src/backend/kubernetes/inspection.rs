@@ -6,6 +6,7 @@
 
 mod nodes;
 mod permissions;
+mod zones;
 
 pub use permissions::check_permissions;
 
@@ -87,6 +88,7 @@ impl Inspection {
         let first = self.ask("cluster", self.daemon("cluster"), "settings", &[]).await;
         let Some(settings) = first.settings else { return first.findings };
         let (mut all, mut peers) = (vec![nodes::check(&self.client, &settings).await], Vec::new());
+        all.push(zones::check(&self.client, &self.namespace, &settings).await);
         let kinds = [PodDaemon::Worker, PodDaemon::Replica];
         let listening = kinds.map(|kind| self.start(kind.name(), stand_in(&settings, kind), "listener", &[]));
         for (kind, started) in kinds.into_iter().zip(join_all(listening).await) {
@@ -171,11 +173,9 @@ impl Inspection {
         role: &str,
         peers: &[String],
     ) -> Result<(String, Condition), Failure> {
-        let name = format!(
-            "check-{}-{component}{}",
-            self.id,
-            if role == component { String::new() } else { format!("-{role}") }
-        );
+        // The VPC CNI applies the same rules to pods whose names differ only after the last hyphen (`GetPodIdentifier` in
+        // aws/aws-network-policy-agent).
+        let name = format!("check-{component}-{role}-{}", self.id);
         pod["metadata"] = json!({
             "name": name,
             "labels": { COMPONENT: component, CHECK: self.id },

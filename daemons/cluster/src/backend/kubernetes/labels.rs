@@ -20,6 +20,10 @@ pub(super) const INCARNATION: &str = "quorate.io/incarnation";
 pub(super) const FUNCTION: &str = "quorate.io/function";
 /// A replica's index.
 pub(super) const INDEX: &str = "quorate.io/index";
+/// The name of the key in a member's Secret.
+pub(super) const KEY: &str = "quorate.io/key";
+/// Tells whether a member's Secret is current, so that nobody has to read it.
+pub(super) const DIGEST: &str = "quorate.io/digest";
 /// `worker` or `replica`.
 pub(super) const COMPONENT: &str = "app.kubernetes.io/component";
 

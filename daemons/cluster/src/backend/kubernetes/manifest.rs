@@ -2,7 +2,7 @@
 //!
 //! The specification is stored in an annotation, which the pod reads as a file. It therefore exists exactly
 //! as long as this incarnation of the pod. So does one that is too long for that, in a Secret that the pod owns. The
-//! private key is in the set's Secret, of which each pod mounts only its own item.
+//! private keys are in a Secret that has those of no other member.
 
 use super::{
     labels::{COMPONENT, FUNCTION, INCARNATION, INDEX, INSTANCE, NAME, POD, SET, instance, labels},
@@ -55,12 +55,8 @@ const GRACE_SECONDS: u32 = 5;
 pub(super) fn revision(settings: &Kubernetes) -> String {
     let Kubernetes { image, cpu, memory, state_memory, node_selector, tolerations, annotations, .. } =
         settings;
-    sha256(
-        json!([image, cpu, memory, state_memory, node_selector, tolerations, annotations])
-            .to_string()
-            .as_bytes(),
-    )[..16]
-        .into()
+    let all = json!([image, cpu, memory, state_memory, node_selector, tolerations, annotations]);
+    sha256(format!("{all}{}", settings.priority_class.as_deref().unwrap_or_default()).as_bytes())[..16].into()
 }
 
 /// A pod's object. `unique` distinguishes it from the pods of a former set with the same name, `arguments`
@@ -122,7 +118,7 @@ fn value(
     }];
     let kept = |volume: &str, items: &[(String, &str)]| {
         let items: Vec<_> = items.iter().map(|(key, path)| json!({ "key": key, "path": path })).collect();
-        let name = secrets::name(settings, &spec.set);
+        let name = secrets::name_of_copy(settings, &spec.set, &spec.key());
         // The pod's user reads it through its group.
         json!({ "name": volume, "secret": { "secretName": name, "items": items, "defaultMode": 0o440 } })
     };
@@ -182,6 +178,9 @@ fn value(
     if !settings.node_selector.is_empty() {
         pod["spec"]["nodeSelector"] = json!(settings.node_selector);
     }
+    if let Some(class) = &settings.priority_class {
+        pod["spec"]["priorityClassName"] = json!(class);
+    }
     if !settings.tolerations.is_empty() {
         pod["spec"]["tolerations"] =
             settings.tolerations.iter().filter_map(|taint| Some(json!(Toleration::parse(taint)?))).collect();
@@ -190,15 +189,36 @@ fn value(
     pod["spec"]["containers"][0]["readinessProbe"] = match daemon {
         // For Services.
         PodDaemon::Worker => json!({ "tcpSocket": { "port": "grpc" }, "periodSeconds": 5 }),
-        // For the budget, which must not count a replica that is still copying the state.
+        // For the budget, which must not count a replica that is still copying the state. An unready replica may always be
+        // evicted, so a view change must not make all of them so.
         PodDaemon::Replica => {
-            json!({ "tcpSocket": { "port": "probe" }, "periodSeconds": 2, "failureThreshold": 1 })
+            json!({ "tcpSocket": { "port": "probe" }, "periodSeconds": 2, "failureThreshold": 3 })
         }
     };
     if let Some(owner) = owner {
         pod["metadata"]["ownerReferences"] = json!([owner]);
     }
     pod
+}
+
+/// Lets a pod prefer all other nodes to these. It is no demand, because its volume may leave it no choice.
+pub(super) fn avoid(pod: &mut Pod, nodes: &[String]) {
+    let Some(spec) = pod.spec.as_mut().filter(|_| !nodes.is_empty()) else { return };
+    // Kubernetes allows one value in each of these.
+    let not = |node| json!({ "key": "metadata.name", "operator": "NotIn", "values": [node] });
+    let term =
+        json!({ "weight": 100, "preference": { "matchFields": Vec::from_iter(nodes.iter().map(not)) } });
+    let affinity = json!({ "preferredDuringSchedulingIgnoredDuringExecution": [term] });
+    spec.affinity.get_or_insert_default().node_affinity =
+        Some(serde_json::from_value(affinity).expect("the manifest is an affinity's"));
+}
+
+/// Whether [`avoid`] has named a node for this pod.
+pub(super) fn avoids(pod: &Pod, node: &str) -> bool {
+    let affinity = pod.spec.as_ref().and_then(|spec| spec.affinity.as_ref()?.node_affinity.as_ref());
+    let terms = affinity.and_then(|it| it.preferred_during_scheduling_ignored_during_execution.as_ref());
+    let fields = terms.into_iter().flatten().flat_map(|term| term.preference.match_fields.iter().flatten());
+    fields.flat_map(|field| field.values.iter().flatten()).any(|name| name == node)
 }
 
 /// The Secret with the specification of a pod that was created, if it is too long for an annotation. It has the pod's name
@@ -483,7 +503,7 @@ mod tests {
             assert_eq!(opened, ports);
             if !key.is_empty() {
                 let secret = &whole["volumes"][1]["secret"];
-                assert_eq!(secret["secretName"], "quorate-add-0-identities");
+                assert_eq!(secret["secretName"], format!("quorate-add-0-{}-keys", key.replace(".der", "")));
                 assert_eq!(secret["items"], json!([{ "key": key, "path": "identity.der" }]));
                 assert_eq!(pod["metadata"]["ownerReferences"][0]["uid"], "u-1");
             }
@@ -566,6 +586,7 @@ mod tests {
             cpu: "2".into(),
             memory: "1Gi".into(),
             disk: "5Gi".into(),
+            priority_class: Some("high".into()),
             ..Kubernetes::default()
         };
         let pod = made(&chosen, &spec(Some(0), BYZANTINE));
@@ -575,6 +596,7 @@ mod tests {
         let requests = &whole["containers"][0]["resources"]["requests"];
         assert_eq!(*requests, json!({ "cpu": "2", "memory": "1Gi" }));
         assert_eq!(whole["volumes"][3]["emptyDir"]["sizeLimit"], "5Gi");
+        assert_eq!(whole["priorityClassName"], "high");
         let spreads = whole["topologySpreadConstraints"].as_array().unwrap();
         let spreads: Vec<_> = spreads.iter().map(|s| (&s["topologyKey"], &s["whenUnsatisfiable"])).collect();
         let anyway = json!("ScheduleAnyway");

@@ -20,6 +20,7 @@ use std::{
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf},
     sync::{mpsc, watch},
+    time::timeout,
 };
 
 /// The time limit for establishing a connection.
@@ -30,7 +31,10 @@ const CONNECT: Duration = Duration::from_secs(2);
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
 /// The interval at which a pod is asked whether it is alive.
-const ASK: Duration = Duration::from_secs(10);
+const ASK: Duration = Duration::from_secs(1);
+
+/// A pod that has said nothing for this long no longer answers. Its connection stays for [`SILENCE`].
+const QUIET: Duration = Duration::from_secs(3);
 
 /// The largest number of messages on one connection. A pod sends a few messages, and a worker one more for each of up
 /// to 100 replacements of its replicas. It repeats all of them on each connection. If there are more, the connection is
@@ -62,7 +66,7 @@ pub(super) async fn maintain_connection(
 ) {
     let mut pause = PAUSE.0;
     loop {
-        if let Ok(Ok(stream)) = tokio::time::timeout(CONNECT, network.dial(address, &pod)).await {
+        if let Ok(Ok(stream)) = timeout(CONNECT, network.dial(address, &pod)).await {
             let report = async |what| events.send((object.clone(), what)).await;
             if report(ConnectionEvent::Connected).await.is_err() {
                 return;
@@ -138,12 +142,21 @@ async fn receive(
     let mut reader = BufReader::new(from);
     let mut line = Vec::new();
     let mut received = 0;
+    let report = async |what| events.send((object.to_owned(), what)).await.is_ok();
     while received < MESSAGES_MAX {
         line.clear();
         let mut bounded = (&mut reader).take(LINE_BYTES_MAX);
-        match tokio::time::timeout(SILENCE, bounded.read_until(b'\n', &mut line)).await {
-            Ok(Ok(_)) if line.ends_with(b"\n") => {}
-            _ => return received,
+        // A read that is cancelled leaves its bytes in the line.
+        if timeout(QUIET, bounded.read_until(b'\n', &mut line)).await.is_err() {
+            let is_back = report(ConnectionEvent::Lost).await
+                && timeout(SILENCE, bounded.read_until(b'\n', &mut line)).await.is_ok()
+                && line.ends_with(b"\n");
+            if !is_back || !report(ConnectionEvent::Connected).await {
+                return received;
+            }
+        }
+        if !line.ends_with(b"\n") {
+            return received;
         }
         if line == b"\n" {
             continue;
@@ -152,7 +165,7 @@ async fn receive(
         match serde_json::from_slice(&line) {
             Ok(message) => {
                 let message = seen_from_outside(message, address);
-                if events.send((object.to_owned(), ConnectionEvent::Message(message))).await.is_err() {
+                if !report(ConnectionEvent::Message(message)).await {
                     return received;
                 }
             }
@@ -185,8 +198,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(20);
 
     async fn next(events_received: &mut mpsc::Receiver<(String, ConnectionEvent)>) -> ConnectionEvent {
-        let (object, event) =
-            tokio::time::timeout(PATIENCE, events_received.recv()).await.expect("in time").unwrap();
+        let (object, event) = timeout(PATIENCE, events_received.recv()).await.expect("in time").unwrap();
         assert_eq!(object, "quorate-add-0-worker-1");
         event
     }
@@ -275,6 +287,24 @@ mod tests {
             stream.write_all((serde_json::to_string(&message).unwrap() + "\n").as_bytes()).await.unwrap();
             assert_eq!(next(&mut received).await, ConnectionEvent::Message(message));
         }
+        connection.abort();
+    }
+
+    #[tokio::test]
+    async fn a_pod_that_falls_silent_is_lost_until_it_speaks_on_the_same_connection() {
+        let pod = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let ((_messages, messages), (_needs, needed)) = (watch::channel(Vec::new()), watch::channel(None));
+        let (events, mut received) = mpsc::channel(16);
+        let (object, address) = ("quorate-add-0-worker-1".into(), pod.local_addr().unwrap());
+        let to = (Network::plain(), Name::of_pod("add-0-worker"));
+        let connection = tokio::spawn(maintain_connection(object, to, address, (messages, needed), events));
+        let (mut stream, _) = pod.accept().await.unwrap();
+        stream.write_all(b"\"rea").await.unwrap();
+        assert_eq!(next(&mut received).await, ConnectionEvent::Connected);
+        assert_eq!(next(&mut received).await, ConnectionEvent::Lost);
+        stream.write_all(b"dy\"\n").await.unwrap();
+        assert_eq!(next(&mut received).await, ConnectionEvent::Connected);
+        assert_eq!(next(&mut received).await, ConnectionEvent::Message(FromPod::Ready));
         connection.abort();
     }
 

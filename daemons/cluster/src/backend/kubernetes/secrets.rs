@@ -5,7 +5,11 @@
 //!
 //! Secrets outlive the cluster service, whose files may be lost with its pod, and the set: a set that is
 //! created again has the same keys. They are deleted when the function was removed. The pods of a set are deleted
-//! with its Secret.
+//! with its Secret. They do not mount it: each member gets a copy of its own items ([`copies`]).
+
+mod copies;
+
+pub(super) use copies::name as name_of_copy;
 
 use super::{
     call::{Call, CallError, delete},
@@ -101,6 +105,8 @@ struct Metadata {
     resource_version: Option<String>,
     #[serde(default)]
     labels: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    owner_references: Vec<OwnerReference>,
 }
 
 /// Why a pod has no certificate.
@@ -208,6 +214,7 @@ impl Secrets {
         is_former: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<(), IdentityError> {
         let keeping = not_kept(set);
+        self.remove_copies(set, is_former).await.map_err(keeping)?;
         for _ in 0..TRIES {
             let Some(mut kept) = self.read(set).await.map_err(keeping)? else { return Ok(()) };
             let before = kept.data.len();
@@ -325,14 +332,13 @@ impl Secrets {
         Err(keeping(contended()))
     }
 
-    /// Ensures that the set's Secret contains a pod's certificate of this authority. Missing certificates are
-    /// issued for the whole set at once. Returns the owner reference for the set's pods; `None` if the Secret
-    /// with the set's keys no longer exists.
-    pub(super) async fn certify(
+    /// Ensures that the set's Secret contains a pod's certificate of this authority, and returns it. Missing certificates are
+    /// issued for the whole set at once. `None` if the Secret with the set's keys no longer exists.
+    async fn certify(
         &self,
         authority: &Authority,
         spec: &PodSpec,
-    ) -> Result<Option<OwnerReference>, CertifyError> {
+    ) -> Result<Option<SecretFields>, CertifyError> {
         let set = &spec.set;
         for _ in 0..TRIES {
             let found = self.read(set).await?;
@@ -345,7 +351,7 @@ impl Secrets {
             let has =
                 |kept: &SecretFields, index| certificate(index).iter().all(|key| kept.data.contains_key(key));
             if is_of_authority && has(&kept, spec.index) {
-                return Ok(kept.owner());
+                return Ok(Some(kept));
             }
             kept.data.insert(CA.into(), ByteString(authority.pem().into()));
             for index in identity::members(spec.replicas()) {
@@ -358,7 +364,7 @@ impl Secrets {
                 }
             }
             if let Some(kept) = self.write(&kept, is_there).await? {
-                return Ok(kept.owner());
+                return Ok(Some(kept));
             }
         }
         Err(contended().into())
@@ -390,6 +396,7 @@ impl Secrets {
                 uid: None,
                 resource_version: None,
                 labels: labels(&self.settings, [(SET, set)]),
+                owner_references: Vec::new(),
             },
             type_: "Opaque".into(),
             data: BTreeMap::new(),

@@ -2,7 +2,7 @@
 //!
 //! It sends real requests through the daemon's own code, because only those show what a policy allows. They go to queues of the
 //! check's own, or name things that do not exist. The platform's messages are only hints, so an additional receive does
-//! no harm.
+//! no harm. `tests/long/tests/roles.rs` fails if a daemon's code has a request that is missing here.
 
 use crate::cli::{failure::Failure as CommandFailure, options::ConfigOptions, output::print};
 use clap::{Args, ValueEnum};
@@ -41,6 +41,9 @@ const CONTROL: u16 = 7403;
 
 /// A network plugin may need some seconds to apply the policies to a new pod.
 const CONNECT: Duration = Duration::from_secs(10);
+
+/// Until then, the VPC CNI allows every connection.
+const POLICIES: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Role {
@@ -91,6 +94,9 @@ impl CheckAs {
     pub(in crate::cli) async fn run(self) -> Result<(), CommandFailure> {
         let (config, role) = (self.settings.load_own(&[])?.config, format!("{:?}", self.role).to_lowercase());
         let mut report = Report::of(&role);
+        if self.worker.or(self.replica).is_some() {
+            tokio::time::sleep(POLICIES).await;
+        }
         match self.role {
             Role::Listener => return listen().await.map_err(CommandFailure::Runtime),
             Role::Settings => report.settings = Some(config.kubernetes),
@@ -145,8 +151,8 @@ impl CheckAs {
         let own = format!("check_{}", self.id);
         let (layer, outbound) = (QueueName::layer(&own), QueueName::outbound(&own));
         match self.role {
-            Role::Gateway => as_gateway(config, engine, &outbound, report).await,
-            Role::Scheduler => as_scheduler(engine, &layer, &outbound, report).await,
+            Role::Gateway => as_gateway(config, engine, [&layer, &outbound], report).await,
+            Role::Scheduler => as_scheduler(config, engine, [&layer, &outbound], report).await,
             Role::Cluster => {
                 report.attempt("receive faults", consume(engine, &QueueName::events())).await;
                 report.attempt("delete layer queues", engine.queues.remove(&layer)).await;
@@ -163,22 +169,37 @@ impl CheckAs {
     }
 }
 
-async fn as_gateway(config: &Config, engine: &Engine, outbound: &QueueName, report: &mut Report) {
+async fn as_gateway(
+    config: &Config,
+    engine: &Engine,
+    [layer, outbound]: [&QueueName; 2],
+    report: &mut Report,
+) {
     let (records, id) = (engine.records(), Uuid::now_v7());
     let record = NewRecord {
         id,
         request: Request { expression: "0".into(), ..Request::default() },
         deadline_ms: 0,
-        expires_ms: records.now_ms(),
+        expires_ms: records.now_ms() + 60_000,
     };
     report.note("read its tokens", Tokens::read(&config.gateway.tokens(&config.data)));
     report.attempt("create records", records.create(record)).await;
     report.attempt("read records", records.get(id)).await;
+    report.attempt("finish records", records.finish(id, no_outcome(), Some("check".into()))).await;
+    report.attempt("read receipts", records.receipt(id)).await;
     report.attempt("delete records", records.forget(id)).await;
     report.attempt("count records", records.accepted()).await;
     report.attempt("send to the inbound queue", send(engine, &QueueName::inbound())).await;
     report.attempt("receive from outbound queues", consume(engine, outbound)).await;
-    report.attempt("read dead letters", async { engine.queue(outbound).await?.dead_letters(1).await }).await;
+    let redrive = async {
+        for queue in [&QueueName::inbound(), &QueueName::events(), layer, outbound] {
+            take_dead_letters(config, engine, queue).await?;
+        }
+        send(engine, layer).await?;
+        send(engine, outbound).await?;
+        publish_fault(engine, "check".into()).await
+    };
+    report.attempt("return dead letters to the inbound queue, to faults and to layer queues", redrive).await;
     for (name, trigger) in &config.triggers {
         let check = async {
             let queue = open_external_queue(&config.engines.settings, &trigger.queue).await?;
@@ -200,25 +221,53 @@ async fn as_gateway(config: &Config, engine: &Engine, outbound: &QueueName, repo
     }
 }
 
-async fn as_scheduler(engine: &Engine, layer: &QueueName, outbound: &QueueName, report: &mut Report) {
+async fn as_scheduler(
+    config: &Config,
+    engine: &Engine,
+    [layer, outbound]: [&QueueName; 2],
+    report: &mut Report,
+) {
     let (records, id) = (engine.records(), Uuid::now_v7());
-    let outcome = Outcome {
+    report.attempt("read records", records.get(id)).await;
+    report.attempt("finish records", records.finish(id, no_outcome(), None)).await;
+    report.attempt("delete records", records.forget(id)).await;
+    report.attempt("find overdue records", records.overdue(Duration::ZERO, 1)).await;
+    report.attempt("expire records", records.expire(1)).await;
+    let inbound = QueueName::inbound();
+    for (what, queue) in [("the inbound queue", &inbound), ("layer queues", layer)] {
+        report.attempt(&format!("receive from {what}"), consume(engine, queue)).await;
+        report.attempt(&format!("send to {what}"), send(engine, queue)).await;
+    }
+    report.attempt("send to outbound queues", send(engine, outbound)).await;
+    let redrive = take_dead_letters(config, engine, &inbound);
+    report.attempt("return dead letters to the inbound queue", redrive).await;
+    let named = config.outbound.allow.iter().filter(|entry| !entry.ends_with('*'));
+    for name in named.filter_map(|entry| entry.strip_prefix("sqs:")) {
+        let open = open_external_queue(&config.engines.settings, name);
+        report.attempt(&format!("open the application's queue {name}"), open).await;
+    }
+}
+
+fn no_outcome() -> Outcome {
+    Outcome {
         result: Ok(String::new()),
         nodes: 0,
         elapsed_ms: 0.0,
         timeline: Vec::new(),
         changes: Vec::new(),
-    };
-    report.attempt("read records", records.get(id)).await;
-    report.attempt("finish records", records.finish(id, outcome, None)).await;
-    report.attempt("delete records", records.forget(id)).await;
-    report.attempt("find overdue records", records.overdue(Duration::ZERO, 1)).await;
-    report.attempt("expire records", records.expire(1)).await;
-    for (what, queue) in [("the inbound queue", &QueueName::inbound()), ("layer queues", layer)] {
-        report.attempt(&format!("receive from {what}"), consume(engine, queue)).await;
-        report.attempt(&format!("send to {what}"), send(engine, queue)).await;
     }
-    report.attempt("send to outbound queues", send(engine, outbound)).await;
+}
+
+/// Sends the requests with which a redrive takes dead letters, and leaves the letters where they are.
+async fn take_dead_letters(config: &Config, engine: &Engine, queue: &QueueName) -> Result<(), Failure> {
+    engine.queue(queue).await?.dead_letters(1).await?;
+    if config.engines.queues == "sqs" {
+        let prefix = config.engines.settings.text("sqs.prefix").unwrap_or_default();
+        let dead = open_external_queue(&config.engines.settings, &format!("{prefix}{queue}-dead")).await?;
+        dead.hide(&no_message(), Duration::ZERO).await?;
+        dead.delete(&no_message()).await?;
+    }
+    Ok(())
 }
 
 async fn check_backups(config: &Config, engine: &Engine, report: &mut Report) {

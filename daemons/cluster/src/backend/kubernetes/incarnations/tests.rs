@@ -225,3 +225,43 @@ async fn the_latest_incarnation_receives_the_messages() {
         "the latest of each kind"
     );
 }
+
+fn on_node(mut object: Value, pod: &str, node: &str) -> Value {
+    object["metadata"]["labels"]["quorate.io/pod"] = json!(pod);
+    object["spec"] = json!({ "containers": [], "nodeName": node });
+    object
+}
+
+#[tokio::test]
+async fn a_node_is_avoided_for_a_while_once_all_its_pods_are_silent() {
+    let mut stage = Stage::new();
+    for name in ["a", "b"] {
+        stage.show(&on_node(running(name, 1), name, "node-1"));
+        stage.on_event(name, ConnectionEvent::Connected);
+    }
+    stage.on_event("a", ConnectionEvent::Lost);
+    assert_eq!(stage.incarnations.silent_nodes(stage.now), [""; 0], "only a process hangs");
+    stage.on_event("b", ConnectionEvent::Lost);
+    assert_eq!(stage.incarnations.silent_nodes(stage.now), ["node-1"]);
+    stage.on_event("b", ConnectionEvent::Connected);
+    assert_eq!(stage.incarnations.silent_nodes(stage.now), [""; 0], "it is back");
+    stage.on_event("b", ConnectionEvent::Lost);
+    stage.incarnations.silent_nodes(stage.now);
+    ["a", "b"].into_iter().for_each(|name| _ = stage.gone(name));
+    assert_eq!(stage.incarnations.silent_nodes(stage.now + AVOID / 2), ["node-1"]);
+    assert_eq!(stage.incarnations.silent_nodes(stage.now + AVOID), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_pod_leaves_a_node_that_does_not_take_it_unless_it_has_no_other() {
+    let mut stage = Stage::new();
+    let pending = |name, status| on_node(object(name, 1, status), name, "node-1");
+    stage.show(&pending("a", json!({ "phase": "Pending" })));
+    stage.show(&pending("b", json!({ "phase": "Pending", "startTime": "2026-01-01T00:00:00Z" })));
+    assert_eq!(stage.after(ACKNOWLEDGE), "1 ended: its node did not take it within 10s; -a");
+    stage.gone("a");
+    let mut next = serde_json::from_value(pending("c", json!({ "phase": "Pending" }))).unwrap();
+    manifest::avoid(&mut next, &stage.incarnations.silent_nodes(stage.now));
+    stage.show(&json!(next));
+    assert_eq!(stage.after(2 * ACKNOWLEDGE), "");
+}

@@ -1,0 +1,98 @@
+//! Finds the groups that the loss of one zone would take down.
+//!
+//! Kubernetes only prefers an even spread, and a volume then keeps its replica in its zone.
+
+use super::super::labels::{INDEX, NAME, SET, selector};
+use crate::check::Report;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::{Api, Client, ResourceExt, api::ListParams};
+use quorate_config::Kubernetes;
+use std::collections::{BTreeMap, BTreeSet};
+
+const ZONE: &str = "topology.kubernetes.io/zone";
+
+/// The namespace of the chart's etcd, and the name of its group.
+const ETCD: &str = "etcd";
+
+/// The most groups that are named for one zone.
+const NAMED_MAX: usize = 20;
+
+/// For each group, the zone of each member; `None` while it has no node, or if its node names no zone.
+type Placement = BTreeMap<String, Vec<Option<String>>>;
+
+pub(super) async fn check(client: &Client, namespace: &str, settings: &Kubernetes) -> Report {
+    let mut report = Report::of("nodes");
+    let what = "keep a quorum of each group without any one zone";
+    if let Some((placement, zones)) = report.attempt(what, placement(client, namespace, settings)).await {
+        report.warn(risk(&placement, zones));
+    }
+    report
+}
+
+/// Also returns the number of zones.
+async fn placement(
+    client: &Client,
+    namespace: &str,
+    settings: &Kubernetes,
+) -> Result<(Placement, usize), kube::Error> {
+    let nodes = Api::<Node>::all(client.clone()).list(&ListParams::default()).await?;
+    let zones = BTreeMap::from_iter(
+        nodes.iter().filter_map(|node| Some((node.name_any(), node.labels().get(ZONE)?))),
+    );
+    let mut placement = Placement::new();
+    for (namespace, labels) in [(namespace, selector(settings, INDEX)), (ETCD, format!("{NAME}={ETCD}"))] {
+        let pods = Api::<Pod>::namespaced(client.clone(), namespace);
+        for pod in pods.list(&ListParams::default().labels(&labels)).await? {
+            let zone = pod.spec.as_ref().and_then(|spec| zones.get(spec.node_name.as_ref()?));
+            if pod.metadata.deletion_timestamp.is_none() {
+                let group = pod.labels().get(SET).map_or(ETCD, String::as_str);
+                placement.entry(group.into()).or_default().push(zone.map(|zone| (*zone).clone()));
+            }
+        }
+    }
+    Ok((placement, BTreeSet::from_iter(zones.values()).len()))
+}
+
+fn risk(placement: &Placement, zones: usize) -> Option<String> {
+    let mut exposed = BTreeMap::<&str, Vec<&str>>::new();
+    for (group, members) in placement {
+        // Raft needs a majority, and PBFT more than two thirds.
+        let tolerated = (members.len() - 1) / if group == ETCD { 2 } else { 3 };
+        for zone in BTreeSet::from_iter(members.iter().flatten()) {
+            if members.iter().flatten().filter(|its| *its == zone).count() > tolerated {
+                exposed.entry(zone).or_default().push(group);
+            }
+        }
+    }
+    let line = |(zone, groups): (&&str, &Vec<&str>)| {
+        let (named, others) = groups.split_at(groups.len().min(NAMED_MAX));
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        format!("{zone} would take down {}{more}", named.join(", "))
+    };
+    let mut lines = Vec::from_iter(exposed.iter().map(line));
+    if zones < 4 && exposed.values().flatten().any(|group| *group != ETCD) {
+        lines.push(format!("replicas need four zones to avoid that, and the nodes have {zones}"));
+    }
+    (!lines.is_empty()).then(|| lines.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn placed(groups: &[(&str, &str)]) -> Placement {
+        let zones =
+            |zones: &str| Vec::from_iter(zones.chars().map(|zone| (zone != '-').then(|| zone.into())));
+        groups.iter().map(|(group, its)| ((*group).to_owned(), zones(its))).collect()
+    }
+
+    #[test]
+    fn a_zone_takes_down_the_groups_with_more_members_in_it_than_may_fail() {
+        let safe = [("bank", "abcd"), ("large", "aabbccd"), ("new", "a---"), (ETCD, "abc")];
+        assert_eq!(risk(&placed(&safe), 4), None);
+        let exposed = placed(&[("bank", "abca"), ("shop", "aabb"), (ETCD, "cca")]);
+        let lines = "a would take down bank, shop; b would take down shop; c would take down etcd";
+        assert_eq!(risk(&exposed, 4).as_deref(), Some(lines));
+        assert!(risk(&exposed, 3).is_some_and(|risk| risk.ends_with("and the nodes have 3")));
+    }
+}
