@@ -24,10 +24,16 @@ Parameters:
     Description: Kubernetes namespace of the daemons' service accounts.
   OidcIssuer:
     Type: String
-    AllowedPattern: ^[a-z0-9][a-zA-Z0-9./_-]+$
+    Default: ""
+    AllowedPattern: ^([a-z0-9][a-zA-Z0-9./_-]+)?$
     Description: >-
       The issuer of the EKS cluster's tokens without https://, such as oidc.eks.REGION.amazonaws.com/id/ID. IAM must
       know it as an identity provider.
+  PodIdentityCluster:
+    Type: String
+    Default: ""
+    AllowedPattern: ^([0-9A-Za-z][A-Za-z0-9_-]{0,99})?$
+    Description: In place of OidcIssuer, the name of the EKS cluster whose pods get their roles through EKS Pod Identity.
   MaxReceives:
     Type: Number
     Default: 5
@@ -56,8 +62,22 @@ Parameters:
     Default: ""
     AllowedPattern: ^([a-z0-9.-]{3,63})?$
     Description: The bucket in `backup.url`. It is no part of the stack, so that it outlives it.
+  KmsKeys:
+    Type: CommaDelimitedList
+    Default: ""
+    Description: The ARNs of your own KMS keys that encrypt those queues or the bucket.
+
+Rules:
+  OneWayToRoles:
+    Assertions:
+      - Assert: !Or
+          - !And [!Equals [!Ref OidcIssuer, ""], !Not [!Equals [!Ref PodIdentityCluster, ""]]]
+          - !And [!Not [!Equals [!Ref OidcIssuer, ""]], !Equals [!Ref PodIdentityCluster, ""]]
+        AssertDescription: Set either OidcIssuer or PodIdentityCluster.
 
 Conditions:
+  HasPodIdentity: !Not [!Equals [!Ref PodIdentityCluster, ""]]
+  HasKmsKeys: !Not [!Equals [!Join ["", !Ref KmsKeys], ""]]
   HasTriggers: !Not [!Equals [!Join ["", !Ref TriggerQueues], ""]]
   HasReplies: !Not [!Equals [!Join ["", !Ref ReplyQueues], ""]]
   HasOutbound: !Not [!Equals [!Join ["", !Ref OutboundQueues], ""]]
@@ -167,7 +187,7 @@ Resources:
 
   # --- Roles --------------------------------------------------------------------------------------------
 
-  # The trust policies are text, because CloudFormation can't build the name of a condition from parameters
+  # The trust policies for OIDC are text, because CloudFormation can't build the name of a condition from parameters
   # otherwise. Every daemon may open queues, creating those that don't exist, and check the table. All access
   # requires TLS.
   Everyone:
@@ -195,6 +215,20 @@ Resources:
               - dynamodb:DescribeTable
               - dynamodb:DescribeTimeToLive
             Resource: !GetAtt Records.Arn
+          - !If
+            - HasKmsKeys
+            - Sid: UseKeys # only through a request that the daemon's own policy allows
+              Effect: Allow
+              Action:
+                - kms:Decrypt
+                - kms:GenerateDataKey
+              Resource: !Ref KmsKeys
+              Condition:
+                StringLike:
+                  kms:ViaService:
+                    - !Sub sqs.*.${AWS::URLSuffix}
+                    - !Sub s3.*.${AWS::URLSuffix}
+            - !Ref AWS::NoValue
           - Sid: OnlyTls
             Effect: Deny
             Action:
@@ -212,23 +246,35 @@ Resources:
     Properties:
       RoleName: !Sub ${Prefix}gateway
       Description: Accepts requests and answers them; lists queues and redrives dead letters.
-      AssumeRolePolicyDocument: !Sub |
-        {
-          "Version": "2012-10-17",
-          "Statement": [
-            {
-              "Effect": "Allow",
-              "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
-              "Action": "sts:AssumeRoleWithWebIdentity",
-              "Condition": {
-                "StringEquals": {
-                  "${OidcIssuer}:aud": "sts.amazonaws.com",
-                  "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:gateway"
+      AssumeRolePolicyDocument: !If
+        - HasPodIdentity
+        - Version: "2012-10-17"
+          Statement:
+            - Effect: Allow
+              Principal: {Service: pods.eks.amazonaws.com}
+              Action: [sts:AssumeRole, sts:TagSession]
+              Condition:
+                StringEquals:
+                  aws:RequestTag/eks-cluster-arn: !Sub arn:${AWS::Partition}:eks:${AWS::Region}:${AWS::AccountId}:cluster/${PodIdentityCluster}
+                  aws:RequestTag/kubernetes-namespace: !Ref Namespace
+                  aws:RequestTag/kubernetes-service-account: gateway
+        - !Sub |
+          {
+            "Version": "2012-10-17",
+            "Statement": [
+              {
+                "Effect": "Allow",
+                "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
+                "Action": "sts:AssumeRoleWithWebIdentity",
+                "Condition": {
+                  "StringEquals": {
+                    "${OidcIssuer}:aud": "sts.amazonaws.com",
+                    "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:gateway"
+                  }
                 }
               }
-            }
-          ]
-        }
+            ]
+          }
       ManagedPolicyArns:
         - !Ref Everyone
       Policies:
@@ -269,6 +315,7 @@ Resources:
                   - dynamodb:GetItem
                   - dynamodb:BatchGetItem
                   - dynamodb:PutItem
+                  - dynamodb:UpdateItem # notes that a trigger's message has failed for good
                   - dynamodb:BatchWriteItem # deletes an anonymous request to a program with its response
                 Resource: !GetAtt Records.Arn
               - Sid: CountRecords
@@ -305,23 +352,35 @@ Resources:
     Properties:
       RoleName: !Sub ${Prefix}scheduler
       Description: Receives requests and waiting operations; finishes and removes records.
-      AssumeRolePolicyDocument: !Sub |
-        {
-          "Version": "2012-10-17",
-          "Statement": [
-            {
-              "Effect": "Allow",
-              "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
-              "Action": "sts:AssumeRoleWithWebIdentity",
-              "Condition": {
-                "StringEquals": {
-                  "${OidcIssuer}:aud": "sts.amazonaws.com",
-                  "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:scheduler"
+      AssumeRolePolicyDocument: !If
+        - HasPodIdentity
+        - Version: "2012-10-17"
+          Statement:
+            - Effect: Allow
+              Principal: {Service: pods.eks.amazonaws.com}
+              Action: [sts:AssumeRole, sts:TagSession]
+              Condition:
+                StringEquals:
+                  aws:RequestTag/eks-cluster-arn: !Sub arn:${AWS::Partition}:eks:${AWS::Region}:${AWS::AccountId}:cluster/${PodIdentityCluster}
+                  aws:RequestTag/kubernetes-namespace: !Ref Namespace
+                  aws:RequestTag/kubernetes-service-account: scheduler
+        - !Sub |
+          {
+            "Version": "2012-10-17",
+            "Statement": [
+              {
+                "Effect": "Allow",
+                "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
+                "Action": "sts:AssumeRoleWithWebIdentity",
+                "Condition": {
+                  "StringEquals": {
+                    "${OidcIssuer}:aud": "sts.amazonaws.com",
+                    "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:scheduler"
+                  }
                 }
               }
-            }
-          ]
-        }
+            ]
+          }
       ManagedPolicyArns:
         - !Ref Everyone
       Policies:
@@ -339,6 +398,13 @@ Resources:
                 Resource:
                   - !GetAtt Inbound.Arn
                   - !Sub arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${Prefix}layer-*
+              - Sid: ReviveRequests
+                Effect: Allow
+                Action:
+                  - sqs:ReceiveMessage
+                  - sqs:DeleteMessage
+                  - sqs:ChangeMessageVisibility
+                Resource: !GetAtt InboundDead.Arn
               - Sid: Announce
                 Effect: Allow
                 Action:
@@ -372,23 +438,35 @@ Resources:
     Properties:
       RoleName: !Sub ${Prefix}cluster
       Description: Receives faults; removes the queues of removed functions and of former gateways.
-      AssumeRolePolicyDocument: !Sub |
-        {
-          "Version": "2012-10-17",
-          "Statement": [
-            {
-              "Effect": "Allow",
-              "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
-              "Action": "sts:AssumeRoleWithWebIdentity",
-              "Condition": {
-                "StringEquals": {
-                  "${OidcIssuer}:aud": "sts.amazonaws.com",
-                  "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:cluster"
+      AssumeRolePolicyDocument: !If
+        - HasPodIdentity
+        - Version: "2012-10-17"
+          Statement:
+            - Effect: Allow
+              Principal: {Service: pods.eks.amazonaws.com}
+              Action: [sts:AssumeRole, sts:TagSession]
+              Condition:
+                StringEquals:
+                  aws:RequestTag/eks-cluster-arn: !Sub arn:${AWS::Partition}:eks:${AWS::Region}:${AWS::AccountId}:cluster/${PodIdentityCluster}
+                  aws:RequestTag/kubernetes-namespace: !Ref Namespace
+                  aws:RequestTag/kubernetes-service-account: cluster
+        - !Sub |
+          {
+            "Version": "2012-10-17",
+            "Statement": [
+              {
+                "Effect": "Allow",
+                "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
+                "Action": "sts:AssumeRoleWithWebIdentity",
+                "Condition": {
+                  "StringEquals": {
+                    "${OidcIssuer}:aud": "sts.amazonaws.com",
+                    "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:cluster"
+                  }
                 }
               }
-            }
-          ]
-        }
+            ]
+          }
       ManagedPolicyArns:
         - !Ref Everyone
       Policies:
@@ -430,23 +508,35 @@ Resources:
     Properties:
       RoleName: !Sub ${Prefix}admin
       Description: Publishes faults.
-      AssumeRolePolicyDocument: !Sub |
-        {
-          "Version": "2012-10-17",
-          "Statement": [
-            {
-              "Effect": "Allow",
-              "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
-              "Action": "sts:AssumeRoleWithWebIdentity",
-              "Condition": {
-                "StringEquals": {
-                  "${OidcIssuer}:aud": "sts.amazonaws.com",
-                  "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:admin"
+      AssumeRolePolicyDocument: !If
+        - HasPodIdentity
+        - Version: "2012-10-17"
+          Statement:
+            - Effect: Allow
+              Principal: {Service: pods.eks.amazonaws.com}
+              Action: [sts:AssumeRole, sts:TagSession]
+              Condition:
+                StringEquals:
+                  aws:RequestTag/eks-cluster-arn: !Sub arn:${AWS::Partition}:eks:${AWS::Region}:${AWS::AccountId}:cluster/${PodIdentityCluster}
+                  aws:RequestTag/kubernetes-namespace: !Ref Namespace
+                  aws:RequestTag/kubernetes-service-account: admin
+        - !Sub |
+          {
+            "Version": "2012-10-17",
+            "Statement": [
+              {
+                "Effect": "Allow",
+                "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
+                "Action": "sts:AssumeRoleWithWebIdentity",
+                "Condition": {
+                  "StringEquals": {
+                    "${OidcIssuer}:aud": "sts.amazonaws.com",
+                    "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:admin"
+                  }
                 }
               }
-            }
-          ]
-        }
+            ]
+          }
       ManagedPolicyArns:
         - !Ref Everyone
       Policies:
@@ -466,25 +556,80 @@ Resources:
     Properties:
       RoleName: !Sub ${Prefix}autoscaler
       Description: Reads the depth of layer queues; the common permissions are enough.
-      AssumeRolePolicyDocument: !Sub |
-        {
-          "Version": "2012-10-17",
-          "Statement": [
-            {
-              "Effect": "Allow",
-              "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
-              "Action": "sts:AssumeRoleWithWebIdentity",
-              "Condition": {
-                "StringEquals": {
-                  "${OidcIssuer}:aud": "sts.amazonaws.com",
-                  "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:autoscaler"
+      AssumeRolePolicyDocument: !If
+        - HasPodIdentity
+        - Version: "2012-10-17"
+          Statement:
+            - Effect: Allow
+              Principal: {Service: pods.eks.amazonaws.com}
+              Action: [sts:AssumeRole, sts:TagSession]
+              Condition:
+                StringEquals:
+                  aws:RequestTag/eks-cluster-arn: !Sub arn:${AWS::Partition}:eks:${AWS::Region}:${AWS::AccountId}:cluster/${PodIdentityCluster}
+                  aws:RequestTag/kubernetes-namespace: !Ref Namespace
+                  aws:RequestTag/kubernetes-service-account: autoscaler
+        - !Sub |
+          {
+            "Version": "2012-10-17",
+            "Statement": [
+              {
+                "Effect": "Allow",
+                "Principal": {"Federated": "arn:${AWS::Partition}:iam::${AWS::AccountId}:oidc-provider/${OidcIssuer}"},
+                "Action": "sts:AssumeRoleWithWebIdentity",
+                "Condition": {
+                  "StringEquals": {
+                    "${OidcIssuer}:aud": "sts.amazonaws.com",
+                    "${OidcIssuer}:sub": "system:serviceaccount:${Namespace}:autoscaler"
+                  }
                 }
               }
-            }
-          ]
-        }
+            ]
+          }
       ManagedPolicyArns:
         - !Ref Everyone
+
+  # --- Pod Identity -------------------------------------------------------------------------------------
+
+  GatewayAssociation:
+    Type: AWS::EKS::PodIdentityAssociation
+    Condition: HasPodIdentity
+    Properties:
+      ClusterName: !Ref PodIdentityCluster
+      Namespace: !Ref Namespace
+      ServiceAccount: gateway
+      RoleArn: !GetAtt GatewayRole.Arn
+  SchedulerAssociation:
+    Type: AWS::EKS::PodIdentityAssociation
+    Condition: HasPodIdentity
+    Properties:
+      ClusterName: !Ref PodIdentityCluster
+      Namespace: !Ref Namespace
+      ServiceAccount: scheduler
+      RoleArn: !GetAtt SchedulerRole.Arn
+  ClusterAssociation:
+    Type: AWS::EKS::PodIdentityAssociation
+    Condition: HasPodIdentity
+    Properties:
+      ClusterName: !Ref PodIdentityCluster
+      Namespace: !Ref Namespace
+      ServiceAccount: cluster
+      RoleArn: !GetAtt ClusterRole.Arn
+  AdminAssociation:
+    Type: AWS::EKS::PodIdentityAssociation
+    Condition: HasPodIdentity
+    Properties:
+      ClusterName: !Ref PodIdentityCluster
+      Namespace: !Ref Namespace
+      ServiceAccount: admin
+      RoleArn: !GetAtt AdminRole.Arn
+  AutoscalerAssociation:
+    Type: AWS::EKS::PodIdentityAssociation
+    Condition: HasPodIdentity
+    Properties:
+      ClusterName: !Ref PodIdentityCluster
+      Namespace: !Ref Namespace
+      ServiceAccount: autoscaler
+      RoleArn: !GetAtt AutoscalerRole.Arn
 
 Outputs:
   Region:

@@ -30,6 +30,7 @@ PARAMETERS = {
     "ReplyQueues": f"arn:aws:sqs:{REGION}:123456789012:replies",
     "OutboundQueues": f"arn:aws:sqs:{REGION}:123456789012:shipping*",
     "BackupBucket": "backups",
+    "KmsKeys": f"arn:aws:kms:{REGION}:123456789012:key/1",
 }
 
 

@@ -69,11 +69,12 @@ spec:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/component: gateway
   ports:
+    # The network policies of the VPC CNI need a port that equals the container's, and take the first one with their target.
+    - name: api
+      port: 7400
+      targetPort: http
     - name: http
       port: 80
-      targetPort: http
-    - name: api # the network policies of the VPC CNI need a port that equals the container's
-      port: 7400
       targetPort: http
 ---
 # The headless Service that gives each gateway its DNS name.

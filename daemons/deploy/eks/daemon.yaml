@@ -40,8 +40,8 @@ spec:
       containers:
         - name: daemon
           env:
-            - name: QUORATE_ETCD_ENDPOINTS
-              value: https://etcd.etcd.svc:2379
+            - name: QUORATE_ETCD_ENDPOINTS # a Service would lead to a dead member for as long as its node counts as ready
+              value: https://etcd-0.members.etcd.svc:2379,https://etcd-1.members.etcd.svc:2379,https://etcd-2.members.etcd.svc:2379
             - name: QUORATE_ETCD_CA
               value: /etc/quorate-etcd/ca.crt
             - name: QUORATE_ETCD_CERT

@@ -38,8 +38,9 @@ metadata:
     service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: ip
     service.beta.kubernetes.io/aws-load-balancer-healthcheck-protocol: http
     service.beta.kubernetes.io/aws-load-balancer-healthcheck-path: /readyz
-    # A gateway that shuts down is unhealthy at once, and finishes the requests of its connections.
+    # Gateways see the addresses of their clients. One that shuts down is unhealthy at once, and finishes the requests of its
+    # connections.
     service.beta.kubernetes.io/aws-load-balancer-target-group-attributes: >-
-      target_health_state.unhealthy.connection_termination.enabled=false,target_health_state.unhealthy.draining_interval_seconds=120
+      preserve_client_ip.enabled=true,target_health_state.unhealthy.connection_termination.enabled=false,target_health_state.unhealthy.draining_interval_seconds=120
 spec:
   type: LoadBalancer

@@ -60,7 +60,7 @@ spec:
             - --peer-key-file=/etc/etcd/tls.key
             # Leases, the autoscaler's state and long requests are overwritten every second, so old revisions
             # are deleted after ten minutes. At the quota, etcd refuses writes; the alert
-            # QuorateEtcdNearlyFull fires before.
+            # QuorateEtcdNearlyFull fires before. The chart expects the quota last.
             - --auto-compaction-mode=periodic
             - --auto-compaction-retention=10m
             - --quota-backend-bytes=2147483648
@@ -73,6 +73,22 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            # A member with an empty volume founds a cluster, unless the runbook has created this ConfigMap to let it join one.
+            - name: ETCD_INITIAL_CLUSTER_STATE
+              valueFrom:
+                configMapKeyRef:
+                  name: joining
+                  key: state
+                  optional: true
+            # For `kubectl exec etcd-0 -- etcdctl`.
+            - name: ETCDCTL_ENDPOINTS
+              value: https://$(NAME).members.etcd.svc:2379
+            - name: ETCDCTL_CACERT
+              value: /etc/etcd/ca.crt
+            - name: ETCDCTL_CERT
+              value: /etc/etcd/tls.crt
+            - name: ETCDCTL_KEY
+              value: /etc/etcd/tls.key
           ports:
             - name: client
               containerPort: 2379

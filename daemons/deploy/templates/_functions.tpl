@@ -32,10 +32,40 @@
 {{- end -}}
 {{- end -}}
 
-{{/* Gives a pod template the values for all pods. Arguments: the template, and the values. */}}
+{{/* The labels that the nodes of all pods need, in JSON. An installation that has run without an architecture may have an image
+for any, and the chart's selector would override one in `config`. */}}
+{{- define "quorate.nodeSelector" -}}
+{{- $label := "kubernetes.io/arch" }}{{ $architecture := .Values.architecture -}}
+{{- if and (not $architecture) (not (contains "node_selector" .Values.config)) -}}
+  {{- $architecture = "amd64" -}}
+  {{- with lookup "apps/v1" "Deployment" .Release.Namespace "cluster" -}}
+    {{- $architecture = dig "spec" "template" "spec" "nodeSelector" $label "any" . -}}
+  {{- end -}}
+{{- end -}}
+{{- $own := dict -}}
+{{- if and $architecture (ne $architecture "any") }}{{ $own = dict $label $architecture }}{{ end -}}
+{{- merge (deepCopy .Values.nodeSelector) $own | toJson -}}
+{{- end -}}
+
+{{/* Changes one of the chart's objects for EKS Auto Mode and for the operator's key. Arguments: the object, and the values. */}}
+{{- define "quorate.aws" -}}
+{{- $object := first . }}{{ $aws := (last .).aws -}}
+{{- if eq $object.kind "StorageClass" -}}
+  {{- if $aws.autoMode }}{{ $_ := set $object "provisioner" "ebs.csi.eks.amazonaws.com" }}{{ end -}}
+  {{- with $aws.volumeKey }}{{ $_ := set $object.parameters "kmsKeyId" . }}{{ end -}}
+{{- else if and $aws.autoMode (eq $object.kind "NetworkPolicy") -}}
+  {{- /* DNS has no pods there, and answers at an address of the Services' range. */ -}}
+  {{- range $object.spec.egress -}}
+    {{- if contains "kube-dns" (toJson .to) }}{{ $_ := set . "to" (append .to (dict "ipBlock" (dict "cidr" "0.0.0.0/0"))) }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Gives a pod template the values for all pods. Arguments: the template, and the root. */}}
 {{- define "quorate.place" -}}
-{{- $pod := first . }}{{ $values := last . -}}
-{{- with $values.nodeSelector }}{{ $_ := set $pod.spec "nodeSelector" . }}{{ end -}}
+{{- $pod := first . }}{{ $values := (last .).Values -}}
+{{- with include "quorate.nodeSelector" (last .) | fromJson }}{{ $_ := set $pod.spec "nodeSelector" . }}{{ end -}}
+{{- with $values.priorityClass }}{{ $_ := set $pod.spec "priorityClassName" . }}{{ end -}}
 {{- with $values.tolerations }}{{ $_ := set $pod.spec "tolerations" . }}{{ end -}}
 {{- with $values.podAnnotations }}{{ $_ := set $pod.metadata "annotations" . }}{{ end -}}
 {{- end -}}
@@ -82,7 +112,10 @@ containers:
       {{- with .Values.storageClass }}
       - {name: QUORATE_KUBERNETES_STORAGE_CLASS, value: {{ quote . }}}
       {{- end }}
-      {{- with .Values.nodeSelector }}
+      {{- with .Values.priorityClass }}
+      - {name: QUORATE_KUBERNETES_PRIORITY_CLASS, value: {{ quote . }}}
+      {{- end }}
+      {{- with include "quorate.nodeSelector" . | fromJson }}
       - {name: QUORATE_KUBERNETES_NODE_SELECTOR, value: {{ include "quorate.table" . | toJson }}}
       {{- end }}
       {{- with .Values.podAnnotations }}

@@ -23,11 +23,15 @@
     {{- include "quorate.patch" (list $pod (pick $.Values "volumes")) }}
     {{- include "quorate.patch" (list (first $pod.containers) (pick $.Values "env" "volumeMounts")) }}
     {{- include "quorate.patch" (list (first $pod.containers) (pick $own "resources")) }}
-    {{- include "quorate.place" (list .spec.template $.Values) }}
+    {{- include "quorate.place" (list .spec.template $) }}
   {{- else if eq $name "gateway" }}
     {{- include "quorate.patch" (list .metadata (pick $.Values.service "annotations")) }}
     {{- include "quorate.patch" (list .spec (pick $.Values.service "type")) }}
-    {{- include "quorate.patch" (list (last .spec.ports) (pick $.Values.service "nodePort")) }}
+    {{- if and $.Values.aws.autoMode (eq .spec.type "LoadBalancer") }}
+      {{- $_ := set .spec "loadBalancerClass" "eks.amazonaws.com/nlb" }}
+      {{- $_ := unset .metadata.annotations "service.beta.kubernetes.io/aws-load-balancer-type" }}
+    {{- end }}
+    {{- include "quorate.patch" (list (first .spec.ports) (pick $.Values.service "nodePort")) }}
   {{- end }}
   {{- $_ := set .metadata "namespace" $.Release.Namespace }}
 ---

@@ -5,12 +5,13 @@
 
 use quorate_tests::{
     Data, Fleet, NONE, PATIENCE, Status,
+    boto::Boto,
     cloud::Cloud,
     eventually,
     servers::{etcd::Etcd, moto::Moto},
 };
 use serde_json::Value;
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 /// Computes for some hundredths of a second. A module with two tables is never compiled.
 const SLOW: &str = r#"(module (table 0 funcref) (table 0 funcref)
@@ -80,4 +81,97 @@ async fn every_function_scales_with_the_permissions_of_the_template() {
     eventually("the end of its queue", || async { (!has_queue().await?).then_some(()) }).await;
     assert_eq!(fs::read_to_string(&refused).unwrap_or_default(), "", "requests that AWS would refuse");
     fleet.stop().await;
+}
+
+/// What leads to requests to AWS in the code of a daemon, and words of the check that makes the same requests.
+const REQUESTS: [(&str, &str); 26] = [
+    ("records.create(", "create records"),
+    ("records.create_at(", "create records"),
+    ("engine.accept(", "create records"),
+    ("records.get(", "read records"),
+    ("records.ended(", "read records"),
+    ("engine.received(", "read records"),
+    ("records.finish(", "finish records"),
+    ("engine.conclude(", "finish records"),
+    ("records.forget(", "delete records"),
+    ("records.receipt(", "read receipts"),
+    ("records.overdue(", "find overdue records"),
+    ("records.accepted(", "count records"),
+    ("records.expire(", "expire records"),
+    // DynamoDB has neither.
+    ("records.changes(", ""),
+    ("records.bytes(", ""),
+    ("QueueName::inbound(", "the inbound queue"),
+    ("QueueName::events(", "faults"),
+    ("QueueName::layer(", "layer queues"),
+    ("QueueName::outbound(", "outbound queues"),
+    ("QueueName::named(", "outbound queues"),
+    (".dead_letters(", "return dead letters"),
+    (".redrive(", "return dead letters"),
+    ("queues.names(", "list queues"),
+    ("queues.remove(", "delete layer queues"),
+    ("open_external_queue(", "serve the trigger|open the application's queue"),
+    ("Vault::open(", "backups in S3"),
+];
+
+const DAEMONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../daemons");
+
+/// The sources below a path, without tests and white space.
+fn code(path: &Path) -> String {
+    if path.file_stem().is_some_and(|name| name == "tests") {
+        return String::new();
+    }
+    if let Ok(entries) = fs::read_dir(path) {
+        return entries.map(|entry| code(&entry.expect("it is readable").path())).collect();
+    }
+    let text = fs::read_to_string(path).expect("it is a text");
+    let text = String::from_iter(text.split_whitespace()).replace("records().", "records.");
+    text.split("#[cfg(test)]modtests{").next().unwrap_or_default().into()
+}
+
+#[tokio::test]
+#[ignore = "needs moto or etcd: tests/all aws"]
+async fn each_role_allows_every_request_in_the_code_of_its_daemon() {
+    let records = code(&Path::new(DAEMONS).join("support/engines/src/records.rs"));
+    for method in records.split("asyncfn").skip(1).filter_map(|rest| Some(rest.split_once('(')?.0)) {
+        assert!(
+            REQUESTS.iter().any(|(call, _)| *call == format!("records.{method}(")),
+            "{method} is not listed"
+        );
+    }
+
+    let data = Data::new();
+    let [credentials, refused] = ["credentials", "refused"].map(|name| data.path().join(name));
+    let script = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/roles.py"));
+    let (aws, etcd) = (Moto::start_by(script, &[&credentials, &refused]), Etcd::start(1));
+    let owner = Boto::new(&aws.endpoint, &credentials, "owner");
+    ["transfers", "shipping"].into_iter().for_each(|queue| owner.create_queue(queue, 5));
+    owner.create_bucket("backups");
+    let settings = format!(
+        "[triggers.transfers]\nqueue = \"transfers\"\n[outbound]\nallow = [\"sqs:shipping\"]\n\
+         [backup]\nurl = \"s3://backups/quorate\"\nkey = {:?}\n",
+        data.file("backup.key", &"ab".repeat(32))
+    );
+    let config = data.file("quorate.toml", &Cloud::config_at(&settings, &aws.endpoint, &etcd.endpoint(0)));
+    for daemon in ["gateway", "scheduler", "admin", "autoscaler", "cluster"] {
+        let mut check = data.command(&["check-as", daemon, "--id", "1", "--config"]);
+        check.arg(&config).env("AWS_PROFILE", daemon).env("AWS_SHARED_CREDENTIALS_FILE", &credentials);
+        let output = check.output().await.expect("it runs");
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+        let mut tried = BTreeSet::new();
+        for finding in report["findings"].as_array().expect("it is a list") {
+            // No daemon runs, and there is no Kubernetes.
+            let problem = finding["problem"].as_str().unwrap_or_default();
+            let what = finding["what"].as_str().expect("it is a text");
+            if problem.is_empty() || problem == "no gateway serves it" {
+                tried.insert(what);
+            }
+        }
+        assert_eq!(fs::read_to_string(&refused).unwrap_or_default(), "", "requests that AWS would refuse");
+        let code = code(&Path::new(DAEMONS).join(daemon).join("src"));
+        for (call, checks) in REQUESTS.iter().filter(|(call, _)| code.contains(call)) {
+            let is_tried = checks.split('|').any(|words| tried.iter().any(|what| what.contains(words)));
+            assert!(is_tried, "the {daemon} calls {call}…), which its check does not pass: {report:#}");
+        }
+    }
 }

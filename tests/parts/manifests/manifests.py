@@ -221,6 +221,36 @@ def volumes(eks, etcd, cluster):
     expect("a zone has a single node", all(group["minSize"] >= 2 for group in groups))
 
 
+def other_cluster(path):
+    """The chart with Auto Mode, Pod Identity, a key, a larger etcd and a priority class."""
+    all_of_them = objects(path)
+    classes = [(each["provisioner"], each["parameters"]["kmsKeyId"]) for each in of_kind(all_of_them, "StorageClass")]
+    expect(f"storage classes: {classes}", classes == [("ebs.csi.eks.amazonaws.com", "own")] * 2)
+    expect("an account has a role by OIDC", "role-arn" not in Path(path).read_text())
+    egress = {name(each): json.dumps(each["spec"].get("egress")) for each in of_kind(all_of_them, "NetworkPolicy")}
+    expect("who reaches the agent", [its for its in egress if "169.254.170.23/32" in egress[its]] == ["engines"])
+    for each in of_kind(all_of_them, "NetworkPolicy"):
+        for rule in each["spec"].get("egress", []):
+            is_dns = any(port["port"] == 53 for port in rule.get("ports", []))
+            expect(f"{name(each)} reaches only the pods of DNS", not is_dns or "ipBlock" in rule["to"][-1])
+    (service,) = [each["spec"] for each in of_kind(all_of_them, "Service") if name(each) == "gateway"]
+    expect("no load balancer", service["loadBalancerClass"] == "eks.amazonaws.com/nlb")
+    for each in of_kind(all_of_them, "Deployment", "StatefulSet"):
+        pod = each["spec"]["template"]["spec"]
+        (container,) = pod["containers"]
+        placed = pod["nodeSelector"], pod["priorityClassName"]
+        expect(f"{name(each)} has {placed}", placed == ({"kubernetes.io/arch": "amd64"}, "high"))
+        given = {entry["name"]: entry.get("value") for entry in container["env"]}
+        if name(each) == "etcd":
+            quotas = [argument for argument in container["args"] if "quota" in argument]
+            disk = each["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"]
+            sizes = quotas, container["resources"]["limits"]["memory"], disk
+            expect(f"etcd has {sizes}", sizes == ([f"--quota-backend-bytes={4 << 30}"], "4096Mi", "16Gi"))
+        else:
+            placed = given["QUORATE_KUBERNETES_NODE_SELECTOR"], given["QUORATE_KUBERNETES_PRIORITY_CLASS"]
+            expect(f"worker sets have {placed}", placed == ('{ "kubernetes.io/arch" = "amd64" }', "high"))
+
+
 def queues(path):
     """The page's command that deletes queues, with a shell function in place of `aws`."""
     (command,) = re.findall(r"^aws sqs list-queues(?:.*[|\\]\n)*.*", Path(path).read_text(), re.M)
@@ -242,6 +272,8 @@ def environment(container, fields):
     given = {}
     for entry in container["env"]:
         value = entry.get("value")
+        if entry.get("valueFrom", {}).get("configMapKeyRef", {}).get("optional"):
+            continue
         if value is None:
             value = fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
         given[entry["name"]] = expand(value, given)
@@ -327,7 +359,7 @@ Template.add_multi_constructor(
 def roles(path, template):
     resources = yaml.load(Path(template).read_text(), Template)["Resources"]
     made = {
-        each["Properties"]["RoleName"]["Sub"].replace("${Prefix}", "quorate-"): each["Properties"]["AssumeRolePolicyDocument"]["Sub"]
+        each["Properties"]["RoleName"]["Sub"].replace("${Prefix}", "quorate-"): each["Properties"]["AssumeRolePolicyDocument"]["If"][1:]
         for each in resources.values()
         if each["Type"] == "AWS::IAM::Role"
     }
@@ -339,8 +371,13 @@ def roles(path, template):
     expect(f"accounts with a role: {sorted(asked)}", set(asked) == DAEMONS)
     expect(f"roles: {sorted(made)}", set(made) == set(asked.values()))
     for account, wanted in asked.items():
-        trust = json.loads(made.get(wanted, "{}") or "{}")
-        expect(f"{wanted} trusts another account", f":{account}\"" in json.dumps(trust))
+        by_pod_identity, by_oidc = made[wanted]
+        expect(f"{wanted} trusts another account", f":{account}\"" in json.dumps(json.loads(by_oidc["Sub"])))
+        tags = by_pod_identity["Statement"][0]["Condition"]["StringEquals"]
+        expect(f"{wanted} trusts another pod", tags["aws:RequestTag/kubernetes-service-account"] == account)
+        association = resources[f"{account.capitalize()}Association"]["Properties"]
+        pair = association["ServiceAccount"], association["RoleArn"]
+        expect(f"{account} gets another role", pair == (account, {"GetAtt": f"{account.capitalize()}Role.Arn"}))
     for each in resources.values():
         if each["Type"] == "AWS::IAM::Role":
             common = each["Properties"]["ManagedPolicyArns"]
@@ -407,7 +444,7 @@ def alerts(path):
         expect(f"{each} is not tested", f"alertname: {each}" in tested)
 
 
-CHECKS = {check.__name__: check for check in (overlay, volumes, queues, configuration, etcd, roles, dashboard, alerts)}
+CHECKS = {check.__name__: check for check in (overlay, volumes, other_cluster, queues, configuration, etcd, roles, dashboard, alerts)}
 
 if __name__ == "__main__":
     CHECKS[sys.argv[1]](*sys.argv[2:])
