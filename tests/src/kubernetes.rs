@@ -3,6 +3,7 @@
 #[path = "../../daemons/quorate/tests/kubernetes/api_server.rs"]
 pub mod api_server;
 mod install;
+pub mod traffic;
 
 use crate::{
     Http, NONE, Status, binary,

@@ -4,6 +4,7 @@
 
 mod check;
 mod copies;
+mod failures;
 mod guide;
 mod requests;
 mod state;

@@ -7,8 +7,8 @@ use quorate_tests::{
 use serde_json::Value;
 use std::env;
 
-/// Runs the check, and returns a line for each problem.
-pub(super) async fn problems() -> String {
+/// Runs the check.
+pub(super) async fn findings() -> Vec<Value> {
     let desk = Data::empty();
     let mut command = desk.command(&["check", "--json", "--timeout", "45s"]);
     let output = command
@@ -18,13 +18,18 @@ pub(super) async fn problems() -> String {
         .expect("it runs");
     let findings: Vec<Value> =
         serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    let has_failed = findings.iter().any(|it| it["problem"].is_string());
+    assert!(findings.len() > 40 && output.status.code() == Some(has_failed.into()), "{output:?}");
+    assert_eq!(in_namespace("get pods -l quorate.io/check -o=name"), "");
+    findings
+}
+
+/// Runs it, and returns a line for each problem.
+pub(super) async fn problems() -> String {
     let line = |it: &Value| {
         Some(format!("{}: {}: {}\n", it["who"].as_str()?, it["what"].as_str()?, it["problem"].as_str()?))
     };
-    let problems: String = findings.iter().filter_map(line).collect();
-    assert!(findings.len() > 40 && output.status.code() == Some((!problems.is_empty()).into()), "{output:?}");
-    assert_eq!(in_namespace("get pods -l quorate.io/check -o=name"), "");
-    problems
+    findings().await.iter().filter_map(line).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,10 @@ use quorate_tests::{
     Data, binary,
     boto::Boto,
     eventually_within, kubectl,
-    kubernetes::{DeadNode, Deployed, GATEWAY, PATIENCE, await_rollout, helm, in_namespace, load_image},
+    kubernetes::{
+        DeadNode, Deployed, GATEWAY, PATIENCE, await_rollout, helm, in_namespace, load_image,
+        traffic::node_of,
+    },
     ledger,
 };
 use serde_json::{Value, json};
@@ -118,10 +121,6 @@ async fn verify_a_receipt(desk: &Data) {
     insist(desk, &format!("call account.balance bob --receipt {receipt}")).await;
     desk.file("keys.json", &beside_cluster_service("keys show --json"));
     desk.answer(&["verify", &receipt, "--keys", &keys]).await;
-}
-
-fn node_of(selector: &str) -> String {
-    in_namespace(&format!("get pods -l {selector} -o=jsonpath={{.items[0].spec.nodeName}}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
