@@ -1,5 +1,5 @@
 AWSTemplateFormatVersion: "2010-09-09"
-Description: AWS resources for Quorate - queues, the table of records, and a role for each daemon.
+Description: AWS resources for Quorate - queues, the table of records, a bucket for bulk data, and a role for each daemon.
 
 # Each role has only the permissions that its daemon needs; ARCHITECTURE.md describes the daemons. The stack
 # contains only the queues that every platform has. The daemons create the others, with the same Prefix: one for
@@ -62,10 +62,15 @@ Parameters:
     Default: ""
     AllowedPattern: ^([a-z0-9.-]{3,63})?$
     Description: The bucket in `backup.url`. It is no part of the stack, so that it outlives it.
+  BulkBucket:
+    Type: String
+    Default: ""
+    AllowedPattern: ^([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])?$
+    Description: The name of a new bucket for modules and large payloads, which the stack creates; `aws.bucket` in quorate.toml.
   KmsKeys:
     Type: CommaDelimitedList
     Default: ""
-    Description: The ARNs of your own KMS keys that encrypt those queues or the bucket.
+    Description: The ARNs of your own KMS keys that encrypt those queues or the bucket for backups.
 
 Rules:
   OneWayToRoles:
@@ -81,6 +86,7 @@ Conditions:
   HasTriggers: !Not [!Equals [!Join ["", !Ref TriggerQueues], ""]]
   HasReplies: !Not [!Equals [!Join ["", !Ref ReplyQueues], ""]]
   HasOutbound: !Not [!Equals [!Join ["", !Ref OutboundQueues], ""]]
+  HasBulk: !Not [!Equals [!Ref BulkBucket, ""]]
   HasBackups: !Not [!Equals [!Ref BackupBucket, ""]]
 
 Resources:
@@ -184,6 +190,21 @@ Resources:
         PointInTimeRecoveryEnabled: !Ref PointInTimeRecovery
       SSESpecification:
         SSEEnabled: true
+
+  # Modules, and the parts of records that would be expensive in the table.
+  Bulk:
+    Type: AWS::S3::Bucket
+    Condition: HasBulk
+    DeletionPolicy: Retain # records and functions refer to its objects
+    UpdateReplacePolicy: Retain
+    Properties:
+      BucketName: !Ref BulkBucket
+      LifecycleConfiguration:
+        Rules:
+          - Id: orphans # a crash can leave a payload without a record; `timeouts.keep` is at most a year
+            Status: Enabled
+            Prefix: payloads/
+            ExpirationInDays: 400
 
   # --- Roles --------------------------------------------------------------------------------------------
 
@@ -324,6 +345,19 @@ Resources:
                   - dynamodb:Query
                 Resource: !Sub ${Records.Arn}/index/accepted
               - !If
+                - HasBulk
+                - Sid: Bulk
+                  Effect: Allow
+                  Action:
+                    - s3:ListBucket
+                    - s3:GetObject
+                    - s3:PutObject
+                    - s3:DeleteObject
+                  Resource:
+                    - !Sub arn:${AWS::Partition}:s3:::${BulkBucket}
+                    - !Sub arn:${AWS::Partition}:s3:::${BulkBucket}/*
+                - !Ref AWS::NoValue
+              - !If
                 - HasTriggers
                 - Sid: Triggers
                   Effect: Allow
@@ -423,9 +457,23 @@ Resources:
                 Effect: Allow
                 Action:
                   - dynamodb:GetItem
+                  - dynamodb:BatchGetItem
                   - dynamodb:UpdateItem
                   - dynamodb:BatchWriteItem
                 Resource: !GetAtt Records.Arn
+              - !If
+                - HasBulk
+                - Sid: Bulk
+                  Effect: Allow
+                  Action:
+                    - s3:ListBucket
+                    - s3:GetObject
+                    - s3:PutObject
+                    - s3:DeleteObject
+                  Resource:
+                    - !Sub arn:${AWS::Partition}:s3:::${BulkBucket}
+                    - !Sub arn:${AWS::Partition}:s3:::${BulkBucket}/payloads/*
+                - !Ref AWS::NoValue
               - Sid: SweepRecords
                 Effect: Allow
                 Action:
@@ -488,6 +536,19 @@ Resources:
                 Resource:
                   - !Sub arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${Prefix}layer-*
                   - !Sub arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${Prefix}outbound-*
+              - !If
+                - HasBulk
+                - Sid: Bulk
+                  Effect: Allow
+                  Action:
+                    - s3:ListBucket
+                    - s3:GetObject
+                    - s3:PutObject
+                    - s3:DeleteObject
+                  Resource:
+                    - !Sub arn:${AWS::Partition}:s3:::${BulkBucket}
+                    - !Sub arn:${AWS::Partition}:s3:::${BulkBucket}/modules/*
+                - !Ref AWS::NoValue
               - !If
                 - HasBackups
                 - Sid: Backups

@@ -14,6 +14,8 @@ aws:
   # The parameters Prefix and TableName of that stack.
   prefix: quorate-
   table: quorate-records
+  # Its parameter BulkBucket. Without one, modules stay in etcd and large payloads in DynamoDB.
+  bucket: ""
   # Whether the daemons get their roles through EKS Pod Identity. The stack then needs the parameter PodIdentityCluster.
   podIdentity: false
   # Whether the cluster uses EKS Auto Mode, which has its own volumes, load balancers and DNS.
@@ -27,7 +29,7 @@ etcd:
   # In place of that, the URLs of all members of your own etcd on port 2379, with commas between them, and its namespace.
   endpoints: ""
   namespace: etcd
-  # The size at which the chart's etcd refuses writes. Its memory limit grows with this.
+  # The size at which etcd refuses writes. The chart's etcd gets this quota, and a memory limit that grows with it.
   quotaMiB: 2048
   # The volume of each member, which should have four times that size, and its class if the chart is not to create one.
   # Kubernetes does not let an upgrade change these two.

@@ -30,6 +30,7 @@ PARAMETERS = {
     "ReplyQueues": f"arn:aws:sqs:{REGION}:123456789012:replies",
     "OutboundQueues": f"arn:aws:sqs:{REGION}:123456789012:shipping*",
     "BackupBucket": "backups",
+    "BulkBucket": "bulk",
     "KmsKeys": f"arn:aws:kms:{REGION}:123456789012:key/1",
 }
 
@@ -68,6 +69,8 @@ class Request(access_control.IAMRequest):
             return
         if service != "s3":
             resource = resource_of(service, action, json.loads(self._body))
+        if action == "HeadBucket":  # https://docs.aws.amazon.com/AmazonS3/latest/API/API_HeadBucket.html
+            action = "ListBucket"
         if service == "sqs":
             action = action.removesuffix("Batch")
         # The only other effect is to deny requests without TLS, which moto does not have.

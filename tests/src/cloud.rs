@@ -47,6 +47,12 @@ impl Cloud {
         Self::config_at(functions, &self.moto.endpoint, &self.etcd.endpoints().join(","))
     }
 
+    /// Adds the bucket `bulk` for modules and large payloads to such a configuration.
+    #[must_use]
+    pub fn with_bucket(config: &str) -> String {
+        config.replace("[aws]\n", "[aws]\nbucket = \"bulk\"\n")
+    }
+
     /// The same configuration with other endpoints.
     #[must_use]
     pub fn config_at(functions: &str, aws: &str, etcd: &str) -> String {

@@ -669,3 +669,24 @@ async fn an_expression_with_too_many_functions_is_told_the_limit() {
     assert!(output.stderr.contains("at most 64 different deployed functions"), "{output:?}");
     platform.stop().await;
 }
+
+#[tokio::test]
+async fn the_current_version_of_a_stateless_function_keeps_its_minimum_of_sets() {
+    let config = format!("{NONE}keep_alive = \"1s\"\n[functions.price]\nsets_min = 2\n");
+    let platform = Platform::up(&config).await;
+    let has_only = async |function: &str| {
+        let workers =
+            Vec::from_iter(platform.status().await.into_iter().filter_map(|status| status.function));
+        (workers == [function; 2]).then_some(())
+    };
+    for (text, function) in [(SHOP, "price-v1"), (CENTS, "price-v2")] {
+        platform
+            .data
+            .answer(&["deploy", &module(&platform.data, "price.wasm", text), "--export", "price"])
+            .await;
+        eventually("two sets without a call, and none of another version", || has_only(function)).await;
+    }
+    platform.data.answer(&["scale", "price", "0"]).await;
+    assert!(has_only("price-v2").await.is_some());
+    platform.stop().await;
+}

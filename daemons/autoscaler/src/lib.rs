@@ -19,6 +19,7 @@ use quorate_engines::{
 use quorate_formats::function::Function;
 use quorate_process::shutdown::{self, Running, Shutdown};
 use quorate_records::{
+    deployed,
     scaling::ScalingStatus,
     set::{DaemonRecord, SCALING_STATES, SetRecord, desired_sets},
     table::Table,
@@ -86,10 +87,10 @@ async fn work(
             }
             _ = ticks.tick() => {}
         }
-        match autoscaler.look().await {
+        match autoscaler.look(&config).await {
             Ok(mut seen) => {
                 autoscaler.withdraw(&functions, &seen).await;
-                autoscaler.follow_deployed(&config, &mut functions, &seen.desired).await?;
+                autoscaler.follow_deployed(&config, &mut functions, &seen).await?;
                 for scaled in functions.values_mut() {
                     autoscaler.scale(scaled, &mut seen).await;
                 }
@@ -112,6 +113,8 @@ struct Seen {
     sets: HashMap<Function, Vec<SetRecord>>,
     /// The last ordered number of worker sets, of all functions that do not sleep.
     desired: HashMap<Function, u32>,
+    /// The stateless versions that keep sets without requests, and how many.
+    minimums: BTreeMap<Function, u32>,
     /// The triggers that gateways serve.
     triggers: Vec<TriggerStatus>,
 }
@@ -126,7 +129,7 @@ struct Autoscaler {
 }
 
 impl Autoscaler {
-    async fn look(&mut self) -> Result<Seen, StoreError> {
+    async fn look(&mut self, config: &Config) -> Result<Seen, StoreError> {
         let samples = self.samples().await;
 
         let mut sets: HashMap<_, Vec<_>> = HashMap::new();
@@ -143,7 +146,9 @@ impl Autoscaler {
         let mut triggers =
             Vec::from_iter(TriggerStatus::table(self.engine.store()).list().await?.readable.into_values());
         triggers.retain(|trigger| trigger.is_fresh(self.engine.records().now_ms()));
-        Ok(Seen { samples, sets, desired, triggers })
+        let minimums =
+            deployed::stateless(self.engine.store(), config.functions.minimums().collect()).await?;
+        Ok(Seen { samples, sets, desired, minimums, triggers })
     }
 
     /// Lets the policy of one function decide, and orders the number of worker sets.
@@ -198,12 +203,19 @@ impl Autoscaler {
         &self,
         config: &Config,
         functions: &mut BTreeMap<Function, ScaledFunction>,
-        wanted: &HashMap<Function, u32>,
+        Seen { desired: wanted, minimums, .. }: &Seen,
     ) -> Result<(), AutoscalerError> {
-        functions.retain(|function, _| function.is_built_in() || wanted.contains_key(function));
+        let bounds = |function| {
+            let (least, most) = config.functions.sets(function);
+            (minimums.get(&function).copied().unwrap_or(least), most)
+        };
+        // A version loses its minimum when another one becomes current.
+        functions.retain(|function, scaled| {
+            function.is_built_in() || wanted.contains_key(function) && scaled.sets_min == bounds(*function).0
+        });
         for &function in wanted.keys() {
             if let btree_map::Entry::Vacant(place) = functions.entry(function) {
-                let (sets_min, sets_max) = config.functions.sets(function);
+                let (sets_min, sets_max) = bounds(function);
                 let settings = FunctionConfig { sets_min, sets_max, ..config.functions.of(function).clone() };
                 let mut scaled = ScaledFunction::new(function, &settings)?;
                 self.recall([&mut scaled]).await;

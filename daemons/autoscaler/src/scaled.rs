@@ -48,6 +48,7 @@ pub enum AutoscalerError {
 
 pub(super) struct ScaledFunction {
     pub(super) function: Function,
+    pub(super) sets_min: u32,
     slots: NonZeroU32,
     /// The activity since the last complete sample.
     pub(super) unseen: Sample,
@@ -120,6 +121,7 @@ impl ScaledFunction {
         let slots = NonZeroU32::new(config.slots).unwrap_or(NonZeroU32::MIN);
         Ok(Self {
             function,
+            sets_min: config.sets_min,
             slots,
             unseen: Sample::default(),
             // Reading the queue of a function that nobody has used yet would create it.

@@ -10,6 +10,7 @@ pub mod check;
 mod copies;
 mod disks;
 mod label;
+mod layout;
 pub mod reconcile;
 mod service;
 

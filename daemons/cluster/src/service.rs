@@ -173,7 +173,7 @@ pub fn run(setup: Setup) -> Running<Result<(), ClusterError>> {
 async fn work(mut setup: Setup) -> Result<(), ClusterError> {
     let mut retries = Retries::of("cluster");
     let snapshots = loop {
-        match backup::restore(&setup.config, setup.engine.store(), &*setup.backend).await {
+        match backup::restore(&setup.config, &setup.engine, &*setup.backend).await {
             Ok(snapshots) => break snapshots,
             Err(_) if *setup.shutdown.borrow() => return Ok(()),
             Err(error) => {
@@ -197,6 +197,7 @@ async fn work(mut setup: Setup) -> Result<(), ClusterError> {
     // The API must stop when this future is dropped, because the service is no longer the leader then.
     let mut server = JoinSet::new();
     server.spawn(serving);
+    server.spawn(crate::layout::keep(setup.config.clone(), setup.engine.clone()));
     let events = setup.engine.queue(&QueueName::events()).await?;
     let (made, making_done) = mpsc::unbounded_channel();
     let (made_orders, orders) = mpsc::unbounded_channel();
@@ -209,6 +210,7 @@ async fn work(mut setup: Setup) -> Result<(), ClusterError> {
         sets: BTreeMap::new(),
         replaced: BTreeSet::new(),
         desired: BTreeMap::new(),
+        minimums: BTreeMap::new(),
         making: BTreeMap::new(),
         refused: BTreeMap::new(),
         late_starts: startup::LateStarts::default(),
@@ -313,6 +315,8 @@ struct Cluster {
     delays: HashMap<String, upkeep::Delay>,
     /// The functions that stay in the interpreter, each with its version, of which the log has told.
     interpreted: BTreeSet<(Function, u32)>,
+    /// The stateless versions that keep sets without requests, and how many.
+    minimums: BTreeMap<Function, u32>,
     inquiries: inquiry::Inquiries,
     states: states::Observations,
 }
@@ -586,7 +590,20 @@ impl Cluster {
         if function.keeps_state() {
             return (u32::from(self.sets.values().any(|set| set.function == function)), 1);
         }
-        self.config.functions.sets(function)
+        let (least, most) = self.config.functions.sets(function);
+        (self.minimums.get(&function).copied().unwrap_or(least), most)
+    }
+
+    /// Starts the sets that the current versions of stateless functions keep.
+    async fn keep_minimums(&mut self) -> Result<(), ClusterError> {
+        self.minimums =
+            deployed::stateless(self.engine.store(), self.config.functions.minimums().collect()).await?;
+        for (function, least) in self.minimums.clone() {
+            if self.desired.get(&function).is_none_or(|desired| *desired < least) {
+                self.set_desired(function, least).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn set_desired(&mut self, function: Function, count: u32) -> Result<(), ClusterError> {
@@ -682,6 +699,7 @@ impl Cluster {
         self.touch_renewals();
         self.stock_identities();
         if self.clean_at.is_some_and(|at| at <= now) {
+            self.keep_minimums().await?;
             self.clean().await?;
             self.clean_at = None;
         }

@@ -348,7 +348,7 @@ async fn a_removed_function_leaves_only_its_public_keys() {
         environment: NewEnvironment::default(),
         module: &module,
     };
-    deployed::deploy(engine.store(), "price", &version).await.unwrap();
+    deployed::deploy(&engine, "price", &version).await.unwrap();
     engine.queue(&QueueName::layer("price-v1")).await.unwrap();
     let seen = engine.store().put("scaling/price-v1", "{}".into(), None).await.unwrap();
     let (status, text) = service.send(Method::POST, "/v1/functions/price-v1/sets").await;
@@ -362,7 +362,7 @@ async fn a_removed_function_leaves_only_its_public_keys() {
     let (keys, modules) = ("identities/price-v1-0", "modules");
     assert_eq!([files(keys, "pub"), files(keys, "der"), files(modules, "wasm")], [5, 5, 1]);
     let mut changes = engine.store().watch("scaling/", seen.next()).await.unwrap();
-    deployed::remove(engine.store(), "price", None).await.unwrap();
+    deployed::remove(&engine, "price", None).await.unwrap();
     let change = tokio::time::timeout(PATIENCE, changes.recv()).await.expect("it is deleted soon").unwrap();
     assert!(matches!(change.unwrap(), Change::Deleted { .. }));
     // An answer of the service shows that it has done the rest of this step.

@@ -106,6 +106,12 @@ containers:
       {{- if ne .Values.aws.table "quorate-records" }}
       - {name: QUORATE_DYNAMO_TABLE, value: {{ quote .Values.aws.table }}}
       {{- end }}
+      {{- with .Values.aws.bucket }}
+      - {name: QUORATE_AWS_BUCKET, value: {{ quote . }}}
+      {{- end }}
+      {{- with without (list (int (.Values.etcd.quotaMiB | default 2048))) 2048 }}
+      - {name: QUORATE_ETCD_QUOTA_MIB, value: {{ first . | quote }}}
+      {{- end }}
       {{- with .Values.etcd.endpoints }}
       - {name: QUORATE_ETCD_ENDPOINTS, value: {{ quote . }}}
       {{- end }}

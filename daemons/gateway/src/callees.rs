@@ -107,7 +107,7 @@ mod tests {
                 environment: NewEnvironment::default(),
                 module: &Bytes::from_static(module),
             };
-            deployed::deploy(store, "price", &new).await.expect("stored").current
+            deployed::deploy(&engine, "price", &new).await.expect("stored").current
         };
         let (here, elsewhere) = (Callees::default(), Callees::default());
         let current = async |callees: &Callees| {

@@ -139,6 +139,7 @@ impl DirectPath {
         accepted_ms: u64,
         wait: Duration,
         alone: Duration,
+        is_forgotten: bool,
     ) -> Option<Offer> {
         if wait < WAIT_MIN || !is_small(&record.request) {
             return None;
@@ -158,6 +159,7 @@ impl DirectPath {
             deadline_ms,
             expires_ms,
             alone_ms: millis(alone),
+            is_forgotten,
         };
         let deadline = now + Duration::from_millis(deadline_ms.saturating_sub(accepted_ms));
         Some(Offer { id, address, scheduler, request, late: now + alone, deadline })

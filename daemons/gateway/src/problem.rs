@@ -140,6 +140,9 @@ impl From<QueueError> for Problem {
 
 impl From<StoreError> for Problem {
     fn from(error: StoreError) -> Self {
+        if let Some(full) = error.full() {
+            return ProblemKind::DatabaseFull.with(full.to_string());
+        }
         match Unreadable::try_from(error) {
             Ok(Unreadable { key, .. }) => ProblemKind::Unavailable
                 .with(format!("the record `{key}` can't be read; it is damaged, or from a later version")),

@@ -186,7 +186,7 @@ impl Inbound {
         let is_again = message.receives > 1 || reply_to.is_none();
         self.leases.hold(message.handle.clone());
         let (handle, alone) = (Some(message.handle), self.config.timeouts.stuck());
-        let ticket = Ticket { id: inbound.id, reply_to, handle, alone, gateway: None };
+        let ticket = Ticket { id: inbound.id, reply_to, handle, alone, gateway: None, is_forgotten: false };
         let reading = self.reading.acquire().await;
         let record = self.unfinished(&ticket, is_again).await?;
         match self.room.enter(&record.request) {

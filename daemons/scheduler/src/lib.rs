@@ -134,7 +134,8 @@ async fn work(
     });
     tasks.spawn(scale::run(Arc::clone(&engine), network.clone(), functions_wanted, events.clone()));
     tasks.spawn(sets::watch(Arc::clone(&engine), events.clone()));
-    tasks.spawn(sweep::run(Arc::clone(&inbound), config.timeouts.clone(), events.clone()));
+    let address = config.reached_at(listener.local_addr()?).to_string();
+    tasks.spawn(sweep::run(Arc::clone(&inbound), address, config.timeouts.clone(), events.clone()));
 
     let incoming = network.listen(listener, "scheduler", &[Role::Control])?;
     let server =

@@ -10,6 +10,7 @@ use quorate_engines::{
     queue::{QueueError, QueueName},
     records::{Records, RecordsError},
 };
+use quorate_records::set::DaemonRecord;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::Instant};
 use uuid::Uuid;
@@ -24,8 +25,13 @@ const LETTERS: usize = 100;
 /// The minimum time between two repetitions of the same request, and between two searches for dead letters.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// Sweeps regularly. Never returns.
-pub(super) async fn run(inbound: Arc<Inbound>, timeouts: Timeouts, events: mpsc::Sender<Event>) {
+/// Sweeps regularly. `address` is the one in this scheduler's announcement. Never returns.
+pub(super) async fn run(
+    inbound: Arc<Inbound>,
+    address: String,
+    timeouts: Timeouts,
+    events: mpsc::Sender<Event>,
+) {
     let engine = Arc::clone(inbound.engine());
     let mut sent: HashMap<Uuid, Instant> = HashMap::new();
     let mut revived = Instant::now();
@@ -54,7 +60,7 @@ pub(super) async fn run(inbound: Arc<Inbound>, timeouts: Timeouts, events: mpsc:
             }
             Err(error) => tracing::warn!(%error, "can't search for overdue requests"),
         }
-        if let Err(error) = remove_expired(engine.records()).await {
+        if let Err(error) = remove_expired(engine.records(), share(&engine, &address).await).await {
             tracing::warn!(%error, "can't remove expired records");
         }
     }
@@ -76,9 +82,16 @@ async fn revive(engine: &Engine) -> Result<(), QueueError> {
     Ok(())
 }
 
-/// Removes all expired records in as many steps as necessary.
-async fn remove_expired(records: &dyn Records) -> Result<(), RecordsError> {
-    while records.expire(EXPIRED).await? >= EXPIRED as u64 {}
+/// The place of this scheduler among all, and their number. If that is not known, it acts as if it were alone.
+async fn share(engine: &Engine, address: &str) -> (usize, usize) {
+    let all = Vec::from_iter(DaemonRecord::running(engine.store(), "scheduler").await.into_iter().flatten());
+    let place = all.iter().position(|scheduler| scheduler.address.as_deref() == Some(address));
+    place.map_or((0, 1), |place| (place, all.len()))
+}
+
+/// Removes a share of the expired records in as many steps as necessary.
+async fn remove_expired(records: &dyn Records, (place, all): (usize, usize)) -> Result<(), RecordsError> {
+    while records.expire_share(EXPIRED, place, all).await? >= EXPIRED as u64 {}
     Ok(())
 }
 
@@ -136,7 +149,7 @@ mod tests {
             engine.records().create(record)
         });
         futures::future::try_join_all(expired).await.expect("all are new");
-        remove_expired(engine.records()).await.expect("removed");
+        remove_expired(engine.records(), (0, 1)).await.expect("removed");
         assert_eq!(engine.records().expire(1).await.expect("removed"), 0, "nothing is left");
     }
 }

@@ -157,25 +157,6 @@ async fn the_largest_modules_are_deployed_called_rolled_back_and_removed() {
 
 #[tokio::test]
 #[ignore = "needs moto or etcd: tests/all aws"]
-async fn inputs_and_outputs_that_do_not_fit_into_dynamo_are_refused_with_the_limit() {
-    let cloud = Cloud::start(1);
-    let platform = Platform::up_on(Cloud::data(), &cloud.config(NONE)).await;
-    let module = large_module(&platform.data, "copy.wasm", 8, "");
-    platform.data.answer(&["deploy", &module, "--export", "copy"]).await;
-    let copy = async |kib: usize| platform.post("/v1/functions/copy?wait=60", &"7".repeat(kib << 10)).await;
-    assert_eq!(copy(120).await.text.len(), 240 << 10);
-    // The output, and then the input as well, are too large for an item of DynamoDB.
-    for (kib, status, kind) in [(200, 422, "too-large"), (400, 413, "record-too-large")] {
-        let problem = copy(kib).await;
-        let json = problem.json();
-        assert_eq!((problem.status, json["kind"].as_str()), (status, Some(kind)), "{problem:?}");
-        assert!(json["detail"].as_str().is_some_and(|detail| detail.contains("limit")), "{json}");
-    }
-    platform.stop().await;
-}
-
-#[tokio::test]
-#[ignore = "needs moto or etcd: tests/all aws"]
 async fn calls_with_long_inputs_wait_in_sqs() {
     let cloud = Cloud::start(1);
     let config = format!("{NONE}slots = 1\nsets_max = 1\n");

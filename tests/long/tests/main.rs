@@ -1,6 +1,7 @@
 //! The long end-to-end tests: one program with a module per subject, which links faster than several
 //! programs. `cargo test` ignores them, and each names the part of `tests/all` that runs it.
 
+mod bulk;
 mod compiled;
 mod decade;
 mod engine_faults;

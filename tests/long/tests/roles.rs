@@ -84,7 +84,7 @@ async fn every_function_scales_with_the_permissions_of_the_template() {
 }
 
 /// What leads to requests to AWS in the code of a daemon, and words of the check that makes the same requests.
-const REQUESTS: [(&str, &str); 26] = [
+const REQUESTS: [(&str, &str); 31] = [
     ("records.create(", "create records"),
     ("records.create_at(", "create records"),
     ("engine.accept(", "create records"),
@@ -98,6 +98,11 @@ const REQUESTS: [(&str, &str); 26] = [
     ("records.overdue(", "find overdue records"),
     ("records.accepted(", "count records"),
     ("records.expire(", "expire records"),
+    ("records.expire_share(", "expire records"),
+    ("records.finish(", "keep payloads in S3"),
+    ("deployed::deploy(", "keep modules in S3"),
+    ("deployed::content(", "keep modules in S3"),
+    ("deployed::tidy(", "keep modules in S3"),
     // DynamoDB has neither.
     ("records.changes(", ""),
     ("records.bytes(", ""),
@@ -152,7 +157,8 @@ async fn each_role_allows_every_request_in_the_code_of_its_daemon() {
          [backup]\nurl = \"s3://backups/quorate\"\nkey = {:?}\n",
         data.file("backup.key", &"ab".repeat(32))
     );
-    let config = data.file("quorate.toml", &Cloud::config_at(&settings, &aws.endpoint, &etcd.endpoint(0)));
+    let config = Cloud::config_at(&settings, &aws.endpoint, &etcd.endpoint(0));
+    let config = data.file("quorate.toml", &Cloud::with_bucket(&config));
     for daemon in ["gateway", "scheduler", "admin", "autoscaler", "cluster"] {
         let mut check = data.command(&["check-as", daemon, "--id", "1", "--config"]);
         check.arg(&config).env("AWS_PROFILE", daemon).env("AWS_SHARED_CREDENTIALS_FILE", &credentials);

@@ -1,6 +1,9 @@
 //! What a backup takes from a store that is no file. Requests, queues and logs stay with their engines.
 
-use quorate_engines::store::{Entry, Store, StoreError};
+use quorate_engines::{
+    Engine,
+    store::{Entry, Store, StoreError},
+};
 use quorate_records::{
     actions::ACTIONS,
     deployed::{self, FunctionRecord},
@@ -26,9 +29,9 @@ impl Metadata {
     }
 
     /// Writes the records with their modules and variables, the functions last. Returns what is missing, in words.
-    pub(super) async fn copy(self, from: &dyn Store, to: &dyn Store) -> Result<Vec<String>, StoreError> {
+    pub(super) async fn copy(self, from: &Engine, to: &Engine) -> Result<Vec<String>, StoreError> {
         for Entry { key, value, .. } in self.entries {
-            to.put(&key, value, None).await?;
+            to.store().put(&key, value, None).await?;
         }
         let incomplete = deployed::copy(&self.functions, from, to).await?;
         Ok(incomplete

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     backend::Backend,
     disks::{entries, group_of, name_of},
+    layout,
 };
 use quorate_config::Config;
 use quorate_engines::{
@@ -57,9 +58,10 @@ async fn is_empty(store: &dyn Store) -> Result<bool, StoreError> {
 /// Does what is left of the restore that `backup.restore` asks for, and returns the snapshots that it has fetched.
 pub(crate) async fn restore(
     config: &Config,
-    store: &dyn Store,
+    engine: &Engine,
     backend: &dyn Backend,
 ) -> Result<Vec<PathBuf>, BackupError> {
+    let store = engine.store();
     let begun = if config.backup.url.is_some() { Restore::of(store).await? } else { None };
     let wanted = match (&begun, &config.backup.restore) {
         (Some(begun), _) if !begun.is_imported || needs_snapshots(store).await? => &begun.backup,
@@ -92,7 +94,9 @@ pub(crate) async fn restore(
         {
             condemn(store, &set.name).await?;
         }
-        Metadata::read(saved.store()).await?.copy(saved.store(), store).await?;
+        // The modules may not fit into the store.
+        layout::advance(config, engine).await?;
+        Metadata::read(saved.store()).await?.copy(&saved, engine).await?;
         Restore::note(store, &name, &ancestor, true).await?;
     }
     let [from, to] = [scratch.path(), &config.data].map(|data| state_folder(data).join("states"));

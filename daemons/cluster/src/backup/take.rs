@@ -324,7 +324,7 @@ impl Taking<'_> {
                     .map_err(writing(&database))?;
                 let draft = scratch.path().join(sqlite::FILE);
                 let opened = sqlite::open(&draft, Durability::Process)?;
-                let lacks = metadata.copy(engine.store(), opened.store()).await?;
+                let lacks = metadata.copy(&engine, &opened).await?;
                 Ok(sqlite::copy(&draft, &database).map(|()| lacks)?)
             }));
         }

@@ -68,9 +68,6 @@ impl Cluster {
         let (identities, made) = (self.identities.clone(), self.made.clone());
         let backend = Arc::clone(&self.backend);
         tracing::info!(set = %name, replicas, "created a worker set");
-        if self.config.functions.ignores_sets_min(function) {
-            tracing::warn!(%function, "`sets_min` has no effect on a deployed function without state");
-        }
         let refused = self.refused.get(&function).cloned().unwrap_or_default();
         tokio::spawn(async move {
             let keys = match replicas {
@@ -312,7 +309,7 @@ impl Cluster {
         }
         let gone = || std::io::Error::new(std::io::ErrorKind::NotFound, "it was removed");
         let write = async {
-            let content = deployed::content(self.engine.store(), sha256, bytes).await?;
+            let content = deployed::content(&self.engine, sha256, bytes).await?;
             let written = async {
                 let content = content.ok_or_else(gone)?;
                 let folder = path.parent().expect("it lies in a folder");

@@ -128,7 +128,10 @@ pub(super) async fn amend(
         }
         let gone = || ProblemKind::Unavailable.with("the function is being removed; try again in a second");
         let current = before.version(before.current).ok_or_else(gone)?;
-        let module = deployed::content(store, &current.sha256, current.bytes).await?.ok_or_else(gone)?.into();
+        let module = deployed::content(&gateway.engine, &current.sha256, current.bytes)
+            .await?
+            .ok_or_else(gone)?
+            .into();
         let later = || ProblemKind::NotDeployable.with("a later release has deployed the current version");
         let (rule, how) =
             (Rule::of(current.rule).ok_or_else(later)?, again(&before.name, current).amended(&amendment));
@@ -185,7 +188,7 @@ async fn follow(
         let would_keep = gateway.try_version(&before, new).await?;
         return Ok(Some(Json(DeployedFunction { would_keep, changed, ..before.into() }).into_response()));
     }
-    let deployed = match deployed::deploy(gateway.engine.store(), name, new).await {
+    let deployed = match deployed::deploy(&gateway.engine, name, new).await {
         Err(StoreError::Conflict { .. }) => return Ok(None),
         deployed => deployed?,
     };

@@ -98,7 +98,7 @@ impl Gateway {
         let current = match current {
             None => None,
             Some(stored) => {
-                let bytes = deployed::content(self.engine.store(), &stored.sha256, stored.bytes).await?;
+                let bytes = deployed::content(&self.engine, &stored.sha256, stored.bytes).await?;
                 let gone =
                     || ProblemKind::Unavailable.with("the function is being removed; try again in a second");
                 let (digest, variables) = (stored.digest.clone(), stored.variables.clone());

@@ -215,7 +215,7 @@ pub(super) async fn remove(
             "`{name}` keeps state, which would be lost{outbox}; `delete_state=true` (`--delete-state`) deletes it"
         )));
     }
-    let removal = deployed::remove(store, &name, None).await?;
+    let removal = deployed::remove(&gateway.engine, &name, None).await?;
     gateway.callees.forget();
     function_log::remove(store, &name).await?;
     match removal {
@@ -263,7 +263,7 @@ pub(super) async fn remove_version(
     State(gateway): State<Arc<Gateway>>,
     Path((name, version)): Path<(String, u32)>,
 ) -> Result<StatusCode, Problem> {
-    match deployed::remove(gateway.engine.store(), &name, Some(version)).await? {
+    match deployed::remove(&gateway.engine, &name, Some(version)).await? {
         Removal::Gone => Ok(StatusCode::NO_CONTENT),
         Removal::Unknown => {
             Err(ProblemKind::UnknownVersion.with(format!("there is no version {version} of `{name:.80}`")))

@@ -160,7 +160,9 @@ pub(crate) async fn submit_and_keep(
     let input = request.visit.is_some().then(|| std::mem::take(&mut request.parameters));
     let mut new = NewRecord { id, request: request.clone(), deadline_ms, expires_ms };
     new.request.parameters.extend(input.into_iter().flatten());
-    let offer = wait.and_then(|wait| gateway.direct.offer(&new, accepted_ms, wait, timeouts.stuck()));
+    let is_forgotten = matches!(priority, Priority::Stranger);
+    let offer =
+        wait.and_then(|wait| gateway.direct.offer(&new, accepted_ms, wait, timeouts.stuck(), is_forgotten));
     let created = if offer.is_some() {
         records.create_at(new, accepted_ms).await.map_err(Into::into)
     } else {

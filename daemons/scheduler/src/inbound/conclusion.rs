@@ -167,6 +167,14 @@ impl Inbound {
         is_repeatable: bool,
     ) -> Result<Finished, StepError> {
         let is_repeatable = is_repeatable && outcome.result.is_ok() && receipt.is_none();
+        // If the response is lost or late, the gateway sends a message, and the request runs again.
+        if ticket.is_forgotten
+            && ticket.handle.is_none()
+            && outcome.result.is_ok()
+            && outcome.changes.is_empty()
+        {
+            return Ok(Finished::First);
+        }
         let (id, receipt) = (ticket.id, receipt.cloned());
         let (Some(reply_to), Some(handle)) = (&ticket.reply_to, &ticket.handle) else {
             let finished = self.engine.records().finish(id, outcome.clone(), receipt).await?;

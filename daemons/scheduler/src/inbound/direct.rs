@@ -20,11 +20,11 @@ impl Inbound {
             return Ok(RunResponse::default());
         };
         let Ok(seat) = self.room.enter(&request) else { return Ok(RunResponse::default()) };
-        let RunRequest { accepted_ms, deadline_ms, expires_ms, alone_ms, .. } = *offer;
+        let RunRequest { accepted_ms, deadline_ms, expires_ms, alone_ms, is_forgotten, .. } = *offer;
         let record = Record { id, request, accepted_ms, deadline_ms, expires_ms, outcome: None };
         let (gateway, mut response) = mpsc::channel(1);
         let alone = Duration::from_millis(alone_ms);
-        let ticket = Ticket { id, reply_to: None, handle: None, alone, gateway: Some(gateway) };
+        let ticket = Ticket { id, reply_to: None, handle: None, alone, gateway: Some(gateway), is_forgotten };
         let this = Arc::clone(self);
         tokio::spawn(async move {
             if let Some(run) =

@@ -96,7 +96,7 @@ keys! {
         "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "largest size of a replica's journal, and volume size of a [stateful](state.md) replica whose function has no `--state-mib`; smaller volumes are expanded";
         "kubernetes.storage_class" => Optional(kubernetes.storage_class, TextRule::WORD), "storage class of the volumes for state; by default that of the Kubernetes cluster";
         "kubernetes.replace_after" => Time(kubernetes.replace_after, from_ms(1000, DAY)), "how long a replica may wait for a node with its volume until another replica replaces it";
-        "kubernetes.upgrades" => Choice(kubernetes.upgrades), "`final`: a stateful function adopts new rules of execution once all its pods have the new image. `reversible`: it keeps its rules, so that you can [go back](upgrades.md#go-back)";
+        "kubernetes.upgrades" => Choice(kubernetes.upgrades), "`final`: a stateful function adopts new rules of execution once all its pods have the new image, and the daemons adopt new formats once all of them have it. `reversible`: they do not, so that you can [go back](upgrades.md#go-back)";
         "kubernetes.node_selector" => Pairs(kubernetes.node_selector), "labels that a node needs to run workers and replicas, such as `{ pool = \"quorate\" }`";
         "kubernetes.tolerations" => List(kubernetes.tolerations, TAINTS), "taints that workers and replicas tolerate, each as `KEY=VALUE:EFFECT`; without the value or the effect, any matches";
         "kubernetes.annotations" => Pairs(kubernetes.annotations), "additional annotations of workers and replicas";
@@ -126,7 +126,7 @@ keys! {
     FUNCTION_KEYS in FunctionConfig {
         "replication" => Replication(replication), "`{ f = N }`: 3N + 1 replicas agree on every result, and N of them may be faulty. `\"none\"`: the worker computes alone";
         "renew" => Time(renew, seconds(0, 365 * DAY)), "proactive recovery: within this period, each replica of a stateful function is [replaced by one with a new key](fault-tolerance.md#renew-the-replicas); `0s` turns it off";
-        "sets_min" => Count(sets_min, 0..=1000), "smallest number of worker sets; with 0, the first one starts when a request needs it. 1 keeps a stateful function awake, and other deployed functions ignore it";
+        "sets_min" => Count(sets_min, 0..=1000), "smallest number of worker sets; with 0, the first one starts when a request needs it. 1 keeps a stateful function awake. A deployed function without state needs it in its own section";
         "sets_max" => Count(sets_max, 1..=1000), "largest number of worker sets";
         "slots" => Count(slots, 1..=65_536), "concurrency of one worker: how many operations it processes at the same time";
         "policy" => Choice(policy), "the [scaling policy](scaling.md#choose-a-policy), such as `balanced`, `lean` or `strict`; `quorate simulate` compares them";
@@ -595,7 +595,11 @@ impl<'a> ValueRef<'a> {
                 *to = text.to_owned();
             }
             Self::Text(to, rule) => {
-                *to = given.text().filter(|text| (rule.takes)(text)).ok_or_else(unlike)?.to_owned();
+                let text = match given {
+                    RawValue::Integer(number) if to.parse::<u32>().is_ok() => Some(number.to_string()),
+                    other => other.text().map(str::to_owned),
+                };
+                *to = text.filter(|text| (rule.takes)(text)).ok_or_else(unlike)?;
             }
             Self::Optional(to, rule) => {
                 let text = given.text().filter(|text| (rule.takes)(text)).ok_or_else(unlike)?;

@@ -159,7 +159,11 @@ impl Config {
     /// The section of a deployed function. A new one begins with the values for all deployed functions.
     fn own_section(&mut self, function: &str) -> &mut DeployedFunctionConfig {
         let Self { functions: Functions { by_name, deployed, .. }, limits, .. } = self;
-        let new = || DeployedFunctionConfig { function: deployed.clone(), limits: limits.call };
+        let new = || DeployedFunctionConfig {
+            function: deployed.clone(),
+            limits: limits.call,
+            has_own_minimum: false,
+        };
         by_name.entry(function.to_owned()).or_insert_with(new)
     }
 
@@ -260,6 +264,9 @@ pub struct Functions {
 struct DeployedFunctionConfig {
     function: FunctionConfig,
     limits: FunctionLimits,
+    /// Whether it has set `sets_min` itself.
+    #[serde(default)]
+    has_own_minimum: bool,
 }
 
 impl Functions {
@@ -294,7 +301,7 @@ impl Functions {
     }
 
     /// The fewest and the most worker sets of a function. Those of a stateless version start with its first call and end
-    /// some time after its last one, and a state has one set, which may sleep.
+    /// some time after its last one, unless it is [kept warm](Self::minimums). A state has one set, which may sleep.
     #[must_use]
     pub fn sets(&self, function: Function) -> (u32, u32) {
         let FunctionConfig { sets_min, sets_max, .. } = *self.of(function);
@@ -305,12 +312,11 @@ impl Functions {
         }
     }
 
-    /// Whether the section of a deployed function asks for a `sets_min` that has no effect, because it keeps no state.
-    #[must_use]
-    pub fn ignores_sets_min(&self, function: Function) -> bool {
-        !function.is_built_in()
-            && !function.keeps_state()
-            && self.of(function).sets_min > self.deployed.sets_min
+    /// The deployed functions whose own sections ask for sets at all times, with the number. If they keep no state, that applies to
+    /// their current versions.
+    pub fn minimums(&self) -> impl Iterator<Item = (&str, u32)> {
+        let own = self.by_name.iter().filter(|(_, own)| own.has_own_minimum && own.function.sets_min > 0);
+        own.map(|(name, own)| (name.as_str(), own.function.sets_min.min(own.function.sets_max)))
     }
 
     /// Removes the fallback of deployed functions, because old versions would get sets, too.

@@ -205,6 +205,11 @@ impl Loader {
                 {
                     *path = beside(file, path);
                 }
+                if let Some(name) = keys::deployed_function(&key)
+                    .filter(|_| key.ends_with(".sets_min") && !keys::is_general(&key))
+                {
+                    self.loaded.config.own_section(name).has_own_minimum = true;
+                }
                 self.loaded.places.insert(target, place.clone());
             }
         }
@@ -323,9 +328,13 @@ impl Loader {
 
     fn check_backups(&mut self) {
         let Config { backup, engines, .. } = &self.loaded.config;
-        if backup.url.is_some() && !bucket::IS_BUILT {
-            let fault = ConfigErrorKind::NotBuilt { key: "backup.url".into(), feature: "s3" };
-            self.errors.push(ConfigError { place: self.loaded.place("backup.url"), fault });
+        let buckets = [
+            ("backup.url", backup.url.is_some()),
+            ("aws.bucket", engines.settings.text("aws.bucket").is_some()),
+        ];
+        for (key, _) in buckets.into_iter().filter(|(_, is_set)| *is_set && !bucket::IS_BUILT) {
+            let fault = ConfigErrorKind::NotBuilt { key: key.into(), feature: "s3" };
+            self.errors.push(ConfigError { place: self.loaded.place(key), fault });
         }
         if backup.restore.is_some() && engines.store == registry::EMBEDDED {
             let fault =

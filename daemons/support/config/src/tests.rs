@@ -448,6 +448,7 @@ fn a_deployed_function_can_have_its_own_section() {
     assert_eq!((function.slots, function.sets_min), (5, 1));
     let kinds = [Function::of_version("unit_price", 3), Function::of_state("unit_price", 3)];
     assert_eq!(kinds.map(|kind| loaded.config.functions.sets(kind.expect("a name"))), [(0, 9), (1, 1)]);
+    assert_eq!(loaded.config.functions.minimums().count(), 0, "the minimum is not its own");
     assert_eq!(function.replication, Replication::None);
     assert_eq!(limits, FunctionLimits { fuel: 7, output: 10, ..FunctionLimits::default() });
     // Other deployed functions have the values for all of them.

@@ -1,7 +1,10 @@
-//! Object storage for backups.
+//! Object storage for backups and bulk data.
 
 #[cfg(feature = "s3")]
 mod s3;
+
+#[cfg(feature = "s3")]
+pub use s3::S3;
 
 use crate::registry::{Failure, Settings};
 use async_trait::async_trait;
@@ -48,7 +51,7 @@ pub fn split_url(url: &str) -> Option<(&str, &str)> {
 pub async fn open(settings: &Settings, url: &str) -> Result<Box<dyn Bucket>, Failure> {
     let (bucket, prefix) = split_url(url).ok_or("expected s3://BUCKET/PREFIX")?;
     cfg_select! {
-        feature = "s3" => Ok(Box::new(s3::S3::new(&crate::registry::aws_config(settings).await, bucket, prefix))),
+        feature = "s3" => Ok(Box::new(S3::new(&crate::registry::aws_config(settings).await, bucket, prefix))),
         _ => Err("this program was built without the cargo feature `s3`".into()),
     }
 }

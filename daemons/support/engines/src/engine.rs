@@ -3,6 +3,7 @@
 pub use quorate_request::Durability;
 
 use crate::{
+    bulk::Bulk,
     queue::{Handle, Queue, QueueError, QueueName, Queues},
     records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
     store::Store,
@@ -23,6 +24,8 @@ pub struct Engine {
     pub records: Arc<dyn Records>,
     /// The store.
     pub store: Arc<dyn Store>,
+    /// The places for what is too large for the records and the store.
+    pub bulk: Arc<Bulk>,
     /// If queues and records are in one database, its transactions. Otherwise a step writes to one after the other, in
     /// an order that makes a crash between them harmless.
     pub transactions: Option<Arc<dyn Transactions>>,

@@ -6,13 +6,14 @@
 //! DynamoDB and etcd (features `sqs`, `dynamo` and `etcd`). Every implementation passes the same conformance
 //! suites, and is listed in the [`registry`].
 //!
-//! The feature `s3` adds [buckets](bucket) for backups, and `all` has these four. `etcd` needs `protoc` to build, so
+//! The feature `s3` adds [buckets](bucket) for backups and [bulk data](bulk), and `all` has these four. `etcd` needs `protoc` to build, so
 //! docs.rs leaves it out.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(any(feature = "sqs", feature = "dynamo"))]
 pub mod aws;
 pub mod bucket;
+pub mod bulk;
 pub mod clock;
 #[doc(hidden)]
 pub mod conformance;

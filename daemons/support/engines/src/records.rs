@@ -70,7 +70,7 @@ pub trait Records: Send + Sync + 'static {
         receipt: Option<Bytes>,
     ) -> Result<Finished, RecordsError>;
 
-    /// Removes a finished record without a receipt that nobody can ask for any more. Its ID is unknown afterwards.
+    /// Removes a record without a receipt that nobody can ask for any more, finished or not. Its ID is unknown afterwards.
     ///
     /// # Errors
     /// When the engine can't be reached.
@@ -125,6 +125,15 @@ pub trait Records: Send + Sync + 'static {
     /// # Errors
     /// When the engine can't be reached.
     async fn expire(&self, max: usize) -> Result<u64, RecordsError>;
+
+    /// The same for one of several callers, by its place among them. An engine that charges for each attempt gives each caller other
+    /// records.
+    ///
+    /// # Errors
+    /// When the engine can't be reached.
+    async fn expire_share(&self, max: usize, _place: usize, _callers: usize) -> Result<u64, RecordsError> {
+        self.expire(max).await
+    }
 }
 
 /// A new record.

@@ -13,7 +13,10 @@ mod sqlite;
 pub(crate) use aws::aws_config;
 pub use registration::{Failure, Part, Parts, Registration, Setting, Settings, Setup, TextRule};
 
-use crate::engine::{Durability, Engine};
+use crate::{
+    bulk::Bulk,
+    engine::{Durability, Engine},
+};
 
 use serde::{Deserialize, Serialize};
 use std::{path::Path, sync::Arc};
@@ -66,10 +69,10 @@ impl Engines {
     /// # Errors
     /// When the file can't be opened, or an engine can't be reached or rejects the connection.
     pub async fn open(&self, folder: &Path, durability: Durability) -> Result<Arc<Engine>, Failure> {
-        let mut all = Parts::default();
+        let (mut all, bulk) = (Parts::default(), Arc::new(Bulk::new(self.clone())));
         for engine in ENGINES.iter().filter(|engine| self.uses(engine.name)) {
             let Some(open) = engine.open else { continue };
-            let parts = open(Setup { settings: &self.settings, folder, durability }).await?;
+            let parts = open(Setup { settings: &self.settings, folder, durability, bulk: &bulk }).await?;
             let [queues, records, store] =
                 [&self.queues, &self.records, &self.store].map(|name| name == engine.name);
             all = Parts {
@@ -80,10 +83,16 @@ impl Engines {
             };
         }
         let lacks = |name: &str, part: &str| format!("this program has no engine `{name}` for {part}");
+        let store = all.store.ok_or_else(|| lacks(&self.store, "metadata"))?;
+        if bulk.needs_layout() {
+            bulk.read_layout(&*store).await?;
+            tokio::spawn(Bulk::follow(Arc::downgrade(&bulk), Arc::downgrade(&store)));
+        }
         Ok(Arc::new(Engine {
             queues: all.queues.ok_or_else(|| lacks(&self.queues, "queues"))?,
             records: all.records.ok_or_else(|| lacks(&self.records, "records"))?,
-            store: all.store.ok_or_else(|| lacks(&self.store, "metadata"))?,
+            store,
+            bulk,
             transactions: all.transactions,
         }))
     }

@@ -108,7 +108,13 @@ pub fn open_with(path: &Path, options: Options) -> Result<Arc<Engine>, OpenError
     let records = Arc::new(SqliteRecords { core: Arc::clone(&core) });
     let store = Arc::new(SqliteStore { core: Arc::clone(&core) });
     let database = Arc::new(Database { core, records: Arc::clone(&records), queues: Mutex::default() });
-    Ok(Arc::new(Engine { queues: database.clone(), records, store, transactions: Some(database) }))
+    Ok(Arc::new(Engine {
+        queues: database.clone(),
+        records,
+        store,
+        bulk: Arc::default(),
+        transactions: Some(database),
+    }))
 }
 
 /// The queues of the file, and the transactions that also change a record.

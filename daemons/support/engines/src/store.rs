@@ -40,6 +40,22 @@ pub trait Store: Send + Sync + 'static {
     /// When the engine can't be reached.
     async fn list(&self, prefix: &str) -> Result<(Vec<Entry>, Revision), StoreError>;
 
+    /// The keys that begin with `prefix`, sorted. An engine may leave their values unread.
+    ///
+    /// # Errors
+    /// When the engine can't be reached.
+    async fn keys(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+        Ok(self.list(prefix).await?.0.into_iter().map(|entry| entry.key).collect())
+    }
+
+    /// Checks that this many more bytes would leave room for the small records without which no daemon can work.
+    ///
+    /// # Errors
+    /// When the store is [`Full`], or can't be reached.
+    async fn admit(&self, _bytes: u64) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     /// Sets a key, or removes it if `value` is `None`, on condition that it still has the expected revision
     /// (`None`: that it does not exist).
     ///
@@ -165,4 +181,17 @@ pub enum StoreError {
     /// The history from that revision on is no longer available. The caller must list the keys again.
     #[error("changes since revision {} are no longer kept", .0.0)]
     Compacted(Revision),
+}
+
+/// The source of [`StoreError::Unavailable`] if the store has no room. Its text is for users.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Full(pub String);
+
+impl StoreError {
+    /// Why the store has no room, if that is the cause.
+    #[must_use]
+    pub fn full(&self) -> Option<&Full> {
+        if let Self::Unavailable { source } = self { source.downcast_ref() } else { None }
+    }
 }

@@ -2,6 +2,7 @@
 
 #![cfg(feature = "dynamo")]
 
+mod bulk;
 mod failures;
 mod faulty_dynamo;
 mod table;
@@ -18,6 +19,7 @@ use quorate_engines::Durability;
 use quorate_engines::{
     Engine,
     aws::{self, AwsOptions},
+    bulk::Bulk,
     clock::{Clock, ManualClock},
     conformance::EngineUnderTest,
     records::{
@@ -38,19 +40,21 @@ const KEPT: Duration = Duration::from_secs(60);
 struct Fixture {
     dynamo: FaultyDynamo,
     clock: Arc<ManualClock>,
-    _moto: Moto,
+    bulk: Arc<Bulk>,
+    moto: Moto,
 }
 
 impl Fixture {
     async fn new() -> Self {
         let moto = Moto::start();
         let dynamo = FaultyDynamo::start(&moto.endpoint).await;
-        Self { dynamo, clock: Arc::new(ManualClock::at(1_700_000_000_000)), _moto: moto }
+        Self { dynamo, clock: Arc::new(ManualClock::at(1_700_000_000_000)), bulk: Arc::default(), moto }
     }
 
     fn options(&self) -> DynamoOptions {
         DynamoOptions {
             clock: self.clock.clone(),
+            bulk: self.bulk.clone(),
             receipt_bytes_max: RECEIPT_BYTES_MAX,
             create_timeout: Duration::from_secs(5),
             ..DynamoOptions::default()
@@ -127,8 +131,8 @@ fn outcome(result: &str) -> Outcome {
     }
 }
 
-async fn subject() -> EngineUnderTest {
-    let fixture = Fixture::new().await;
+async fn subject(fixture: impl Future<Output = Fixture>) -> EngineUnderTest {
+    let fixture = fixture.await;
     let folder = tempfile::tempdir().expect("a temporary folder");
     let options = Options { clock: fixture.clock.clone(), ..Options::new(Durability::Process) };
     let rest = sqlite::open_with(&folder.path().join("rest.db"), options).expect("it opens");
@@ -147,5 +151,5 @@ async fn subject() -> EngineUnderTest {
 }
 
 mod records {
-    quorate_engines::records_conformance!(super::subject());
+    quorate_engines::records_conformance!(super::subject(super::Fixture::new()));
 }

@@ -1,9 +1,7 @@
 //! Deployed functions in the store: a record for each name, and the modules.
 //!
 //! A function keeps its versions until they are removed, or its newer modules need their room. New requests call the current version, and a request
-//! keeps the version that was current when it was accepted. Modules are stored under their digests, so that
-//! versions with the same module share it, and in parts, because etcd limits values to 1.5 MiB. So are the encrypted
-//! environment variables of a version.
+//! keeps the version that was current when it was accepted. `contents` stores the modules.
 //!
 //! The record of a removed function stays, without versions. A function that is deployed later with the same name
 //! continues the numbers, because worker sets, keys and receipts are named after them.
@@ -11,24 +9,24 @@
 //! The versions of a module that keeps state share one worker set. Its replicas have to agree on another version, so
 //! that one is `next` until the cluster service reports which one they run ([`settle`]).
 
+mod contents;
 mod record;
 
+pub use contents::{content, sha256};
 pub use record::{
     ExportedFunction, FunctionRecord, KEPT_BYTES_MAX, NewEnvironment, NewVersion, NotSwitched,
     RefusedVersion, StoredEnvironment, Version, first_rule,
 };
 
 use crate::table::{Table, catch_unreadable, decode};
-use bytes::Bytes;
 use quorate_dag::{ExternalFunction, FunctionId, Functions, normal_name};
 use quorate_engines::{
-    clock,
+    Engine, clock,
     store::{Revision, Store, StoreError, Watch},
 };
-use quorate_formats::{function::Function, group::set_number, hex};
+use quorate_formats::{function::Function, group::set_number};
 use quorate_request::Callee;
 use quorate_transport::pod::Switch;
-use ring::digest::{SHA256, digest};
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -37,16 +35,6 @@ use std::{
 
 /// The prefix of functions in the store, followed by the function's name.
 const FUNCTIONS: &str = "functions/";
-/// The prefix of modules in the store, followed by the digest, `/` and the number of the part.
-const MODULES: &str = "modules/";
-/// The size of a part in bytes.
-const PART: usize = 512 << 10;
-
-/// The digest of a module, hexadecimal.
-#[must_use]
-pub fn sha256(module: &[u8]) -> String {
-    hex::encode(digest(&SHA256, module).as_ref())
-}
 
 fn function_key(name: &str) -> String {
     format!("{FUNCTIONS}{}", normal_name(module_of(name)))
@@ -90,6 +78,23 @@ async fn change<T>(
 /// When the store can't be reached, or the record is unreadable.
 pub async fn find(store: &dyn Store, name: &str) -> Result<Option<FunctionRecord>, StoreError> {
     Ok(table(store).get(&normal_name(module_of(name))).await?.filter(FunctionRecord::is_there))
+}
+
+/// The current versions of those of these functions that keep no state, each with its number from the list.
+///
+/// # Errors
+/// When the store can't be reached.
+pub async fn stateless(
+    store: &dyn Store,
+    functions: Vec<(&str, u32)>,
+) -> Result<BTreeMap<Function, u32>, StoreError> {
+    let mut current = BTreeMap::new();
+    for (name, number) in functions {
+        let function = catch_unreadable(find(store, name).await)?.ok().flatten().and_then(|it| it.function());
+        current
+            .extend(function.filter(|function| !function.keeps_state()).map(|function| (function, number)));
+    }
+    Ok(current)
 }
 
 /// Whether a function has this name, or has had it.
@@ -183,14 +188,10 @@ pub async fn watch(store: &dyn Store) -> Result<Watch, StoreError> {
 /// version with this module and these settings, that version becomes current.
 ///
 /// # Errors
-/// When the store can't be reached, or [`StoreError::Conflict`] if the current version has got other environment
+/// When the store can't be reached or is full, or [`StoreError::Conflict`] if the current version has got other environment
 /// variables, or is not the one that the new one amends. The deployment then has no visible effect and can be retried.
-pub async fn deploy(
-    store: &dyn Store,
-    name: &str,
-    new: &NewVersion<'_>,
-) -> Result<FunctionRecord, StoreError> {
-    let sealed = new.environment.sealed.as_ref();
+pub async fn deploy(engine: &Engine, name: &str, new: &NewVersion<'_>) -> Result<FunctionRecord, StoreError> {
+    let (store, sealed) = (engine.store(), new.environment.sealed.as_ref());
     let environment = sealed.map(|sealed| StoredEnvironment {
         digest: sealed.digest.clone(),
         variables: sealed.variables.clone(),
@@ -202,7 +203,11 @@ pub async fn deploy(
     contents.extend(environment.iter().zip(sealed).map(|(stored, sealed)| (&stored.sha256, &sealed.bytes)));
     // Most pipelines also deploy what has not changed.
     for (sha256, bytes) in &contents {
-        put_missing(store, sha256, bytes).await?;
+        if let Err(error) = contents::put_missing(engine, sha256, bytes).await {
+            // What stays is collected later.
+            let _ = remove_unused(engine, sha256, bytes.len()).await;
+            return Err(error);
+        }
     }
     let deployed_ms = clock::epoch_ms();
     let deployed = change(store, name, |before| {
@@ -260,38 +265,19 @@ pub async fn deploy(
     .await?;
     let Some((deployed, gone)) = deployed else {
         for (sha256, bytes) in contents {
-            remove_unused(store, sha256, bytes.len()).await?;
+            remove_unused(engine, sha256, bytes.len()).await?;
         }
         return Err(StoreError::Conflict { key: function_key(name) });
     };
     // A concurrent removal of the last other version with this module may have removed the module.
     for (sha256, bytes) in contents {
-        put_missing(store, sha256, bytes).await?;
+        contents::put_missing(engine, sha256, bytes).await?;
     }
     for Version { version, .. } in &gone {
         tracing::warn!(function = %name, version, "removed a version to make room for newer ones");
     }
-    remove_contents(store, &gone).await?;
+    remove_contents(engine, &gone).await?;
     Ok(deployed)
-}
-
-async fn put_missing(store: &dyn Store, sha256: &str, bytes: &Bytes) -> Result<(), StoreError> {
-    match content(store, sha256, bytes.len()).await? {
-        Some(_) => Ok(()),
-        None => put_content(store, sha256, bytes).await,
-    }
-}
-
-async fn put_content(store: &dyn Store, sha256: &str, content: &Bytes) -> Result<(), StoreError> {
-    for (number, start) in (0..content.len()).step_by(PART).enumerate() {
-        let part = content.slice(start..(start + PART).min(content.len()));
-        store.put(&part_key(sha256, number), part, None).await?;
-    }
-    Ok(())
-}
-
-fn part_key(sha256: &str, number: usize) -> String {
-    format!("{MODULES}{sha256}/{number}")
 }
 
 /// Makes another version current and returns the function's new record, or `None` if there is no such
@@ -392,8 +378,8 @@ pub enum Removal {
 ///
 /// # Errors
 /// When the store can't be reached.
-pub async fn remove(store: &dyn Store, name: &str, version: Option<u32>) -> Result<Removal, StoreError> {
-    let (removed, gone) = change(store, name, |before| {
+pub async fn remove(engine: &Engine, name: &str, version: Option<u32>) -> Result<Removal, StoreError> {
+    let (removed, gone) = change(engine.store(), name, |before| {
         let Some(mut deployed) = before.clone().filter(FunctionRecord::is_there) else {
             return (before, (Removal::Unknown, Vec::new()));
         };
@@ -415,51 +401,69 @@ pub async fn remove(store: &dyn Store, name: &str, version: Option<u32>) -> Resu
         (Some(deployed), (Removal::Gone, vec![version]))
     })
     .await?;
-    remove_contents(store, &gone).await?;
+    remove_contents(engine, &gone).await?;
     Ok(removed)
 }
 
-async fn remove_contents(store: &dyn Store, gone: &[Version]) -> Result<(), StoreError> {
+async fn remove_contents(engine: &Engine, gone: &[Version]) -> Result<(), StoreError> {
     for (sha256, bytes) in gone.iter().flat_map(Version::contents) {
-        remove_unused(store, sha256, bytes).await?;
+        match remove_unused(engine, sha256, bytes).await {
+            // The record has changed, so another attempt would not find the version.
+            Err(error) if engine.bulk.needs_layout() => {
+                tracing::warn!(sha256, %error, "can't delete an unused module yet");
+            }
+            removed => removed?,
+        }
     }
     Ok(())
 }
 
 /// Removes a module or encrypted variables, unless a version has them.
-async fn remove_unused(store: &dyn Store, sha256: &str, bytes: usize) -> Result<(), StoreError> {
-    if is_used(store, sha256).await? {
+async fn remove_unused(engine: &Engine, sha256: &str, bytes: usize) -> Result<(), StoreError> {
+    let is_used = async || {
+        Ok::<_, StoreError>(used(engine.store()).await?.is_none_or(|used| used.contains_key(sha256)))
+    };
+    if is_used().await? {
         return Ok(());
     }
-    let removed = content(store, sha256, bytes).await?;
-    for number in 0..bytes.div_ceil(PART) {
-        store.delete(&part_key(sha256, number)).await?;
-    }
+    let removed = content(engine, sha256, bytes).await?;
+    contents::delete(engine, sha256, bytes).await?;
     // A concurrent deployment of the same content may have seen it before the deletion.
     match removed {
-        Some(removed) if is_used(store, sha256).await? => put_content(store, sha256, &removed.into()).await,
+        Some(removed) if is_used().await? => contents::put(engine, sha256, &removed.into()).await,
         _ => Ok(()),
     }
 }
 
-/// Whether a version of any function may have this module, or these encrypted variables.
-async fn is_used(store: &dyn Store, sha256: &str) -> Result<bool, StoreError> {
-    let Ok(all) = table(store).list().await?.whole() else { return Ok(true) };
-    let mut contents = all.values().flat_map(|of| &of.versions).flat_map(Version::contents);
-    Ok(contents.any(|(of, _)| of == sha256))
+/// The digests and lengths of all modules and encrypted variables that versions have; `None` if a record is unreadable.
+async fn used(store: &dyn Store) -> Result<Option<BTreeMap<String, usize>>, StoreError> {
+    let Ok(all) = table(store).list().await?.whole() else { return Ok(None) };
+    let contents = all.values().flat_map(|of| &of.versions).flat_map(Version::contents);
+    Ok(Some(contents.map(|(sha256, bytes)| (sha256.to_owned(), bytes)).collect()))
 }
 
-/// A module, or the encrypted variables of a version, unless they were removed.
+/// Moves modules from the store to the bucket, and deletes those that no version has. A deployment stores its module before its
+/// version, so this deletes only what the call before has left in `unused`.
 ///
 /// # Errors
-/// When the store can't be reached.
-pub async fn content(store: &dyn Store, digest: &str, bytes: usize) -> Result<Option<Vec<u8>>, StoreError> {
-    let mut content = Vec::with_capacity(bytes);
-    for number in 0..bytes.div_ceil(PART) {
-        let Some(part) = store.get(&part_key(digest, number)).await? else { return Ok(None) };
-        content.extend_from_slice(&part.value);
+/// When the store or the bucket can't be reached.
+pub async fn tidy(engine: &Engine, unused: &mut BTreeSet<String>) -> Result<(), StoreError> {
+    let stored = contents::stored(engine.store()).await?;
+    let Some(used) = used(engine.store()).await? else { return Ok(()) };
+    let before = std::mem::replace(
+        unused,
+        stored.keys().filter(|sha256| !used.contains_key(*sha256)).cloned().collect(),
+    );
+    let mut outcome = Ok(());
+    for (sha256, bytes_in_store) in stored {
+        let step = match used.get(&sha256) {
+            Some(bytes) if bytes_in_store > 0 => contents::move_to_bucket(engine, &sha256, *bytes).await,
+            None if before.contains(&sha256) => remove_unused(engine, &sha256, bytes_in_store).await,
+            _ => Ok(()),
+        };
+        outcome = outcome.and(step);
     }
-    Ok(Some(content).filter(|content| sha256(content) == digest))
+    outcome
 }
 
 /// Writes functions to another store, after their modules and variables. Returns the names of those whose content is
@@ -469,8 +473,8 @@ pub async fn content(store: &dyn Store, digest: &str, bytes: usize) -> Result<Op
 /// When a store can't be reached.
 pub async fn copy(
     functions: &[FunctionRecord],
-    from: &dyn Store,
-    to: &dyn Store,
+    from: &Engine,
+    to: &Engine,
 ) -> Result<BTreeSet<String>, StoreError> {
     let (mut copied, mut incomplete) = (BTreeSet::new(), BTreeSet::new());
     for function in functions {
@@ -480,15 +484,15 @@ pub async fn copy(
                 continue;
             }
             match content(from, sha256, bytes).await? {
-                Some(content) => {
-                    put_content(to, sha256, &content.into()).await.map(|()| copied.insert(sha256))?
-                }
+                Some(content) => contents::put_missing(to, sha256, &content.into())
+                    .await
+                    .map(|()| copied.insert(sha256))?,
                 None => incomplete.insert(function.name.clone()),
             };
         }
     }
     for function in functions {
-        table(to).put(&function.name, function).await?;
+        table(to.store()).put(&function.name, function).await?;
     }
     Ok(incomplete)
 }

@@ -310,7 +310,7 @@ mod tests {
 
         let mut writer = LogWriter::new(DAY);
         writer.append(store, "f", &[entry("again")]).await.expect("written");
-        deployed::remove(store, "f", None).await.expect("a store");
+        deployed::remove(&engine, "f", None).await.expect("a store");
         remove(store, "f").await.expect("a store");
         assert!(read(store, "f", 0).await.expect("a store").entries.is_empty());
         writer.append(store, "f", &[entry("late")]).await.expect("a store");

@@ -443,7 +443,11 @@ impl DaemonRecord {
     /// When the engine can't be reached. [`StoreError::Conflict`] if there is an instance with this name.
     pub async fn announce(&self, engine: &Arc<Engine>, ttl: Duration) -> Result<Announcement, StoreError> {
         let key = format!("{DAEMONS}{}/{}", self.daemon, self.instance);
-        let announced = AnnouncedDaemon { record: self.clone(), build: Some(BuildInfo::current().clone()) };
+        let announced = AnnouncedDaemon {
+            record: self.clone(),
+            build: Some(BuildInfo::current().clone()),
+            follows_layout: true,
+        };
         let value = serde_json::to_vec(&announced).expect("texts and numbers have a JSON form");
         announce(&engine.store, key, value.into(), ttl).await
     }
@@ -458,6 +462,9 @@ pub struct AnnouncedDaemon {
     pub record: DaemonRecord,
     /// The build of its process; `None` for a version before 0.1.4.
     pub build: Option<BuildInfo>,
+    /// Whether it knows the formats of [`quorate_engines::bulk`].
+    #[serde(default)]
+    pub follows_layout: bool,
 }
 
 impl AnnouncedDaemon {

@@ -24,8 +24,15 @@ impl Traced {
     /// Wraps an engine for a daemon.
     #[must_use]
     pub fn wrap(engine: Arc<Engine>, tracer: Tracer) -> Engine {
+        let bulk = Arc::clone(&engine.bulk);
         let this = Arc::new(Self { engine, tracer: Arc::new(tracer) });
-        Engine { queues: this.clone(), records: this.clone(), store: this.clone(), transactions: Some(this) }
+        Engine {
+            queues: this.clone(),
+            records: this.clone(),
+            store: this.clone(),
+            bulk,
+            transactions: Some(this),
+        }
     }
 
     fn concludes(&self, id: Uuid, outcome: &Outcome) {

@@ -132,6 +132,7 @@ async fn transfers_through_sqs_survive_nodes_an_upgrade_and_the_loss_of_the_clus
     bank.boto.create_bucket("backups");
     let mut values = json!({
         "config": CONFIG,
+        "aws": { "bucket": "bulk" },
         "backup": { "url": "s3://backups/quorate", "every": "1m", "keep": 2 },
         "nodeSelector": { "kubernetes.io/os": "linux" },
         "tolerations": [{ "key": "dedicated", "value": "quorate", "effect": "NoSchedule" }],

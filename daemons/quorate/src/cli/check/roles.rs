@@ -148,6 +148,15 @@ impl CheckAs {
                     .await;
             }
         }
+        let folders: &[&str] = match self.role {
+            Role::Gateway => &["modules", "payloads"],
+            Role::Scheduler => &["payloads"],
+            Role::Cluster => &["modules"],
+            _ => &[],
+        };
+        for folder in folders.iter().filter(|_| engine.bulk.bucket_name().is_some()) {
+            report.attempt(&format!("keep {folder} in S3"), engine.bulk.try_out(folder)).await;
+        }
         let own = format!("check_{}", self.id);
         let (layer, outbound) = (QueueName::layer(&own), QueueName::outbound(&own));
         match self.role {

@@ -14,7 +14,8 @@ use tokio::sync::OnceCell;
 /// The additional time for the transfer of an object.
 const TRANSFER: Duration = Duration::from_secs(60);
 
-pub(super) struct S3 {
+/// A bucket in Amazon S3.
+pub struct S3 {
     /// For the platform's region.
     local: Client,
     /// For the bucket's region.
@@ -26,7 +27,9 @@ pub(super) struct S3 {
 }
 
 impl S3 {
-    pub(super) fn new(config: &SdkConfig, bucket: &str, prefix: &str) -> Self {
+    /// The objects below a prefix. This sends no request.
+    #[must_use]
+    pub fn new(config: &SdkConfig, bucket: &str, prefix: &str) -> Self {
         // Compatible servers rarely have a host name for each bucket.
         let own = Builder::from(config).force_path_style(config.endpoint_url().is_some());
         Self {

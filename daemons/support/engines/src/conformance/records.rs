@@ -219,6 +219,9 @@ pub async fn a_forgotten_record_is_unknown(subject: &EngineUnderTest) {
     let (id, other) = (created(subject).await, created(subject).await);
     records(subject).finish(id, outcome("1"), None).await.expect("finished");
     records(subject).forget(id).await.expect("forgotten");
+    let unfinished = created(subject).await;
+    records(subject).forget(unfinished).await.expect("forgotten");
+    assert_eq!(looked_up(subject, unfinished).await, Lookup::Unknown);
     assert_eq!(looked_up(subject, id).await, Lookup::Unknown);
     found(subject, other).await;
     expire(subject).await;

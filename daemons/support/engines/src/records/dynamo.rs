@@ -2,10 +2,11 @@
 //!
 //! # The table
 //! The table is billed per request, and its key is the record's ID. An item holds the request and the outcome
-//! as JSON, so that operators can read it in the console, or as binary data if they have long texts. Receipts are stored in parts in separate items
-//! (`receipts.rs`). Two global secondary indexes, `accepted` and `expiry`, serve the sweeps (`index.rs`). The
+//! as JSON, so that operators can read it in the console, or as binary data if they have long texts. Receipts, and whatever
+//! makes an item too large or too expensive, are stored apart from it (`attachments.rs`).
+//! Two global secondary indexes, `accepted` and `expiry`, serve the sweeps (`index.rs`). The
 //! attribute `ttl` is the table's time to live: DynamoDB removes tombstones after their retention, and
-//! orphaned parts of receipts. This may happen days late, and nothing depends on the time.
+//! orphaned parts of attachments. This may happen days late, and nothing depends on the time.
 //!
 //! A role needs `GetItem`, `PutItem`, `UpdateItem`, `BatchGetItem`, `BatchWriteItem`, `DescribeTable` and
 //! `DescribeTimeToLive` on the table, `Query` on its indexes, and, to make it, `CreateTable` and
@@ -15,7 +16,7 @@
 //! `create`, `get`, `finish` and `receipt` read and write items with strong consistency. `overdue`,
 //! `accepted` and `expire` use the indexes, which are eventually consistent: `overdue` may return a record
 //! that has just been finished, `expire` may miss some records, and `accepted` is cached for a quarter of a
-//! second, except for changes by this process. In each of the eight shards, at most about 80,000 open records
+//! second, except for changes by this process. In each shard, at most about 80,000 open records
 //! are counted.
 //!
 //! # Answers that are lost
@@ -23,9 +24,9 @@
 //! attempt. Each write therefore contains a random attempt ID: a writer that finds its own ID in the item has
 //! succeeded.
 
+mod attachments;
 mod index;
 mod item;
-mod receipts;
 mod table;
 
 pub use table::OpenError;
@@ -33,6 +34,7 @@ pub use table::OpenError;
 use super::{Created, Finished, Lookup, NewRecord, RECEIPT_BYTES_MAX, Records, RecordsError};
 use crate::{
     aws::Service,
+    bulk::Bulk,
     clock::{Clock, NetworkClock, millis},
 };
 use async_trait::async_trait;
@@ -40,11 +42,11 @@ use aws_config::SdkConfig;
 use aws_sdk_dynamodb::{
     Client,
     error::{ProvideErrorMetadata, SdkError},
-    types::AttributeValue,
+    types::{AttributeValue, ReturnValue},
 };
 use bytes::Bytes;
-use item::{Attempt, IdState, ReceiptName, StoredRecord, Unreadable, numeral, text};
-use quorate_request::Outcome;
+use item::{Attachment, Attempt, IdState, Item, StoredRecord, Unreadable, numeral, text};
+use quorate_request::{Outcome, Record};
 use std::{
     sync::{Arc, atomic::AtomicI64},
     time::Duration,
@@ -56,6 +58,10 @@ const ITEM_BYTES_MAX: usize = 400 << 10;
 
 /// The part of an item that a request must leave free, so that at least a failure can be added.
 const OUTCOME_ROOM: usize = 16 << 10;
+
+/// The largest new item and the largest finished one if there is a bucket. Each write costs a unit for each KB of the item, and
+/// for each entry of an index. So creating a record costs at most 3 + 2 units, finishing it 4 + 2, and removing it 4 + 1.
+const CHEAP_BYTES_MAX: (usize, usize) = (3 << 10, 4 << 10);
 
 /// The options for opening the records.
 #[derive(Clone, Debug)]
@@ -71,8 +77,10 @@ pub struct DynamoOptions {
     /// The largest item in bytes: the request, its outcome and their metadata. The default is the limit of
     /// DynamoDB. A request must leave 16 KiB free.
     pub item_bytes_max: usize,
-    /// The largest receipt in bytes.
+    /// The largest receipt in bytes, and the largest request or outcome that is stored apart from its item.
     pub receipt_bytes_max: usize,
+    /// The bucket and the number of shards.
+    pub bulk: Arc<Bulk>,
     /// How long the ID of an expired record is kept as a tombstone.
     pub tombstone_retention: Duration,
 }
@@ -86,6 +94,7 @@ impl Default for DynamoOptions {
             clock: Arc::new(NetworkClock),
             item_bytes_max: ITEM_BYTES_MAX,
             receipt_bytes_max: RECEIPT_BYTES_MAX,
+            bulk: Arc::default(),
             tombstone_retention: Duration::from_secs(30 * 24 * 3600),
         }
     }
@@ -135,7 +144,14 @@ impl Records for DynamoRecords {
     }
 
     async fn get(&self, id: Uuid) -> Result<Lookup, RecordsError> {
-        Ok(self.inner.standing(id).await?.lookup())
+        self.inner.lookup(id, self.inner.standing(id).await?).await
+    }
+
+    async fn ended(&self, id: Uuid) -> Result<Option<Lookup>, RecordsError> {
+        match self.inner.standing(id).await? {
+            IdState::Present(there) if there.finished_by.is_none() => Ok(None),
+            standing => self.inner.lookup(id, standing).await.map(Some),
+        }
     }
 
     async fn finish(
@@ -148,7 +164,7 @@ impl Records for DynamoRecords {
     }
 
     async fn forget(&self, id: Uuid) -> Result<(), RecordsError> {
-        self.inner.delete(&[id.to_string()]).await
+        self.inner.forget(id).await
     }
 
     async fn receipt(&self, id: Uuid) -> Result<Option<Bytes>, RecordsError> {
@@ -169,18 +185,39 @@ impl Records for DynamoRecords {
     }
 
     async fn expire(&self, max: usize) -> Result<u64, RecordsError> {
-        self.inner.bury(max).await
+        self.expire_share(max, 0, 1).await
+    }
+
+    async fn expire_share(&self, max: usize, place: usize, callers: usize) -> Result<u64, RecordsError> {
+        self.inner.bury(max, |shard| usize::from(shard) % callers.max(1) == place).await
     }
 }
 
 impl Inner {
+    /// The largest new item, and the largest finished one.
+    fn item_bytes_max(&self) -> (usize, usize) {
+        let DynamoOptions { bulk, item_bytes_max, .. } = &self.options;
+        if bulk.is_final() && bulk.bucket_name().is_some() {
+            CHEAP_BYTES_MAX
+        } else {
+            (item_bytes_max.saturating_sub(OUTCOME_ROOM), *item_bytes_max)
+        }
+    }
+
     async fn create(&self, record: &NewRecord, accepted_ms: u64) -> Result<Created, RecordsError> {
-        let attempt = Attempt::new();
-        let retention = self.options.tombstone_retention;
-        let mut item = item::of_record(record, accepted_ms, attempt, retention);
-        index::enter(&mut item, |shards| attempt.pick(shards));
-        let bytes = item::seal(&mut item);
-        within(bytes, self.options.item_bytes_max.saturating_sub(OUTCOME_ROOM))?;
+        let (id, attempt, bulk) = (record.id, Attempt::new(), &self.options.bulk);
+        let mut item = item::of_record(record, accepted_ms, attempt, self.options.tombstone_retention);
+        index::enter(&mut item, attempt.pick(bulk.shards_to_write()));
+        let ((limit, _), mut attached) = (self.item_bytes_max(), Vec::new());
+        for name in [item::INPUT, item::REQUEST] {
+            if item::seal(&mut item) > limit
+                && bulk.is_final()
+                && let Some(value) = item.get_mut(name)
+            {
+                attached.push(self.move_out(id, record.expires_ms, value).await?);
+            }
+        }
+        within(item::seal(&mut item), limit)?;
         let put = self
             .client
             .put_item()
@@ -190,14 +227,17 @@ impl Inner {
             .expression_attribute_names("#id", item::ID);
         match put.send().await {
             Ok(_) => {}
-            Err(error) if refused_by_condition(&error) => {
-                match self.standing(record.id).await? {
-                    IdState::Present(there) if there.created_by == attempt => {}
-                    IdState::Present(there) => return Ok(Created::Existing(there.record)),
-                    // `Missing` means that DynamoDB has removed the tombstone meanwhile.
-                    IdState::Gone | IdState::Missing => return Ok(Created::Expired),
+            Err(error) if refused_by_condition(&error) => match self.standing(id).await? {
+                IdState::Present(there) if there.created_by == attempt => {}
+                standing => {
+                    self.discard(id, attached).await;
+                    return Ok(match self.lookup(id, standing).await? {
+                        Lookup::Found(record) => Created::Existing(record),
+                        // `Unknown` means that DynamoDB has removed the tombstone meanwhile.
+                        Lookup::Expired | Lookup::Unknown => Created::Expired,
+                    });
                 }
-            }
+            },
             Err(error) => return Err(self.failed("PutItem", &error)),
         }
         self.opens(1);
@@ -210,55 +250,46 @@ impl Inner {
         outcome: &Outcome,
         receipt: Option<Bytes>,
     ) -> Result<Finished, RecordsError> {
-        let attempt = Attempt::new();
-        let limit = self.options.item_bytes_max;
-        let added =
-            item::item_bytes(item::ending(outcome, attempt, None).iter().map(|(name, value)| (*name, value)));
-        within(added, limit)?;
-        let receipt = match receipt {
-            None => None,
-            Some(receipt) => {
-                within(receipt.len(), self.options.receipt_bytes_max)?;
-                // A finished record needs no second receipt.
-                let expires_ms = match self.standing(id).await? {
-                    IdState::Present(there) => match there.record.outcome {
-                        Some(outcome) => return Ok(Finished::Before(outcome)),
-                        None => {
-                            within(there.bytes + added + RECEIPT_NAME_BYTES, limit)?;
-                            there.record.expires_ms
-                        }
-                    },
-                    IdState::Gone | IdState::Missing => return Ok(Finished::Unknown),
-                };
-                Some(self.write_receipt(id, attempt, expires_ms, &receipt).await?)
+        let (attempt, (created_max, finished_max)) = (Attempt::new(), self.item_bytes_max());
+        let mut ending = item::ending(outcome, attempt);
+        let (added, may_move) = (item::bytes_of(&ending), self.options.bulk.is_final());
+        within(added, if may_move { self.options.receipt_bytes_max } else { finished_max })?;
+        within(receipt.as_ref().map_or(0, Bytes::len), self.options.receipt_bytes_max)?;
+        let mut attached = Vec::new();
+        if receipt.is_some() || may_move && created_max + added > finished_max {
+            // A finished record needs no second attachment.
+            let there = match self.standing(id).await? {
+                IdState::Present(there) if there.finished_by.is_none() => there,
+                standing => return self.finished_before(id, standing).await,
+            };
+            let bytes = there.bytes + added + receipt.as_ref().map_or(0, |_| item::RECEIPT_NAME_BYTES_MAX);
+            if bytes > finished_max && may_move {
+                let outcome = ending.get_mut(item::OUTCOME).expect("an ending has one");
+                attached.push(self.move_out(id, there.expires_ms, outcome).await?);
+            } else {
+                within(bytes, finished_max)?;
             }
-        };
-        let ended = self.end(id, outcome, attempt, receipt).await;
-        // After an error, it is unknown whether the record refers to the receipt.
-        if let (
-            Some(receipt),
-            Ok(Finished::Before(_) | Finished::Unknown) | Err(RecordsError::TooLarge { .. }),
-        ) = (receipt, &ended)
-        {
-            self.drop_receipt(id, receipt).await;
+            if let Some(receipt) = receipt {
+                let receipt = self.attach(id, there.expires_ms, &receipt).await?;
+                ending.insert(item::RECEIPT.into(), text(&receipt));
+                attached.push(receipt);
+            }
         }
-        if let Ok(Finished::First) = ended {
-            self.opens(-1);
+        let ended = self.end(id, attempt, ending).await;
+        match &ended {
+            Ok(Finished::First) => self.opens(-1),
+            Ok(Finished::Before(_) | Finished::Unknown) | Err(RecordsError::TooLarge { .. }) => {
+                self.discard(id, attached).await;
+            }
+            // It is unknown whether the record refers to them.
+            Err(RecordsError::Unavailable { .. }) => {}
         }
         ended
     }
 
     /// Finishes the record in one write, or returns the state that prevented it.
-    async fn end(
-        &self,
-        id: Uuid,
-        outcome: &Outcome,
-        attempt: Attempt,
-        receipt: Option<ReceiptName>,
-    ) -> Result<Finished, RecordsError> {
-        let ending = item::ending(outcome, attempt, receipt);
-        let added = item::item_bytes(ending.iter().map(|(name, value)| (*name, value)));
-        let limit = self.options.item_bytes_max;
+    async fn end(&self, id: Uuid, attempt: Attempt, ending: Item) -> Result<Finished, RecordsError> {
+        let (added, limit) = (item::bytes_of(&ending), self.options.item_bytes_max);
         let mut update = self
             .client
             .update_item()
@@ -274,30 +305,70 @@ impl Inner {
             .expression_attribute_names("#input", item::INPUT)
             .expression_attribute_names("#open", index::OPEN_SHARD)
             .expression_attribute_values(":now", numeral(self.now_ms()))
-            .expression_attribute_values(":room", numeral(limit.saturating_sub(added) as u64));
+            .expression_attribute_values(":room", numeral(limit.saturating_sub(added) as u64))
+            .return_values(ReturnValue::UpdatedOld);
         let mut set = Vec::new();
         for (name, value) in ending {
             set.push(format!("#{name} = :{name}"));
             update = update
-                .expression_attribute_names(format!("#{name}"), name)
+                .expression_attribute_names(format!("#{name}"), &name)
                 .expression_attribute_values(format!(":{name}"), value);
         }
         match update.update_expression(format!("SET {} REMOVE #open, #input", set.join(", "))).send().await {
-            Ok(_) => return Ok(Finished::First),
+            Ok(answer) => {
+                let input = answer.attributes.and_then(|former| Attachment::of(former.get(item::INPUT)?));
+                self.discard(id, input).await;
+                return Ok(Finished::First);
+            }
             Err(error) if refused_by_condition(&error) => {}
             Err(error) => return Err(self.failed("UpdateItem", &error)),
         }
         match self.standing(id).await? {
             IdState::Present(there) if there.finished_by == Some(attempt) => Ok(Finished::First),
-            IdState::Present(there) => {
-                let StoredRecord { record, bytes, .. } = *there;
-                let Some(outcome) = record.outcome else {
-                    within(bytes + added, limit)?;
-                    return Err(self.trouble(format!("record {id} was not finished for an unknown reason")));
-                };
-                Ok(Finished::Before(outcome))
+            IdState::Present(there) if there.finished_by.is_none() => {
+                within(there.bytes + added, limit)?;
+                Err(self.trouble(format!("record {id} was not finished for an unknown reason")))
             }
-            IdState::Gone | IdState::Missing => Ok(Finished::Unknown),
+            standing => self.finished_before(id, standing).await,
+        }
+    }
+
+    async fn finished_before(&self, id: Uuid, standing: IdState) -> Result<Finished, RecordsError> {
+        Ok(match self.lookup(id, standing).await? {
+            Lookup::Found(Record { outcome: Some(outcome), .. }) => Finished::Before(outcome),
+            _ => Finished::Unknown,
+        })
+    }
+
+    async fn forget(&self, id: Uuid) -> Result<(), RecordsError> {
+        let standing = self.standing(id).await?;
+        self.delete(&[id.to_string()]).await?;
+        if let IdState::Present(there) = standing {
+            self.opens(-i64::from(there.finished_by.is_none()));
+            self.discard(id, item::attachments(&there.item)).await;
+        }
+        Ok(())
+    }
+
+    /// Reads the attachments of an item, and decodes its record.
+    async fn lookup(&self, id: Uuid, mut standing: IdState) -> Result<Lookup, RecordsError> {
+        loop {
+            let there = match standing {
+                IdState::Present(there) => there,
+                IdState::Gone => return Ok(Lookup::Expired),
+                IdState::Missing => return Ok(Lookup::Unknown),
+            };
+            let StoredRecord { item, finished_by, .. } = *there;
+            if let Some(whole) = self.move_in(id, item).await? {
+                let record =
+                    item::record(id, &whole).map_err(|error| self.unreadable(whole.get(item::ID), error))?;
+                return Ok(Lookup::Found(record));
+            }
+            // The record may have been finished or removed while it was read.
+            standing = self.standing(id).await?;
+            if matches!(&standing, IdState::Present(there) if there.finished_by == finished_by) {
+                return Err(self.trouble(format!("a part of record {id} is missing")));
+            }
         }
     }
 
@@ -307,8 +378,8 @@ impl Inner {
             IdState::Gone | IdState::Missing => None,
         };
         let Some(name) = named(self.standing(id).await?) else { return Ok(None) };
-        if let Some(receipt) = self.read_receipt(id, name).await? {
-            return Ok(Some(receipt));
+        if let Some(receipt) = self.read_attachment(id, &name).await? {
+            return Ok(Some(receipt.into()));
         }
         // The receipt may have been removed together with its record while it was read. Otherwise the table
         // is damaged.
@@ -323,8 +394,7 @@ impl Inner {
         let get = self.client.get_item().table_name(&self.options.table).key(item::ID, text(id));
         let answer = get.consistent_read(true).send().await;
         let found = answer.map_err(|error| self.failed("GetItem", &error))?.item;
-        IdState::of(id, found.as_ref(), self.now_ms())
-            .map_err(|error| self.unreadable(Some(&text(id)), error))
+        IdState::of(found, self.now_ms()).map_err(|error| self.unreadable(Some(&text(id)), error))
     }
 
     fn now_ms(&self) -> u64 {
@@ -352,9 +422,6 @@ impl Inner {
         RecordsError::Unavailable { source: Box::new(TableError { table, source }) }
     }
 }
-
-/// The largest size that the reference to a receipt adds to an item.
-const RECEIPT_NAME_BYTES: usize = item::RECEIPT.len() + 32 + 2 * (1 + 20);
 
 /// An error with the table's name.
 #[derive(Debug, thiserror::Error)]

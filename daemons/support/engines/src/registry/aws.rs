@@ -3,6 +3,7 @@
 #[cfg(any(feature = "sqs", feature = "dynamo"))]
 use super::registration::{Failure, Parts, Settings};
 use super::registration::{Part, Registration, Setting, TextRule, is_url};
+use crate::{bucket::split_url, bulk::FIRST_SHARDS};
 use std::time::Duration;
 
 pub(super) const SQS: Registration = Registration {
@@ -21,6 +22,12 @@ pub(super) const SQS: Registration = Registration {
             URL,
             "another endpoint for SQS, DynamoDB and S3, such as that of a test server",
         ),
+        Setting::text(
+            "aws.bucket",
+            "",
+            BUCKET,
+            "S3 bucket for [modules and large payloads](../daemons/deploy/README.md#modules-and-large-payloads), which otherwise stay in etcd and DynamoDB",
+        ),
         Setting::text("sqs.prefix", "quorate-", PREFIX, "prefix of queue names"),
     ],
     // Every renewal is a request over the network.
@@ -31,14 +38,32 @@ pub(super) const SQS: Registration = Registration {
 pub(super) const DYNAMO: Registration = Registration {
     name: "dynamo",
     parts: &[Part::Records],
-    settings: &[Setting::text("dynamo.table", "quorate-records", TABLE, "name of the DynamoDB table")],
+    settings: &[
+        Setting::text("dynamo.table", "quorate-records", TABLE, "name of the DynamoDB table"),
+        Setting::text(
+            "dynamo.shards",
+            "8",
+            SHARDS,
+            "partitions of the table's indexes, each for 500 requests per second; the platform keeps the highest number that it has had",
+        ),
+    ],
     lease: None,
-    open: cfg_select! { feature = "dynamo" => Some(|setup| Box::pin(dynamo(setup.settings))), _ => None },
+    open: cfg_select! { feature = "dynamo" => Some(|setup| Box::pin(dynamo(setup))), _ => None },
 };
 
 const URL: TextRule = TextRule {
     expected: "a URL such as \"http://127.0.0.1:4566\", or empty",
     takes: |text| text.is_empty() || is_url(text),
+};
+
+const BUCKET: TextRule = TextRule {
+    expected: "the name of a bucket without `s3://`, such as \"quorate-bulk\", or empty",
+    takes: |text| text.is_empty() || split_url(&format!("s3://{text}")).is_some_and(|(name, _)| name == text),
+};
+
+const SHARDS: TextRule = TextRule {
+    expected: "a number from 8 to 255",
+    takes: |text| text.parse::<u8>().is_ok_and(|shards| shards >= FIRST_SHARDS),
 };
 
 /// SQS allows 80 characters in a name.
@@ -71,9 +96,13 @@ async fn sqs(settings: &Settings) -> Result<Parts, Failure> {
 }
 
 #[cfg(feature = "dynamo")]
-async fn dynamo(settings: &Settings) -> Result<Parts, Failure> {
+async fn dynamo(super::Setup { settings, bulk, .. }: super::Setup<'_>) -> Result<Parts, Failure> {
     use crate::records::dynamo::{DynamoOptions, DynamoRecords};
-    let options = DynamoOptions { table: settings.texts["dynamo.table"].clone(), ..DynamoOptions::default() };
+    let options = DynamoOptions {
+        table: settings.texts["dynamo.table"].clone(),
+        bulk: bulk.clone(),
+        ..DynamoOptions::default()
+    };
     let records = DynamoRecords::open(&aws_config(settings).await, options).await?;
     Ok(Parts { records: Some(std::sync::Arc::new(records)), ..Parts::default() })
 }

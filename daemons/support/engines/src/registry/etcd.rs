@@ -22,6 +22,12 @@ pub(super) const ETCD: Registration = Registration {
             HISTORY,
             "how long etcd keeps old revisions of all its keys, including those of other applications, before the platform compacts them; `all` leaves compaction to etcd",
         ),
+        Setting::text(
+            "etcd.quota_mib",
+            "2048",
+            MIB,
+            "etcd's `--quota-backend-bytes` in MiB, which it does not report before version 3.6; modules are refused beyond two thirds of it",
+        ),
         Setting::file(
             "etcd.ca",
             None,
@@ -44,6 +50,11 @@ const URLS: TextRule = TextRule {
 const HISTORY: TextRule = TextRule {
     expected: "a duration such as \"30s\", \"5m\" or \"1h\", or \"all\"",
     takes: |text| text == "all" || duration(text).is_some(),
+};
+
+const MIB: TextRule = TextRule {
+    expected: "a number of MiB, such as 2048",
+    takes: |text| text.parse::<u32>().is_ok_and(|mib| mib > 0),
 };
 
 fn duration(text: &str) -> Option<Duration> {
@@ -70,6 +81,7 @@ async fn open(settings: &Settings) -> Result<Parts, Failure> {
     let options = EtcdOptions {
         prefix: settings.texts["etcd.prefix"].clone(),
         history: duration(&settings.texts["etcd.history"]),
+        quota_bytes: settings.number::<u64>("etcd.quota_mib") << 20,
         tls: has_tls.then_some(EtcdTls { authorities, client }),
         user: settings.text("etcd.user").zip(password.map(|password| password.trim_end().to_owned())),
         ..EtcdOptions::new(endpoints)

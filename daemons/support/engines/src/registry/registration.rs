@@ -1,6 +1,7 @@
 //! What an engine says about itself: its name, its settings, and how it is opened.
 
 use crate::{
+    bulk::Bulk,
     engine::{Durability, Transactions},
     queue::Queues,
     records::Records,
@@ -51,6 +52,8 @@ pub struct Setup<'a> {
     pub folder: &'a Path,
     /// The failures that writes to them have to survive.
     pub durability: Durability,
+    /// The places for what is too large for an engine.
+    pub bulk: &'a Arc<Bulk>,
 }
 
 /// What a constructor returns: those fields of an [`Engine`](crate::Engine) that it can provide.
@@ -144,6 +147,11 @@ impl Settings {
     #[must_use]
     pub fn text(&self, key: &str) -> Option<String> {
         Some(self.texts[key].clone()).filter(|text| !text.is_empty())
+    }
+
+    /// A text whose rule accepts only such numbers.
+    pub(crate) fn number<T: std::str::FromStr + Default>(&self, key: &str) -> T {
+        self.texts[key].parse().unwrap_or_default()
     }
 
     /// The content of a file, if one is named.

@@ -15,6 +15,6 @@ async fn open(Setup { folder, durability, .. }: Setup<'_>) -> Result<Parts, Fail
     std::fs::create_dir_all(folder)
         .map_err(|error| format!("can't create the folder {}: {error}", folder.display()))?;
     let engine = sqlite::open(&folder.join(sqlite::FILE), durability)?;
-    let Engine { queues, records, store, transactions } = Engine::clone(&engine);
+    let Engine { queues, records, store, transactions, .. } = Engine::clone(&engine);
     Ok(Parts { queues: Some(queues), records: Some(records), store: Some(store), transactions })
 }

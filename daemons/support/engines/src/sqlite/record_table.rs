@@ -105,8 +105,7 @@ pub(super) fn finish_record(tx: &mut Tx<'_>, ending: &PreparedOutcome) -> rusqli
 
 /// Removes a finished record.
 pub(super) fn forget_record(tx: &Tx<'_>, id: Uuid) -> rusqlite::Result<()> {
-    let mut delete =
-        tx.connection.prepare_cached("DELETE FROM records WHERE id = ?1 AND outcome IS NOT NULL")?;
+    let mut delete = tx.connection.prepare_cached("DELETE FROM records WHERE id = ?1")?;
     delete.execute([id.as_bytes()]).map(drop)
 }
 

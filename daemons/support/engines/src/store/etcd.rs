@@ -18,7 +18,7 @@ mod watch;
 
 pub use options::{EtcdOptions, EtcdTls};
 
-use super::{Entry, LeaseId, Revision, Store, StoreError, Watch};
+use super::{Entry, Full, LeaseId, Revision, Store, StoreError, Watch};
 use async_trait::async_trait;
 use bytes::Bytes;
 use etcd_client::{Error, GetOptions, KeyValue, LeaseGrantOptions, PutOptions, ResponseHeader};
@@ -41,6 +41,7 @@ pub struct EtcdStore {
     members: Arc<Members>,
     prefix: String,
     watch_capacity: usize,
+    quota_bytes: u64,
     /// The tasks that compact the history and keep connections, which end with the store.
     tasks: JoinSet<()>,
 }
@@ -56,8 +57,8 @@ impl EtcdStore {
             return Err(StoreError::Unavailable { source: fault.into() });
         }
         let members = Arc::new(Members::new(&options));
-        let EtcdOptions { prefix, watch_capacity, history, .. } = options;
-        let mut store = Self { members, prefix, watch_capacity, tasks: JoinSet::new() };
+        let EtcdOptions { prefix, watch_capacity, history, quota_bytes, .. } = options;
+        let mut store = Self { members, prefix, watch_capacity, quota_bytes, tasks: JoinSet::new() };
         store.get("").await?;
         store.members.stay_connected(&store.key(""), &mut store.tasks);
         if let Some(history) = history {
@@ -125,6 +126,38 @@ impl Store for EtcdStore {
         let read = self.read(format!("{}{prefix}", self.prefix), GetOptions::new().with_prefix()).await?;
         let entries = read.kvs().iter().map(|kv| self.entry(kv)).collect::<Result<_, _>>()?;
         Ok((entries, revision(read.header())))
+    }
+
+    async fn keys(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+        let options = GetOptions::new().with_prefix().with_keys_only();
+        let read = self.read(format!("{}{prefix}", self.prefix), options).await?;
+        read.kvs().iter().map(|kv| text(&self.prefix, kv.key())).collect()
+    }
+
+    /// At its quota, etcd refuses all writes and new leases until an administrator has cleared its alarm. The quota applies to
+    /// its file, which also has free pages between those in use.
+    async fn admit(&self, bytes: u64) -> Result<(), StoreError> {
+        let status = self
+            .members
+            .ask(self.members.limit(), Repetition::Same, |mut client| async move { client.status().await });
+        let status = match status.await {
+            Ok(status) => status,
+            // A user without the role `root` may not be allowed to ask.
+            Err(Failure { kind: Kind::Refused(_), .. }) => return Ok(()),
+            Err(failure) => return Err(failure.unavailable()),
+        };
+        let reported = u64::try_from(status.db_size_quota()).ok().filter(|quota| *quota > 0);
+        let (used, quota) = (status.raft_used_db_size().unsigned_abs(), reported.unwrap_or(self.quota_bytes));
+        if used + bytes <= quota / 3 * 2 {
+            return Ok(());
+        }
+        let [used, bytes, quota] = [used, bytes, quota].map(|bytes| bytes.div_ceil(1 << 20));
+        let why = format!(
+            "etcd holds {used} MiB, and {bytes} MiB more would exceed two thirds of its quota of {quota} MiB. Keep modules in S3 \
+             (`aws.bucket`), or raise the quota (`etcd.quota_mib`), or remove functions or versions, whose room returns some \
+             minutes later"
+        );
+        Err(StoreError::Unavailable { source: Full(why).into() })
     }
 
     async fn compare_and_swap(

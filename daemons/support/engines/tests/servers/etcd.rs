@@ -25,6 +25,8 @@ pub struct Etcd {
     folder: tempfile::TempDir,
     members: Vec<Member>,
     tls: bool,
+    /// 0 for the default.
+    quota_bytes: u64,
 }
 
 struct Member {
@@ -40,7 +42,15 @@ impl Etcd {
     /// # Panics
     /// When they don't start.
     pub fn start(members: usize) -> Self {
-        Self::start_in(tempfile::tempdir().expect("a temporary folder"), members, false)
+        Self::start_in(tempfile::tempdir().expect("a temporary folder"), members, false, 0)
+    }
+
+    /// Starts one member that refuses writes at this size.
+    ///
+    /// # Panics
+    /// When it does not start.
+    pub fn start_with_quota(bytes: u64) -> Self {
+        Self::start_in(tempfile::tempdir().expect("a temporary folder"), 1, false, bytes)
     }
 
     /// Starts one member with mutual TLS and the certificates of [`certificates`](Self::certificates).
@@ -50,13 +60,13 @@ impl Etcd {
     pub fn start_with_tls() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         certify(folder.path());
-        Self::start_in(folder, 1, true)
+        Self::start_in(folder, 1, true, 0)
     }
 
-    fn start_in(folder: tempfile::TempDir, members: usize, tls: bool) -> Self {
+    fn start_in(folder: tempfile::TempDir, members: usize, tls: bool, quota_bytes: u64) -> Self {
         let names = (0..members).map(|nth| format!("m{nth}"));
         let members = names.map(|name| Member { name, endpoint: None, child: None }).collect();
-        let mut etcd = Self { folder, members, tls };
+        let mut etcd = Self { folder, members, tls, quota_bytes };
         let started: Vec<_> = (0..etcd.members.len()).map(|nth| etcd.spawn(nth)).collect();
         for (nth, started) in started.into_iter().enumerate() {
             etcd.members[nth].endpoint = Some(started.endpoint());
@@ -173,6 +183,7 @@ impl Etcd {
             .args(["--initial-cluster", &all.join(",")])
             .args(["--heartbeat-interval", heartbeat, "--election-timeout", election])
             .args(["--experimental-watch-progress-notify-interval", "200ms"])
+            .args(["--quota-backend-bytes", &self.quota_bytes.to_string()])
             .args(["--logger", "zap", "--log-outputs", "stderr"])
             .current_dir(self.folder.path())
             .process_group(0) // Ctrl-C on the terminal must end the test and not the members directly

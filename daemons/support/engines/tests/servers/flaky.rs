@@ -40,7 +40,13 @@ fn source() -> Box<dyn std::error::Error + Send + Sync> {
 impl Flaky {
     pub(crate) fn into_engine(self) -> Arc<Engine> {
         let this = Arc::new(self);
-        Arc::new(Engine { queues: this.clone(), records: this.clone(), store: this, transactions: None })
+        Arc::new(Engine {
+            queues: this.clone(),
+            records: this.clone(),
+            store: this,
+            bulk: Arc::default(),
+            transactions: None,
+        })
     }
 
     fn records_are_there(&self) -> Result<&dyn Records, RecordsError> {

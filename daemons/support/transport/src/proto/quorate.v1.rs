@@ -522,6 +522,9 @@ pub struct RunRequest {
     /// For how long after its acceptance the caller sends no message about the request, unless this call fails.
     #[prost(uint64, tag = "6")]
     pub alone_ms: u64,
+    /// Whether the caller removes the record once it has the outcome. An outcome without changes is then not stored.
+    #[prost(bool, tag = "7")]
+    pub is_forgotten: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunResponse {

@@ -4,12 +4,16 @@
 //! removed when a record is finished or has expired. Indexes are eventually consistent (usually within a
 //! second, but DynamoDB guarantees nothing), so a query may return a record that was just finished and miss
 //! one that was just accepted. Callers therefore check the record itself before they act.
+//!
+//! Each index has several partitions, its *shards*. One accepts 1,000 writes per second, and a request needs two: one to add its
+//! entry and one to remove it. An index that can't keep up throttles the table. Each sweep and each count queries all shards, so
+//! a platform begins with few.
 
 use super::{
     Inner,
     item::{
-        ACCEPTED, BYTES, CREATED_BY, DEADLINE, EXPIRES, FINISHED_BY, ID, INPUT, Item, OUTCOME, RECEIPT,
-        REQUEST, ReceiptName, Unreadable, maybe, number, numeral, parsed, text,
+        ACCEPTED, Attachment, BYTES, CREATED_BY, DEADLINE, EXPIRES, FINISHED_BY, ID, INPUT, Item, OUTCOME,
+        RECEIPT, REQUEST, Unreadable, attachments, maybe, number, numeral, parsed, text,
     },
     refused_by_condition,
 };
@@ -21,13 +25,6 @@ use aws_sdk_dynamodb::{
 use futures::future::{join_all, try_join_all};
 use std::{sync::atomic::Ordering, time::Duration};
 use uuid::Uuid;
-
-/// The number of partitions of each index. One partition accepts 1,000 writes per second, and a request needs
-/// two: one to add its entry and one to remove it. Eight partitions suffice for 4,000 requests per second,
-/// more than a new table accepts (4,000 writes, two per request), and querying all of them still takes only a
-/// few reads every few seconds. An index that can't keep up throttles the table. This number must never be
-/// reduced: records store their shard, and readers would no longer query the removed ones.
-const SHARDS: u8 = 8;
 
 /// The page size of queries. DynamoDB also ends a page at 1 MB.
 const PAGE: usize = 1000;
@@ -46,7 +43,7 @@ const COUNTED_FOR: Duration = Duration::from_millis(250);
 /// A global secondary index.
 pub(super) struct Index {
     pub(super) name: &'static str,
-    /// The attribute of the partition key: one of [`SHARDS`].
+    /// The attribute of the partition key, which is the number of a shard.
     pub(super) shard: &'static str,
     /// The attribute of the sort key.
     pub(super) sort: &'static str,
@@ -64,8 +61,8 @@ const EXPIRY: Index = Index { name: "expiry", shard: "expiry_shard", sort: EXPIR
 pub(super) static ALL: [Index; 2] = [OPEN, EXPIRY];
 
 /// Adds the attributes that put a new record into both indexes.
-pub(super) fn enter(item: &mut Item, pick: impl FnOnce(u8) -> u8) {
-    let shard = numeral(pick(SHARDS).into());
+pub(super) fn enter(item: &mut Item, shard: u8) {
+    let shard = numeral(shard.into());
     item.insert(OPEN.shard.to_owned(), shard.clone());
     item.insert(EXPIRY.shard.to_owned(), shard);
 }
@@ -79,7 +76,7 @@ struct Entry {
     id: Uuid,
     sort: u64,
     expires_ms: u64,
-    receipt: Option<ReceiptName>,
+    receipt: Option<Attachment>,
 }
 
 impl Entry {
@@ -106,20 +103,27 @@ impl Inner {
     pub(super) async fn open_before(&self, before_ms: u64, max: usize) -> Result<Vec<Uuid>, RecordsError> {
         let now_ms = self.now_ms();
         // The next sweep removes the expired records.
-        let found = self.first(&OPEN, before_ms, max, |entry| entry.expires_ms >= now_ms).await?;
+        let found =
+            self.first(&OPEN, self.shards(), before_ms, max, |entry| entry.expires_ms >= now_ms).await?;
         Ok(found.into_iter().map(|entry| entry.id).collect())
     }
 
-    /// Up to `max` entries below `below` from all shards, sorted.
+    fn shards(&self) -> std::ops::Range<u8> {
+        0..self.options.bulk.shards_to_read()
+    }
+
+    /// Up to `max` entries below `below` from these shards, sorted.
     async fn first(
         &self,
         index: &Index,
+        shards: impl IntoIterator<Item = u8> + Send,
         below: u64,
         max: usize,
         wanted: impl Fn(&Entry) -> bool + Send + Sync,
     ) -> Result<Vec<Entry>, RecordsError> {
         let wanted = &wanted;
-        let shards = (0..SHARDS).map(|shard| self.first_of(index, shard, below, max, wanted));
+        let shards =
+            Vec::from_iter(shards.into_iter().map(|shard| self.first_of(index, shard, below, max, wanted)));
         let mut found: Vec<Entry> = try_join_all(shards).await?.into_iter().flatten().collect();
         found.sort_by_key(|entry| (entry.sort, entry.id));
         found.truncate(max);
@@ -171,7 +175,7 @@ impl Inner {
             open
         } else {
             let before = self.opened.load(Ordering::Relaxed);
-            let shards = try_join_all((0..SHARDS).map(|shard| self.open_of(shard))).await?;
+            let shards = try_join_all(self.shards().map(|shard| self.open_of(shard))).await?;
             let open = shards.into_iter().sum();
             self.opened.fetch_sub(before, Ordering::Relaxed);
             counted.last = Some((now_ms, open));
@@ -200,10 +204,10 @@ impl Inner {
         Ok(count)
     }
 
-    /// Turns up to `max` expired records into tombstones, which DynamoDB removes later.
-    pub(super) async fn bury(&self, max: usize) -> Result<u64, RecordsError> {
-        let now_ms = self.now_ms();
-        let due = self.first(&EXPIRY, now_ms, max, |_| true).await?;
+    /// Turns up to `max` expired records of some shards into tombstones, which DynamoDB removes later.
+    pub(super) async fn bury(&self, max: usize, is_own: impl Fn(u8) -> bool) -> Result<u64, RecordsError> {
+        let (now_ms, shards) = (self.now_ms(), Vec::from_iter(self.shards().filter(|shard| is_own(*shard))));
+        let due = self.first(&EXPIRY, shards, now_ms, max, |_| true).await?;
         let mut buried = 0;
         for some in due.chunks(AT_ONCE) {
             for one in join_all(some.iter().map(|entry| self.bury_one(entry, now_ms))).await {
@@ -216,8 +220,8 @@ impl Inner {
     /// Turns a record into a tombstone and returns whether it existed. The receipt is removed first: if this
     /// is interrupted, the record is still in the index, but the receipt of an expired record is never read.
     async fn bury_one(&self, entry: &Entry, now_ms: u64) -> Result<bool, RecordsError> {
-        if let Some(receipt) = entry.receipt {
-            self.remove_receipt(entry.id, receipt).await?;
+        if let Some(receipt) = &entry.receipt {
+            self.remove_attachment(entry.id, receipt).await?;
         }
         let gone = [
             REQUEST,
@@ -255,11 +259,10 @@ impl Inner {
         if !was.contains_key(OUTCOME) {
             self.opens(-1);
         }
-        // The record was finished so recently that the index did not contain the receipt yet.
-        let late = maybe::<ReceiptName>(&was, RECEIPT).ok().flatten();
-        if let Some(receipt) = late.filter(|receipt| entry.receipt != Some(*receipt)) {
-            self.drop_receipt(entry.id, receipt).await;
-        }
+        // The record may have been finished so recently that the index did not contain the receipt yet.
+        let mut others = attachments(&was);
+        others.retain(|attachment| entry.receipt.as_ref() != Some(attachment));
+        self.discard(entry.id, others).await;
         Ok(true)
     }
 

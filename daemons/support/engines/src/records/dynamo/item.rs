@@ -1,15 +1,18 @@
 //! Records as items of the table, and the calculation of an item's size.
 
-use crate::records::{
-    Lookup, NewRecord,
-    encoding::{Encoded, Stored, join, split},
+use crate::{
+    bulk::Place,
+    records::{
+        NewRecord,
+        encoding::{Encoded, Stored, join, split},
+    },
 };
 use aws_sdk_dynamodb::{primitives::Blob, types::AttributeValue};
 use quorate_request::{Outcome, Record};
 use std::{collections::HashMap, fmt, str::FromStr, time::Duration};
 use uuid::Uuid;
 
-/// The table's key: a record's ID, or the name of a part of a receipt.
+/// The table's key: a record's ID, or the name of a part of an attachment.
 pub(super) const ID: &str = "id";
 /// The request. Tombstones don't have it.
 pub(super) const REQUEST: &str = "request";
@@ -28,12 +31,18 @@ pub(super) const FINISHED_BY: &str = "finished_by";
 pub(super) const RECEIPT: &str = "receipt";
 /// The size of the new item without its input, so that a condition can check how much may be added.
 pub(super) const BYTES: &str = "item_bytes";
-/// The content of a part of a receipt.
+/// The content of a part of an attachment.
 pub(super) const PART: &str = "part";
 /// When DynamoDB removes the item, in seconds since 1970.
 pub(super) const TTL: &str = "ttl";
 
-/// DynamoDB may remove a receipt this long after its record has expired. This must exceed the difference
+/// The attributes whose value may be `@` and the name of an attachment with the real value.
+pub(super) const MOVABLE: [&str; 3] = [REQUEST, INPUT, OUTCOME];
+
+/// The largest size that the reference to a receipt adds to an item, with a bucket and a key.
+pub(super) const RECEIPT_NAME_BYTES_MAX: usize = RECEIPT.len() + 32 + 2 * (1 + 20) + (1 + 63) + (1 + 41);
+
+/// DynamoDB may remove an attachment this long after its record has expired. This must exceed the difference
 /// between clocks.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(3600);
 
@@ -70,42 +79,61 @@ impl FromStr for Attempt {
     }
 }
 
-/// The reference to a receipt: the ID of the attempt that wrote it, the number of parts and the total size in
-/// bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ReceiptName {
+/// The name of a receipt or another value that is stored apart from its item: a random ID, the number of its parts in the table,
+/// its size in bytes, and its object in place of parts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Attachment {
     pub(super) attempt: Attempt,
     pub(super) parts: usize,
     pub(super) bytes: usize,
+    pub(super) place: Option<Place>,
 }
 
-impl ReceiptName {
+impl Attachment {
     /// The keys of its parts, in order.
-    pub(super) fn keys(self, id: Uuid) -> Vec<String> {
+    pub(super) fn keys(&self, id: Uuid) -> Vec<String> {
         (0..self.parts).map(|part| format!("{id}/{}/{part}", self.attempt)).collect()
     }
-}
 
-impl fmt::Display for ReceiptName {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(to, "{}/{}/{}", self.attempt, self.parts, self.bytes)
+    /// What stands for it in one of the [`MOVABLE`] attributes, whose own values begin with a brace.
+    pub(super) fn reference(&self) -> AttributeValue {
+        text(format_args!("@{self}"))
+    }
+
+    /// The attachment that such a value refers to.
+    pub(super) fn of(value: &AttributeValue) -> Option<Self> {
+        value.as_s().ok()?.strip_prefix('@')?.parse().ok()
     }
 }
 
-impl FromStr for ReceiptName {
+impl fmt::Display for Attachment {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(to, "{}/{}/{}", self.attempt, self.parts, self.bytes)?;
+        self.place.iter().try_for_each(|place| write!(to, "/{place}"))
+    }
+}
+
+impl FromStr for Attachment {
     type Err = Unreadable;
 
     fn from_str(text: &str) -> Result<Self, Unreadable> {
-        let mut pieces = text.split('/');
+        let mut pieces = text.splitn(4, '/');
         let named = (|| {
             Some(Self {
                 attempt: pieces.next()?.parse().ok()?,
                 parts: pieces.next()?.parse().ok()?,
                 bytes: pieces.next()?.parse().ok()?,
+                place: pieces.next().map(str::parse).transpose().ok()?,
             })
         })();
         named.ok_or(Unreadable(RECEIPT))
     }
+}
+
+/// All attachments of an item.
+pub(super) fn attachments(item: &Item) -> Vec<Attachment> {
+    let moved = MOVABLE.iter().filter_map(|name| Attachment::of(item.get(*name)?));
+    moved.chain(maybe(item, RECEIPT).ok().flatten()).collect()
 }
 
 /// The state of an ID in the table.
@@ -118,12 +146,13 @@ pub(super) enum IdState {
     Missing,
 }
 
-/// A record with its item's metadata.
+/// The item of a record, with its metadata.
 pub(super) struct StoredRecord {
-    pub(super) record: Record,
+    pub(super) item: Item,
+    pub(super) expires_ms: u64,
     pub(super) created_by: Attempt,
     pub(super) finished_by: Option<Attempt>,
-    pub(super) receipt: Option<ReceiptName>,
+    pub(super) receipt: Option<Attachment>,
     pub(super) bytes: usize,
 }
 
@@ -133,37 +162,34 @@ pub(super) struct StoredRecord {
 pub(super) struct Unreadable(pub(super) &'static str);
 
 impl IdState {
-    /// Decodes the item that was read for `id`.
-    pub(super) fn of(id: Uuid, item: Option<&Item>, now_ms: u64) -> Result<Self, Unreadable> {
+    /// Decodes the metadata of the item that was read.
+    pub(super) fn of(item: Option<Item>, now_ms: u64) -> Result<Self, Unreadable> {
         let Some(item) = item else { return Ok(Self::Missing) };
-        let expires_ms = number(item, EXPIRES)?;
+        let expires_ms = number(&item, EXPIRES)?;
         if expires_ms < now_ms || !item.contains_key(REQUEST) {
             return Ok(Self::Gone);
         }
-        let record = Record {
-            id,
-            request: join(decoded(item, REQUEST)?.ok_or(Unreadable(REQUEST))?, decoded(item, INPUT)?),
-            accepted_ms: number(item, ACCEPTED)?,
-            deadline_ms: number(item, DEADLINE)?,
-            expires_ms,
-            outcome: decoded(item, OUTCOME)?,
-        };
         Ok(Self::Present(Box::new(StoredRecord {
-            record,
-            created_by: parsed(item, CREATED_BY)?,
-            finished_by: maybe(item, FINISHED_BY)?,
-            receipt: maybe(item, RECEIPT)?,
-            bytes: parsed_number(item, BYTES)?,
+            expires_ms,
+            created_by: parsed(&item, CREATED_BY)?,
+            finished_by: maybe(&item, FINISHED_BY)?,
+            receipt: maybe(&item, RECEIPT)?,
+            bytes: parsed_number(&item, BYTES)?,
+            item,
         })))
     }
+}
 
-    pub(super) fn lookup(self) -> Lookup {
-        match self {
-            Self::Present(there) => Lookup::Found(there.record),
-            Self::Gone => Lookup::Expired,
-            Self::Missing => Lookup::Unknown,
-        }
-    }
+/// Decodes an item that has all its values itself.
+pub(super) fn record(id: Uuid, item: &Item) -> Result<Record, Unreadable> {
+    Ok(Record {
+        id,
+        request: join(decoded(item, REQUEST)?.ok_or(Unreadable(REQUEST))?, decoded(item, INPUT)?),
+        accepted_ms: number(item, ACCEPTED)?,
+        deadline_ms: number(item, DEADLINE)?,
+        expires_ms: number(item, EXPIRES)?,
+        outcome: decoded(item, OUTCOME)?,
+    })
 }
 
 /// A new record's item without the attributes for the indexes.
@@ -192,31 +218,29 @@ pub(super) fn of_record(
 /// Stores the size that stays in the item, and returns the whole size. Nothing may be added to the item after that.
 pub(super) fn seal(item: &mut Item) -> usize {
     item.insert(BYTES.to_owned(), numeral(u64::MAX)); // as large as its size can be
-    let bytes = item_bytes(item.iter().map(|(name, value)| (name.as_str(), value)));
+    let bytes = bytes_of(item);
     let input = item_bytes(item.get(INPUT).map(|input| (INPUT, input)));
     item.insert(BYTES.to_owned(), numeral((bytes - input) as u64));
     bytes
 }
 
-/// When DynamoDB may remove the parts of a record's receipt.
-pub(super) fn receipt_ttl(expires_ms: u64) -> AttributeValue {
+/// When DynamoDB may remove the parts of a record's attachments.
+pub(super) fn attachment_ttl(expires_ms: u64) -> AttributeValue {
     ttl(expires_ms, CLOCKS_DIFFER)
 }
 
-/// The attributes that finishing a record adds.
-pub(super) fn ending(
-    outcome: &Outcome,
-    attempt: Attempt,
-    receipt: Option<ReceiptName>,
-) -> Vec<(&'static str, AttributeValue)> {
-    let mut added = vec![(OUTCOME, encoded(outcome.encode())), (FINISHED_BY, text(attempt))];
-    added.extend(receipt.map(|receipt| (RECEIPT, text(receipt))));
-    added
+/// The attributes that finishing a record without a receipt adds.
+pub(super) fn ending(outcome: &Outcome, attempt: Attempt) -> Item {
+    [(OUTCOME.into(), encoded(outcome.encode())), (FINISHED_BY.into(), text(attempt))].into()
+}
+
+pub(super) fn bytes_of(item: &Item) -> usize {
+    item_bytes(item.iter().map(|(name, value)| (name.as_str(), value)))
 }
 
 /// The size of attributes as DynamoDB counts it: names and values. The documentation gives only approximate
 /// sizes for numbers. This uses the upper limit.
-pub(super) fn item_bytes<'a>(attributes: impl IntoIterator<Item = (&'a str, &'a AttributeValue)>) -> usize {
+fn item_bytes<'a>(attributes: impl IntoIterator<Item = (&'a str, &'a AttributeValue)>) -> usize {
     let value = |value: &AttributeValue| match value {
         AttributeValue::S(text) => text.len(),
         AttributeValue::B(bytes) => bytes.as_ref().len(),
@@ -254,14 +278,17 @@ fn parsed_number<T: FromStr>(item: &Item, name: &'static str) -> Result<T, Unrea
     digits.and_then(|digits| digits.parse().ok()).ok_or(Unreadable(name))
 }
 
+/// The bytes of an encoded value.
+pub(super) fn content(value: &AttributeValue) -> Option<&[u8]> {
+    match value {
+        AttributeValue::S(text) => Some(text.as_bytes()),
+        AttributeValue::B(bytes) => Some(bytes.as_ref()),
+        _ => None,
+    }
+}
+
 fn decoded<T: Stored>(item: &Item, name: &'static str) -> Result<Option<T>, Unreadable> {
-    let bytes = match item.get(name) {
-        None => return Ok(None),
-        Some(AttributeValue::S(text)) => text.as_bytes(),
-        Some(AttributeValue::B(bytes)) => bytes.as_ref(),
-        Some(_) => return Err(Unreadable(name)),
-    };
-    T::decode(bytes).map(Some).ok_or(Unreadable(name))
+    item.get(name).map(|value| content(value).and_then(T::decode).ok_or(Unreadable(name))).transpose()
 }
 
 fn encoded(value: Encoded) -> AttributeValue {
@@ -311,26 +338,27 @@ mod tests {
         let mut item = of_record(&written, 1000, attempt, Duration::from_secs(60));
         seal(&mut item);
         assert_eq!(number(&item, TTL), Ok(63), "no sooner than 62.5 s");
-        let Ok(IdState::Present(there)) = IdState::of(written.id, Some(&item), 2500) else {
+        let Ok(IdState::Present(there)) = IdState::of(Some(item.clone()), 2500) else {
             panic!("it is there");
         };
         assert_eq!((there.created_by, there.finished_by, there.receipt), (attempt, None, None));
-        assert_eq!((there.record.request, there.record.accepted_ms), (written.request, 1000));
-        assert!(matches!(IdState::of(written.id, Some(&item), 2501), Ok(IdState::Gone)));
-        assert!(matches!(IdState::of(written.id, None, 0), Ok(IdState::Missing)));
+        let read = super::record(written.id, &there.item).expect("it is readable");
+        assert_eq!((read.request, read.accepted_ms), (written.request, 1000));
+        assert!(matches!(IdState::of(Some(item.clone()), 2501), Ok(IdState::Gone)));
+        assert!(matches!(IdState::of(None, 0), Ok(IdState::Missing)));
         item.remove(CREATED_BY);
-        let read = IdState::of(written.id, Some(&item), 0);
+        let read = IdState::of(Some(item.clone()), 0);
         assert_eq!(read.err(), Some(Unreadable(CREATED_BY)));
         item.remove(REQUEST);
-        assert!(matches!(IdState::of(written.id, Some(&item), 0), Ok(IdState::Gone)));
+        assert!(matches!(IdState::of(Some(item.clone()), 0), Ok(IdState::Gone)));
     }
 
     #[test]
     fn the_name_of_a_receipt_contains_its_attempt() {
-        let name = ReceiptName { attempt: Attempt(0xab), parts: 2, bytes: 300 };
+        let name = Attachment { attempt: Attempt(0xab), parts: 2, bytes: 300, place: None };
         let text = "000000000000000000000000000000ab/2/300";
-        assert_eq!((name.to_string().as_str(), text.parse()), (text, Ok(name)));
-        assert_eq!("ab/2".parse::<ReceiptName>(), Err(Unreadable(RECEIPT)));
+        assert_eq!((name.to_string().as_str(), text.parse()), (text, Ok(name.clone())));
+        assert_eq!("ab/2".parse::<Attachment>(), Err(Unreadable(RECEIPT)));
         let keys = name.keys(Uuid::from_u128(7));
         assert_eq!(keys[1], "00000000-0000-0000-0000-000000000007/000000000000000000000000000000ab/1");
     }

@@ -7,7 +7,7 @@
 use super::options::EtcdOptions;
 use crate::{
     error_causes::{causes, with_causes},
-    store::StoreError,
+    store::{Full, StoreError},
 };
 use etcd_client::{Client, ConnectOptions, Error, GetOptions};
 use rand::RngExt;
@@ -35,6 +35,9 @@ const WORDS: usize = 3;
 
 /// The error for a token that is older than the last change of users or roles.
 const OLD_TOKEN: &str = "etcdserver: revision of auth store is old";
+
+/// The error for a write while the alarm `NOSPACE` is raised.
+const NO_SPACE: &str = "mvcc: database space exceeded";
 
 /// The members.
 pub(super) struct Members {
@@ -314,6 +317,10 @@ impl Failure {
 
     /// As the error of the store.
     pub(super) fn unavailable(self) -> StoreError {
+        if self.asked.iter().flat_map(|(_, words)| words).any(|said| said.contains(NO_SPACE)) {
+            let why = "etcd has reached its quota, and refuses all writes until an operator makes room; see \"etcd is full\" in the runbook";
+            return StoreError::Unavailable { source: Full(why.into()).into() };
+        }
         StoreError::Unavailable { source: Box::new(self) }
     }
 }

@@ -27,6 +27,8 @@ pub struct EtcdOptions {
     pub watch_capacity: usize,
     /// The age from which on former values are compacted, in all of etcd; `None` if others do this.
     pub history: Option<Duration>,
+    /// The size at which etcd refuses writes, unless it reports its own.
+    pub quota_bytes: u64,
 }
 
 /// Certificates and keys, each as PEM.
@@ -40,7 +42,7 @@ pub struct EtcdTls {
 
 impl EtcdOptions {
     /// The defaults for these endpoints: the prefix `quorate/`, no TLS, no user, 2 s for connecting, 5 s for
-    /// a request, 1024 changes that a watch may fall behind, and no compaction.
+    /// a request, 1024 changes that a watch may fall behind, no compaction, and etcd's own default of 2 GiB.
     #[must_use]
     pub fn new(endpoints: Vec<String>) -> Self {
         Self {
@@ -52,6 +54,7 @@ impl EtcdOptions {
             request_timeout: Duration::from_secs(5),
             watch_capacity: 1024,
             history: None,
+            quota_bytes: 2 << 30,
         }
     }
 
@@ -108,6 +111,7 @@ impl fmt::Debug for EtcdOptions {
             .field("request_timeout", &self.request_timeout)
             .field("watch_capacity", &self.watch_capacity)
             .field("history", &self.history)
+            .field("quota_bytes", &self.quota_bytes)
             .finish()
     }
 }

@@ -1,13 +1,14 @@
-//! Receipts can exceed the largest item, so they are stored in parts, and the record refers to them.
+//! Values that are stored apart from their record's item: receipts, and requests and outcomes that are too large for it. With a
+//! bucket, each is an object there, and otherwise it is cut into parts in the table.
 //!
-//! Each part has its own key, which distributes a large receipt over all partitions. All parts are written
-//! under a new name before the record is finished with a reference to it. A reader that finds the reference
-//! therefore finds all parts. DynamoDB removes parts without a reference some time after the record has
-//! expired.
+//! Each part has its own key, which distributes a large value over all partitions. An attachment is written under a new name
+//! before the record refers to it, so a reader that finds the reference finds all of it. DynamoDB removes parts without a
+//! reference some time after the record has expired, and a life cycle rule of the bucket removes such objects.
 
 use super::{
     Inner,
-    item::{Attempt, ID, Item, PART, ReceiptName, TTL, receipt_ttl, text},
+    item::{Attachment, Attempt, ID, Item, MOVABLE, PART, TTL, attachment_ttl, content, text},
+    within,
 };
 use crate::{
     aws::{ATTEMPTS, AwsError, back_off, throttling},
@@ -17,7 +18,6 @@ use aws_sdk_dynamodb::{
     primitives::Blob,
     types::{AttributeValue, DeleteRequest, KeysAndAttributes, PutRequest, WriteRequest},
 };
-use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use std::collections::HashMap;
 use uuid::Uuid;
@@ -32,27 +32,55 @@ const BATCH_PARTS: usize = 4;
 /// The number of deletions in one request: the limit of DynamoDB.
 const BATCH_DELETIONS: usize = 25;
 
-/// The number of concurrent requests for one receipt.
+/// The number of concurrent requests for one attachment.
 const AT_ONCE: usize = 4;
 
 impl Inner {
-    /// Writes a receipt to which no record refers yet.
-    pub(super) async fn write_receipt(
+    /// Replaces a value of an item with the reference to a new attachment.
+    pub(super) async fn move_out(
         &self,
         id: Uuid,
-        attempt: Attempt,
         expires_ms: u64,
-        receipt: &Bytes,
-    ) -> Result<ReceiptName, RecordsError> {
-        let name = ReceiptName { attempt, parts: receipt.len().div_ceil(PART_BYTES), bytes: receipt.len() };
-        let parts: Vec<_> = name.keys(id).into_iter().zip(receipt.chunks(PART_BYTES)).collect();
+        value: &mut AttributeValue,
+    ) -> Result<Attachment, RecordsError> {
+        let attachment = self.attach(id, expires_ms, content(value).expect("it is an encoded value")).await?;
+        *value = attachment.reference();
+        Ok(attachment)
+    }
+
+    /// Replaces the references in an item with their values; `None` if one is missing.
+    pub(super) async fn move_in(&self, id: Uuid, mut item: Item) -> Result<Option<Item>, RecordsError> {
+        for name in MOVABLE {
+            if let Some(attachment) = item.get(name).and_then(Attachment::of) {
+                let Some(value) = self.read_attachment(id, &attachment).await? else { return Ok(None) };
+                item.insert(name.into(), AttributeValue::B(Blob::new(value)));
+            }
+        }
+        Ok(Some(item))
+    }
+
+    /// Writes an attachment to which no record refers yet.
+    pub(super) async fn attach(
+        &self,
+        id: Uuid,
+        expires_ms: u64,
+        value: &[u8],
+    ) -> Result<Attachment, RecordsError> {
+        let (attempt, bytes) = (Attempt::new(), value.len());
+        within(bytes, self.options.receipt_bytes_max)?;
+        if let Some(place) = self.options.bulk.place_of_payload(attempt) {
+            self.options.bulk.put(&place, value).await.map_err(unreachable_bucket)?;
+            return Ok(Attachment { attempt, parts: 0, bytes, place: Some(place) });
+        }
+        let name = Attachment { attempt, parts: bytes.div_ceil(PART_BYTES), bytes, place: None };
+        let parts: Vec<_> = name.keys(id).into_iter().zip(value.chunks(PART_BYTES)).collect();
         for some in parts.chunks(BATCH_PARTS * AT_ONCE) {
             let batches = some.chunks(BATCH_PARTS).map(|batch| {
                 let puts = batch.iter().map(|(key, part)| {
                     let put = PutRequest::builder()
                         .item(ID, text(key))
                         .item(PART, AttributeValue::B(Blob::new(*part)))
-                        .item(TTL, receipt_ttl(expires_ms));
+                        .item(TTL, attachment_ttl(expires_ms));
                     let put = put.build().expect("the item is given");
                     WriteRequest::builder().put_request(put).build()
                 });
@@ -61,33 +89,41 @@ impl Inner {
             // Wait for all batches even if one fails, so that none writes after the removal.
             let ended: Result<Vec<()>, _> = join_all(batches).await.into_iter().collect();
             if let Err(error) = ended {
-                self.drop_receipt(id, name).await;
+                self.discard(id, [name]).await;
                 return Err(error);
             }
         }
         Ok(name)
     }
 
-    /// Reads a receipt; `None` if a part is missing.
-    pub(super) async fn read_receipt(
+    /// `None` if a part is missing.
+    pub(super) async fn read_attachment(
         &self,
         id: Uuid,
-        name: ReceiptName,
-    ) -> Result<Option<Bytes>, RecordsError> {
-        let mut receipt = Vec::with_capacity(name.bytes.min(self.options.receipt_bytes_max));
+        name: &Attachment,
+    ) -> Result<Option<Vec<u8>>, RecordsError> {
+        if let Some(place) = &name.place {
+            return self.options.bulk.get(place).await.map_err(unreachable_bucket);
+        }
+        let mut value = Vec::with_capacity(name.bytes.min(self.options.receipt_bytes_max));
         for some in name.keys(id).chunks(BATCH_PARTS * AT_ONCE) {
             for parts in try_join_all(some.chunks(BATCH_PARTS).map(|keys| self.read_batch(keys))).await? {
                 for part in parts {
                     let Some(part) = part else { return Ok(None) };
-                    receipt.extend_from_slice(part.as_ref());
+                    value.extend_from_slice(part.as_ref());
                 }
             }
         }
-        Ok((receipt.len() == name.bytes).then(|| receipt.into()))
+        Ok((value.len() == name.bytes).then_some(value))
     }
 
-    /// Removes a receipt.
-    pub(super) async fn remove_receipt(&self, id: Uuid, name: ReceiptName) -> Result<(), RecordsError> {
+    /// An object that stays must not keep a record, because its bucket may have been given up.
+    pub(super) async fn remove_attachment(&self, id: Uuid, name: &Attachment) -> Result<(), RecordsError> {
+        if let Some(place) = &name.place
+            && let Err(error) = self.options.bulk.delete(place).await
+        {
+            tracing::warn!(request = %id, %place, %error, "can't delete an unused object");
+        }
         self.delete(&name.keys(id)).await
     }
 
@@ -103,10 +139,12 @@ impl Inner {
         Ok(())
     }
 
-    /// Removes a receipt without a reference. If that fails, DynamoDB removes it later.
-    pub(super) async fn drop_receipt(&self, id: Uuid, name: ReceiptName) {
-        if let Err(error) = self.remove_receipt(id, name).await {
-            tracing::warn!(request = %id, %error, "can't delete an unused receipt; it will expire");
+    /// Removes attachments without a reference. If that fails, they expire.
+    pub(super) async fn discard(&self, id: Uuid, names: impl IntoIterator<Item = Attachment>) {
+        for name in Vec::from_iter(names) {
+            if let Err(error) = self.remove_attachment(id, &name).await {
+                tracing::warn!(request = %id, %error, "can't delete an unused part of a record; it will expire");
+            }
         }
     }
 
@@ -169,6 +207,10 @@ impl Inner {
         );
         self.unavailable(self.service.explain_entry(operation, "ThrottlingException", Some(&what)))
     }
+}
+
+fn unreachable_bucket(source: crate::registry::Failure) -> RecordsError {
+    RecordsError::Unavailable { source }
 }
 
 /// Counts how often in a row a batch was sent without any progress.
