@@ -283,8 +283,17 @@ impl Deployed {
 
 /// Installs or upgrades the chart with values besides those for this cluster, and does not wait.
 pub fn helm(values: &Value) {
-    let command = "upgrade --install quorate daemons/deploy -n quorate -f tests/kubernetes/values.yaml -f -";
-    run("helm", &Vec::from_iter(command.split(' ')), &values.to_string());
+    helm_with("daemons/deploy", values);
+}
+
+/// The same with another chart.
+pub fn helm_with(chart: &str, values: &Value) {
+    let flags = "-n quorate -f tests/kubernetes/values.yaml -f -".split(' ');
+    run(
+        "helm",
+        &Vec::from_iter(["upgrade", "--install", "quorate", chart].into_iter().chain(flags)),
+        &values.to_string(),
+    );
 }
 
 /// Waits until all daemons have their present template, and are ready.

@@ -1,12 +1,13 @@
-//! A rolling upgrade from the newest release under load, and the way back from half of it.
+//! Rolling upgrades from releases under load, and the way back from half of one.
 
+use crate::engines::large_module;
 use quorate_tests::{
     Data, Ledger, NONE, eventually_within,
-    kubernetes::{Deployed, GATEWAY, PATIENCE, await_rollout, helm, in_namespace, load_image},
+    kubernetes::{Deployed, GATEWAY, PATIENCE, await_rollout, helm, helm_with, in_namespace, load_image},
     ledger,
 };
 use serde_json::{Value, json};
-use std::{env, path::Path, time::Duration};
+use std::{env, path::Path, process::Command, time::Duration};
 
 /// A pod of the ledger that is not being deleted.
 #[derive(Debug)]
@@ -69,8 +70,10 @@ const NEW: &str = "quorate:local";
 async fn a_ledger_is_upgraded_under_load_after_going_back_from_half_way() {
     let (platform, desk) = (Deployed::for_chart().await, Data::empty());
     load_image(Path::new(&env::var_os("PREVIOUS_PROGRAM").expect("tests/all builds it")), OLD);
-    let install =
-        |image: &str, more: &str| helm(&json!({ "image": image, "config": format!("{NONE}{more}") }));
+    // That release has no setting for a node selector.
+    let install = |image: &str, more: &str| {
+        helm(&json!({ "image": image, "architecture": "any", "config": format!("{NONE}{more}") }));
+    };
     install(OLD, "");
     await_rollout();
     eventually_within(PATIENCE, "a gateway", || platform.get("/readyz")).await;
@@ -112,4 +115,71 @@ async fn a_ledger_is_upgraded_under_load_after_going_back_from_half_way() {
     );
     // Only the new rules have this.
     desk.answer(&["set", "account", "--state-mib", "16", "--url", GATEWAY]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
+async fn a_cluster_of_0_1_4_is_upgraded_under_load_with_its_values_and_its_backup_restores() {
+    let (platform, desk) = (Deployed::for_chart().await, Data::empty());
+    load_image(Path::new(&env::var_os("PROGRAM_OF_0_1_4").expect("tests/all builds it")), OLD);
+    let (chart, boto) = (desk.place("chart.tar.gz"), platform.boto());
+    let archive = ["archive", "--prefix=quorate/", "--output", &chart, "02d6f6e:daemons/deploy"];
+    let repository = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+    assert!(Command::new("git").args(archive).current_dir(repository).status().expect("it runs").success());
+    boto.create_bucket("backups");
+    let mut values =
+        json!({ "image": OLD, "config": NONE, "backup": { "url": "s3://backups/quorate", "every": "24h" } });
+    helm_with(&chart, &values);
+    await_rollout();
+    eventually_within(PATIENCE, "a gateway", || platform.get("/readyz")).await;
+    let run = async |arguments: &[&str]| {
+        let arguments = [arguments, &["--url", GATEWAY]].concat();
+        eventually_within(PATIENCE, arguments[0], async || {
+            let output = desk.run_within(PATIENCE, &arguments).await;
+            (output.code == Some(0)).then(|| output.stdout.trim().to_owned())
+        })
+        .await
+    };
+    run(&["deploy", ledger::MODULE, "--state-mib", "16", "--env", "PIN=1234"]).await;
+    run(&["deploy", &large_module(&desk, "sign.wasm", 2, "!"), "--export", "sign"]).await;
+    run(&["call", "account.open", "ada 70"]).await;
+    in_namespace("exec deploy/cluster -- quorate backups take --config /etc/quorate/quorate.toml");
+    let mut ledger = Ledger::at(GATEWAY.into(), platform.http.clone(), 1).await;
+    ledger.answered(10).await;
+    let claims = || in_namespace("get persistentvolumeclaims -o=name");
+    let disks = claims();
+
+    values["image"] = json!(NEW);
+    helm(&values);
+    eventually_within(2 * PATIENCE, "the new pods", async || runs(NEW).await.then_some(())).await;
+    await_rollout();
+    ledger.answered(10).await;
+    assert_eq!(claims(), disks, "each replica has kept its journal");
+    let mounted =
+        in_namespace("get pods -l quorate.io/pod -o=jsonpath={.items[*].spec.volumes[*].secret.secretName}");
+    assert!(mounted.split(' ').all(|secret| secret.ends_with("-keys")), "{mounted}");
+
+    values["aws"] = json!({ "bucket": "bulk" });
+    helm(&values);
+    await_rollout();
+    let modules = || {
+        boto.call("s3.list_objects_v2", json!({ "Bucket": "bulk", "Prefix": "modules/" }))["KeyCount"]
+            .as_u64()
+    };
+    eventually_within(PATIENCE, "the move of the module", async || (modules() == Some(1)).then_some(()))
+        .await;
+    assert_eq!(run(&["call", "sign", "a"]).await, "a!");
+    assert!(ledger.finish().await >= 20);
+
+    platform.lose_cluster();
+    let listed = boto.call("s3.list_objects_v2", json!({ "Bucket": "backups" }));
+    let names = listed["Contents"].as_array().into_iter().flatten();
+    let mut names = names
+        .filter_map(|object| object["Key"].as_str()?.strip_prefix("quorate/")?.strip_suffix("/manifest"));
+    values["backup"]["restore"] = json!(names.next_back().expect("0.1.4 has taken one"));
+    helm(&values);
+    await_rollout();
+    assert_eq!(run(&["call", "account.balance", "ada"]).await, "70");
+    assert_eq!((run(&["call", "sign", "b"]).await.as_str(), modules()), ("b!", Some(2)));
+    assert!(run(&["functions", "show", "account"]).await.contains("PIN"));
 }
