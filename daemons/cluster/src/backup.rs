@@ -18,6 +18,7 @@ mod schedule;
 mod size;
 mod sleepers;
 mod start;
+mod summoned;
 mod survey;
 mod take;
 mod vault;

@@ -402,6 +402,7 @@ impl Cluster {
         let now = Instant::now();
         self.started.retain(|_, at| now.duration_since(*at) < RECENT);
         self.on_listed(&running);
+        self.read_summonses().await?;
         self.inquiries.retain(&self.sets);
         let mut events = Vec::new();
         let mut missing = Vec::new();

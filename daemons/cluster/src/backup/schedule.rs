@@ -127,8 +127,11 @@ pub async fn upload(
         return Ok(None);
     }
     let (vault, scratch) = (Vault::open(config).await?, Scratch::new(&config.data)?);
-    let origin =
-        Origin { engine: Arc::clone(&engine), key: (config.engines.store != EMBEDDED).then_some(key) };
+    let origin = Origin {
+        engine: Arc::clone(&engine),
+        key: (config.engines.store != EMBEDDED).then_some(key),
+        vault: Some(&vault),
+    };
     let manifest = fill(config, origin, Draft::begin(scratch.path())?, true).await?;
     let name = vault.upload(scratch.path(), &manifest).await?;
     note_success(&engine, &manifest, Some(URL)).await;

@@ -2,7 +2,7 @@
 //!
 //! All workers hold back their ordered calls while the copy of the database begins. Each group then takes a checkpoint, and goes on
 //! without waiting for the others. So that nobody waits for a group that hangs, each one first has to answer a question.
-//! Sets that sleep are read before all that (`sleepers`), and stay asleep until the copy has begun.
+//! Sets that sleep are read before all that (`sleepers`, or `summoned` for volumes), and stay asleep until the copy has begun.
 
 use super::{
     error::{BackupError, refused, writing},
@@ -12,7 +12,9 @@ use super::{
     metadata::Metadata,
     size::expected_bytes,
     sleepers::Sleepers,
+    summoned::Summoned,
     survey::{Holder, State, Survey},
+    vault::Vault,
     verify::verify,
 };
 use crate::copies::{Source, receive};
@@ -22,7 +24,7 @@ use futures::{
     future::{LocalBoxFuture, OptionFuture, join_all},
     stream::BoxStream,
 };
-use quorate_config::Config;
+use quorate_config::{Config, PodBackend};
 use quorate_engines::{Durability, Engine, clock, sqlite};
 use quorate_formats::{
     backup,
@@ -56,10 +58,12 @@ const PROBE: Duration = Duration::from_secs(10);
 type Parts = BoxStream<'static, Result<Bytes, Status>>;
 
 /// The platform of which a backup is taken.
-pub(super) struct Origin {
+pub(super) struct Origin<'a> {
     pub(super) engine: Arc<Engine>,
     /// The cluster service's private key, if the backup gets a copy of the store's records in place of the embedded database.
     pub(super) key: Option<Zeroizing<Vec<u8>>>,
+    /// Where its earlier backups are, if they are in S3.
+    pub(super) vault: Option<&'a Vault>,
 }
 
 struct Taking<'a> {
@@ -69,6 +73,8 @@ struct Taking<'a> {
     engine: Arc<Engine>,
     states: States,
     sleepers: Sleepers,
+    /// In place of those, if the journals are on volumes.
+    summoned: Option<Summoned<'a>>,
     pause: Option<Pause>,
     /// For each function, the number of replicas that have sent something useless.
     skipped: BTreeMap<String, usize>,
@@ -98,9 +104,13 @@ pub async fn take(
             Some(manifest) => manifest.duplicate(&config.data, draft).map(|()| verify(to))?.await,
             None => {
                 let engine = embedded(config, is_running).await?;
-                let manifest =
-                    fill(config, Origin { engine: Arc::clone(&engine), key: None }, draft, is_running)
-                        .await?;
+                let manifest = fill(
+                    config,
+                    Origin { engine: Arc::clone(&engine), key: None, vault: None },
+                    draft,
+                    is_running,
+                )
+                .await?;
                 let is_scheduled = config.backup.folder.as_deref().is_some_and(|it| to.parent() == Some(it));
                 note_success(&engine, &manifest, is_scheduled.then_some(FOLDER)).await;
                 Ok(manifest)
@@ -130,7 +140,7 @@ async fn embedded(config: &Config, is_running: bool) -> Result<Arc<Engine>, Back
 
 pub(super) async fn fill(
     config: &Config,
-    Origin { engine, key }: Origin,
+    Origin { engine, key, vault }: Origin<'_>,
     draft: Draft<'_>,
     is_running: bool,
 ) -> Result<Manifest, BackupError> {
@@ -141,17 +151,24 @@ pub(super) async fn fill(
     let state = state_folder(data);
     let _room = draft.claim_room(Some(&state), expected_bytes(&engine, &states, &state).await?)?;
     let sleepers = Sleepers::new(state_folder(data), to)?;
-    let mut taking = Taking { key, data, to, engine, states, sleepers, pause, skipped, broken, slow };
+    let summoned =
+        (config.backend == PodBackend::Kubernetes).then(|| Summoned::new(vault, to)).transpose()?;
+    let mut taking =
+        Taking { key, data, to, engine, states, sleepers, summoned, pause, skipped, broken, slow };
     let mut attempts = ATTEMPTS.map(Duration::from_secs).into_iter().peekable();
-    let mut manifest = loop {
+    let taken = loop {
         let hold = attempts.next().expect("the last attempt takes what it gets");
         let taken = taking.attempt(hold, attempts.peek().is_none()).await;
         taking.end_pause().await;
-        if let Some(manifest) = taken? {
-            break manifest;
+        if let Some(taken) = taken.transpose() {
+            break taken;
         }
     };
+    if let Some(summoned) = &mut taking.summoned {
+        summoned.release(taking.engine.store()).await;
+    }
     drop(taking);
+    let mut manifest = taken?;
     manifest.write(draft.path())?;
     draft.finish().map(|()| manifest)
 }
@@ -180,6 +197,9 @@ impl Taking<'_> {
     async fn pause_and_survey(&mut self) -> Result<Survey, BackupError> {
         let first = self.survey().await?;
         self.read_sleepers(&first);
+        if let Some(summoned) = &mut self.summoned {
+            summoned.get(&first, self.engine.store(), &self.states).await;
+        }
         if !first.states.values().any(|state| matches!(state.holder, Holder::Group(_) | Holder::Sleeper(..)))
         {
             return Ok(first);
@@ -191,7 +211,23 @@ impl Taking<'_> {
         Ok(second)
     }
 
+    fn take_sleeper(
+        &mut self,
+        name: &str,
+        state: &State,
+        set: &SetRecord,
+        to: &Path,
+    ) -> Option<io::Result<Heritage>> {
+        match &self.summoned {
+            Some(summoned) => summoned.take(name, state, to),
+            None => self.sleepers.take(set, to),
+        }
+    }
+
     fn read_sleepers(&mut self, survey: &Survey) {
+        if self.summoned.is_some() {
+            return;
+        }
         self.sleepers.read(survey, || match &self.key {
             Some(key) => Ok(EnvironmentKey::new(key)),
             None => {
@@ -267,7 +303,7 @@ impl Taking<'_> {
                     let source = Source::File(backup::file(&state_folder(self.data), state.function.name()));
                     (Some(source.write_checked(&file)), None)
                 }
-                (None, Holder::Sleeper(set, _)) => match self.sleepers.take(set, &file) {
+                (None, Holder::Sleeper(set, _)) => match self.take_sleeper(name, state, set, &file) {
                     Some(Err(why)) => (None, Some(why.to_string())),
                     saved => (saved, None),
                 },

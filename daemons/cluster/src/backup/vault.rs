@@ -178,17 +178,7 @@ impl Vault {
         for (file, stem) in stems(name, manifest) {
             let path = draft.path().join(file);
             path.parent().map_or(Ok(()), fs::create_dir_all).map_err(writing(to))?;
-            let mut file =
-                File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(writing(to))?;
-            for part in 0_u64.. {
-                let object = format!("{stem}.{part}");
-                let content =
-                    self.get(&object).await?.ok_or_else(|| self.error(format!("{object} is damaged")))?;
-                file.write_all(&content).and_then(|()| file.sync_data()).map_err(writing(to))?;
-                if content.len() < PART_BYTES {
-                    break;
-                }
-            }
+            self.download(&stem, &path).await?;
         }
         let mut written = manifest.clone();
         written.write(draft.path())?;
@@ -196,6 +186,36 @@ impl Vault {
             return Err(self.error(format!("the files of {name} differ from its manifest")));
         }
         draft.finish()
+    }
+
+    /// Writes one file of a backup to a new one. Returns whether the backup has it.
+    pub(super) async fn fetch_file(
+        &self,
+        name: &str,
+        manifest: &Manifest,
+        file: &Path,
+        to: &Path,
+    ) -> Result<bool, BackupError> {
+        let Some((_, stem)) = stems(name, manifest).into_iter().find(|(its, _)| file == Path::new(its))
+        else {
+            return Ok(false);
+        };
+        self.download(&stem, to).await.map(|()| true)
+    }
+
+    async fn download(&self, stem: &str, to: &Path) -> Result<(), BackupError> {
+        let mut file =
+            File::options().write(true).create_new(true).mode(0o600).open(to).map_err(writing(to))?;
+        for part in 0_u64.. {
+            let object = format!("{stem}.{part}");
+            let content =
+                self.get(&object).await?.ok_or_else(|| self.error(format!("{object} is damaged")))?;
+            file.write_all(&content).and_then(|()| file.sync_data()).map_err(writing(to))?;
+            if content.len() < PART_BYTES {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes these backups, and what interrupted uploads and deletions have left.

@@ -52,7 +52,10 @@ impl Cluster {
         }
         let has_begun = |set: &&SetRecord| {
             let is_new = |member| !self.is_outdated(set, member) || self.states.due.contains_key(&member.pod);
-            set.function.keeps_state() && set.stopped.is_none() && set.members().any(is_new)
+            set.function.keeps_state()
+                && set.stopped.is_none()
+                && set.sleep.is_none()
+                && set.members().any(is_new)
         };
         let rolling = BTreeSet::from_iter(self.outdated_sets().filter(has_begun).map(|set| set.function));
         rolling.len() < ROLLING_MAX || rolling.contains(&function)

@@ -82,6 +82,8 @@ pub(super) struct Observations {
     unwritable: BTreeSet<String>,
     /// The sleeping function that was looked at last.
     last_sleeper: String,
+    /// The functions whose states a backup wants to read.
+    summoned: BTreeSet<Function>,
     room: Room,
 }
 
@@ -148,6 +150,7 @@ impl Observations {
             liars,
             unwritable,
             last_sleeper: String::new(),
+            summoned: BTreeSet::new(),
             room: Room::new(memory_bytes().unwrap_or(MEMORY_BYTES)),
         })
     }

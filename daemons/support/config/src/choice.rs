@@ -46,6 +46,7 @@ choice!(super::Access, "auto" => super::Access::Auto, "open" => super::Access::O
 choice!(super::PodBackend, "process" => super::PodBackend::Process, "kubernetes" => super::PodBackend::Kubernetes);
 choice!(super::InternalTls, "on" => super::InternalTls::On, "off" => super::InternalTls::Off);
 choice!(super::Scaling, "on" => super::Scaling::On, "paused" => super::Scaling::Paused);
+choice!(super::Sleep, "on" => super::Sleep::On, "off" => super::Sleep::Off);
 choice!(super::Spread, "hard" => super::Spread::Hard, "soft" => super::Spread::Soft);
 choice!(super::Upgrades, "final" => super::Upgrades::Final, "reversible" => super::Upgrades::Reversible);
 choice!(super::Durability, "disk" => super::Durability::Disk, "process" => super::Durability::Process);

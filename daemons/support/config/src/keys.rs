@@ -96,6 +96,7 @@ keys! {
         "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "largest size of a replica's journal, and volume size of a [stateful](state.md) replica whose function has no `--state-mib`; smaller volumes are expanded";
         "kubernetes.storage_class" => Optional(kubernetes.storage_class, TextRule::WORD), "storage class of the volumes for state; by default that of the Kubernetes cluster";
         "kubernetes.replace_after" => Time(kubernetes.replace_after, from_ms(1000, DAY)), "how long a replica may wait for a node with its volume until another replica replaces it";
+        "kubernetes.sleep" => Choice(kubernetes.sleep), "`on`: the pods of an idle stateful function [end](../daemons/deploy/README.md#let-idle-functions-sleep) after its `keep_alive`, and its volumes stay. `off`: they keep running";
         "kubernetes.upgrades" => Choice(kubernetes.upgrades), "`final`: a stateful function adopts new rules of execution once all its pods have the new image, and the daemons adopt new formats once all of them have it. `reversible`: they do not, so that you can [go back](upgrades.md#go-back)";
         "kubernetes.node_selector" => Pairs(kubernetes.node_selector), "labels that a node needs to run workers and replicas, such as `{ pool = \"quorate\" }`";
         "kubernetes.tolerations" => List(kubernetes.tolerations, TAINTS), "taints that workers and replicas tolerate, each as `KEY=VALUE:EFFECT`; without the value or the effect, any matches";

@@ -19,7 +19,7 @@ pub use error::{ConfigError, ConfigErrorKind, ConfigErrors, ValueSource};
 pub use keys::{parse_time, quantity};
 pub use load::{EffectiveSetting, FILE, LoadedConfig, Sources};
 pub use outbound::Outbound;
-pub use pods::{Kubernetes, PodBackend, Spread, Upgrades};
+pub use pods::{Kubernetes, PodBackend, Sleep, Spread, Upgrades};
 pub use quorate_engines::{Durability, registry::Engines};
 pub use quorate_formats::group::Replication;
 pub use quorate_request::FunctionLimits;

@@ -52,6 +52,21 @@ pub struct Kubernetes {
     /// Whether an upgrade becomes final by itself.
     #[serde(default)]
     pub upgrades: Upgrades,
+    /// Whether the pods of an idle state end.
+    #[serde(default)]
+    pub sleep: Sleep,
+}
+
+/// Whether states sleep in Kubernetes, where a pod may take longer to get its volume back than a request lasts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Sleep {
+    /// They stay awake.
+    #[default]
+    Off,
+    /// They sleep as on a single machine.
+    On,
 }
 
 /// What a replica group does once all its members have a program with newer rules of execution.
@@ -86,6 +101,7 @@ impl Default for Kubernetes {
             annotations: BTreeMap::new(),
             priority_class: None,
             upgrades: Upgrades::Final,
+            sleep: Sleep::Off,
         }
     }
 }

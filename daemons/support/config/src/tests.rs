@@ -116,8 +116,10 @@ fn every_key_can_be_set_in_the_file() {
         [sqs]
         prefix = "q-"
         [dynamo]
+        shards = 16
         table = "records"
         [etcd]
+        quota_mib = 4096
         endpoints = "http://a:2379, https://b:2379/"
         prefix = "q/"
         history = "all"
@@ -137,6 +139,7 @@ fn every_key_can_be_set_in_the_file() {
         disk = "500M"
         storage_class = "gp3"
         replace_after = "1h"
+        sleep = "on"
         upgrades = "reversible"
         node_selector = { pool = "quorate" }
         tolerations = ["pool"]
@@ -146,8 +149,8 @@ fn every_key_can_be_set_in_the_file() {
     )
     .expect("loads");
     let unset = loaded.in_force().into_iter().filter(|value| value.place == ValueSource::Default);
-    // These need the cargo feature `s3`, so the tests of backups in S3 set them.
-    assert_eq!(Vec::from_iter(unset.map(|value| value.key)), ["backup.url", "backup.restore"]);
+    // These need the cargo feature `s3`, so the tests with S3 set them.
+    assert_eq!(Vec::from_iter(unset.map(|value| value.key)), ["backup.url", "backup.restore", "aws.bucket"]);
     assert_eq!(loaded.config.functions.of(BuiltIn::Add).replication, Replication::None);
     assert_eq!(loaded.config.functions.of(BuiltIn::Mul).replication, Replication::Byzantine { f: 2 });
     assert_eq!(loaded.config.functions.of(BuiltIn::Mul).slots, 32);

@@ -2,9 +2,11 @@
 
 mod pause;
 mod record;
+mod summons;
 
 pub use pause::{PAUSES, Pause};
 pub use record::{COMPLETE, STATES, StateCopy, StateRecord, backup_times};
+pub use summons::Summons;
 
 use crate::set::{Journal, Member, SetRecord, SetState};
 use bytes::Bytes;

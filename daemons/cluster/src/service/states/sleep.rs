@@ -19,7 +19,10 @@ use quorate_formats::{
     state::{Lineage, Status},
 };
 use quorate_lifecycle::{Cause, Facts, Group, GroupId, Process, Rest};
-use quorate_records::set::{SetRecord, Sleep};
+use quorate_records::{
+    set::{SetRecord, Sleep},
+    states::Summons,
+};
 use quorate_transport::{
     calendar,
     proto::{CloseRequest, CloseResponse, ClosedState},
@@ -36,6 +39,8 @@ const IDLE_MIN: Duration = Duration::from_secs(1);
 const CHECK_EVERY_MS: u64 = 24 * 3_600_000;
 /// The number of sleepers whose disks are compared with the store in each [`COMPARE`].
 const LOOKS_MAX: usize = 32;
+/// The same for volumes, each of which takes a request to the API server.
+const LOOKS_AT_VOLUMES_MAX: usize = 1;
 
 /// What the service knows about the sleep of one function.
 #[derive(Default)]
@@ -110,11 +115,25 @@ impl Observations {
 }
 
 impl Cluster {
-    /// Whether the set of a state sleeps when it is idle. A pod in Kubernetes may take longer to get its volume back than a
-    /// request lasts.
+    /// Whether the set of a state sleeps when it is idle.
     fn may_sleep(&self, function: Function) -> bool {
         let settings = self.config.functions.of(function);
-        settings.sets_min == 0 && settings.scaling == Scaling::On && self.states.copies.state.is_some()
+        let is_allowed = self.states.copies.state.is_some() || self.sleeps_on_volumes();
+        settings.sets_min == 0 && settings.scaling == Scaling::On && is_allowed
+    }
+
+    fn sleeps_on_volumes(&self) -> bool {
+        self.states.copies.state.is_none() && self.config.kubernetes.sleep == quorate_config::Sleep::On
+    }
+
+    /// Marks the functions that a backup waits for, and those that it has released.
+    pub(in crate::service) async fn read_summonses(&mut self) -> Result<(), ClusterError> {
+        if self.sleeps_on_volumes() {
+            let now = Summons::all(self.engine.store()).await?;
+            let before = std::mem::replace(&mut self.states.summoned, now.clone());
+            before.union(&now).for_each(|function| self.states.touch(*function));
+        }
+        Ok(())
     }
 
     /// The latest alarm for which a set has to wake now.
@@ -148,11 +167,12 @@ impl Cluster {
 
     /// Marks the next few sleepers.
     pub(super) fn touch_sleepers(&mut self) {
+        let looks = if self.states.copies.state.is_some() { LOOKS_MAX } else { LOOKS_AT_VOLUMES_MAX };
         let Observations { functions, changed, last_sleeper, .. } = &mut self.states;
         let last = std::mem::take(last_sleeper);
         let later = functions.range::<str, _>((Bound::Excluded(&*last), Bound::Unbounded));
         let earlier = functions.range::<str, _>((Bound::Unbounded, Bound::Included(&*last)));
-        for (name, _) in later.chain(earlier).filter(|(_, of)| of.is_resting()).take(LOOKS_MAX) {
+        for (name, _) in later.chain(earlier).filter(|(_, of)| of.is_resting()).take(looks) {
             last_sleeper.clone_from(name);
             changed.insert(name.clone());
         }
@@ -177,6 +197,7 @@ impl Cluster {
         match slumber.closed {
             _ if set.sleep.is_some() => Rest::Asleep,
             Some((incarnation, _)) if is_present(incarnation) => Rest::Closed,
+            _ if self.states.summoned.contains(&set.function) => Rest::Awake,
             _ if slumber.is_closing || slumber.busy_until.is_some() || !self.may_sleep(set.function) => {
                 Rest::Awake
             }
@@ -185,8 +206,8 @@ impl Cluster {
     }
 
     pub(super) fn is_check_due(&self, set: &SetRecord) -> bool {
-        set.sleep
-            .is_some_and(|sleep| self.engine.records().now_ms().abs_diff(sleep.since_ms) >= CHECK_EVERY_MS)
+        let is_old = |sleep: Sleep| self.engine.records().now_ms().abs_diff(sleep.since_ms) >= CHECK_EVERY_MS;
+        set.sleep.is_some_and(|sleep| is_old(sleep) || self.states.summoned.contains(&set.function))
     }
 
     /// See [`Facts::is_needed`].
