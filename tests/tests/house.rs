@@ -150,9 +150,10 @@ fn no_source_file_is_too_long_to_read() {
 /// another one (`Records::now_ms`, `Instant`).
 #[test]
 fn daemons_read_the_system_clock_only_for_dates() {
-    const DATES: [&str; 21] = [
+    const DATES: [&str; 22] = [
         "daemons/cluster/src/backup/identity.rs",
         "daemons/cluster/src/backup/schedule.rs",
+        "daemons/cluster/src/backup/summoned.rs",
         "daemons/cluster/src/backup/take.rs",
         "daemons/support/transport/src/calendar.rs",
         "daemons/gateway/src/metrics.rs", // messages have the agreed time

@@ -12,8 +12,8 @@ use super::{
 };
 use quorate_config::Config;
 use quorate_engines::{
-    bucket::{self, Bucket, Unreadable},
-    registry::Failure,
+    bucket::{Bucket, Unreadable},
+    registry::{Failure, open_bucket},
 };
 use quorate_formats::{
     hex,
@@ -78,7 +78,7 @@ impl Vault {
             ));
         };
         let key = read_key(key)?;
-        let bucket = bucket::open(&config.engines.settings, &url)
+        let bucket = open_bucket(&config.engines.settings, &url)
             .await
             .map_err(|source| BackupError::Vault { url: url.clone(), source })?;
         Ok(Self { url, bucket, key, every: config.backup.every })

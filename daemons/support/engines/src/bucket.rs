@@ -6,10 +6,10 @@ mod s3;
 #[cfg(feature = "s3")]
 pub use s3::S3;
 
-use crate::registry::{Failure, Settings};
+use crate::failure::Failure;
 use async_trait::async_trait;
 
-/// Whether this program can [`open`] a bucket.
+/// Whether this program can [open](crate::registry::open_bucket) a bucket.
 pub const IS_BUILT: bool = cfg!(feature = "s3");
 
 /// The objects below one prefix. All methods fail when the service is unreachable or refuses.
@@ -41,17 +41,4 @@ pub fn split_url(url: &str) -> Option<(&str, &str)> {
     let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-');
     ((3..=63).contains(&bucket.len()) && bucket.bytes().all(is_allowed))
         .then(|| (bucket, prefix.trim_matches('/')))
-}
-
-/// The objects below `s3://BUCKET/PREFIX`. This sends no request.
-///
-/// # Errors
-/// When the URL is malformed, or the program lacks the feature `s3`.
-#[cfg_attr(not(feature = "s3"), expect(unused_variables))]
-pub async fn open(settings: &Settings, url: &str) -> Result<Box<dyn Bucket>, Failure> {
-    let (bucket, prefix) = split_url(url).ok_or("expected s3://BUCKET/PREFIX")?;
-    cfg_select! {
-        feature = "s3" => Ok(Box::new(S3::new(&crate::registry::aws_config(settings).await, bucket, prefix))),
-        _ => Err("this program was built without the cargo feature `s3`".into()),
-    }
 }

@@ -5,10 +5,11 @@
 //! it whatever its own settings are.
 
 use crate::{
-    bucket::{self, Bucket, Unreadable},
-    registry::{EMBEDDED, Engines, Failure},
+    bucket::{Bucket, Unreadable},
+    failure::Failure,
     store::{Store, StoreError},
 };
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
@@ -60,12 +61,37 @@ impl FromStr for Place {
     }
 }
 
-/// The places for bulk data. The default has none.
+/// What the settings say about bulk data.
 #[derive(Default)]
+pub(crate) struct BulkOptions {
+    /// The bucket for new objects.
+    pub(crate) bucket: Option<String>,
+    pub(crate) shards: u8,
+    /// Whether the records are outside the data folder.
+    pub(crate) has_shared_records: bool,
+    /// Whether the store is.
+    pub(crate) has_shared_store: bool,
+}
+
+/// A client for a bucket, which is being opened.
+type Opening = BoxFuture<'static, Result<Box<dyn Bucket>, Failure>>;
+
+/// The places for bulk data. The default has none.
 pub struct Bulk {
-    engines: Engines,
+    options: BulkOptions,
+    /// Opens the bucket of a name.
+    open: Box<dyn Fn(String) -> Opening + Send + Sync>,
     layout: watch::Sender<Option<Layout>>,
     buckets: Mutex<HashMap<String, Arc<dyn Bucket>>>,
+}
+
+impl Default for Bulk {
+    fn default() -> Self {
+        let options = BulkOptions { shards: FIRST_SHARDS, ..BulkOptions::default() };
+        Self::new(options, |name| {
+            Box::pin(async move { Err(format!("there is no client for the bucket {name}").into()) })
+        })
+    }
 }
 
 impl fmt::Debug for Bulk {
@@ -76,9 +102,11 @@ impl fmt::Debug for Bulk {
 
 impl Bulk {
     /// It has no places until it has [read](Self::read_layout) or [written](Self::write_layout) a layout.
-    #[must_use]
-    pub fn new(engines: Engines) -> Self {
-        Self { engines, ..Self::default() }
+    pub(crate) fn new(
+        options: BulkOptions,
+        open: impl Fn(String) -> Opening + Send + Sync + 'static,
+    ) -> Self {
+        Self { options, open: Box::new(open), layout: watch::Sender::default(), buckets: Mutex::default() }
     }
 
     /// Uses a client that is already open for the bucket of this name.
@@ -91,13 +119,13 @@ impl Bulk {
     /// The bucket for new objects.
     #[must_use]
     pub fn bucket_name(&self) -> Option<String> {
-        self.engines.settings.text("aws.bucket")
+        self.options.bucket.clone()
     }
 
     /// Whether a layout makes a difference with these engines.
     #[must_use]
     pub fn needs_layout(&self) -> bool {
-        self.engines.records != EMBEDDED || self.engines.store != EMBEDDED
+        self.options.has_shared_records || self.options.has_shared_store
     }
 
     /// Whether the new formats may be written.
@@ -121,7 +149,7 @@ impl Bulk {
     /// The number of shards that may have records. The table may have outlived the store.
     #[must_use]
     pub fn shards_to_read(&self) -> u8 {
-        self.engines.settings.number::<u8>("dynamo.shards").max(self.shards_to_write())
+        self.options.shards.max(self.shards_to_write())
     }
 
     /// Takes over the layout that the store has.
@@ -164,7 +192,7 @@ impl Bulk {
     /// Where a module goes, unless it stays in the store. The backup of a single machine copies only its database.
     #[must_use]
     pub fn place_of_module(&self, digest: &str) -> Option<Place> {
-        let id = self.layout.borrow().filter(|_| self.engines.store != EMBEDDED)?.id;
+        let id = self.layout.borrow().filter(|_| self.options.has_shared_store)?.id;
         Some(Place { bucket: self.bucket_name()?, key: format!("modules/{id}/{digest}") })
     }
 
@@ -178,7 +206,7 @@ impl Bulk {
     async fn bucket(&self, Place { bucket: name, .. }: &Place) -> Result<Arc<dyn Bucket>, Failure> {
         let mut buckets = self.buckets.lock().await;
         if !buckets.contains_key(name) {
-            let bucket = bucket::open(&self.engines.settings, &format!("s3://{name}")).await?;
+            let bucket = (self.open)(name.clone()).await?;
             buckets.insert(name.clone(), bucket.into());
         }
         Ok(Arc::clone(&buckets[name]))

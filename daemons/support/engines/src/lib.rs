@@ -19,6 +19,7 @@ pub mod clock;
 pub mod conformance;
 mod engine;
 pub mod error_causes;
+mod failure;
 pub mod queue;
 pub mod records;
 pub mod registry;

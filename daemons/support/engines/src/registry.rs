@@ -9,12 +9,14 @@ mod etcd;
 mod registration;
 mod sqlite;
 
+pub use crate::failure::Failure;
 #[cfg(feature = "sqs")]
 pub(crate) use aws::aws_config;
-pub use registration::{Failure, Part, Parts, Registration, Setting, Settings, Setup, TextRule};
+pub use registration::{Part, Parts, Registration, Setting, Settings, Setup, TextRule};
 
 use crate::{
-    bulk::Bulk,
+    bucket::{Bucket, split_url},
+    bulk::{Bulk, BulkOptions},
     engine::{Durability, Engine},
 };
 
@@ -64,12 +66,28 @@ impl Engines {
         self.queues == name || self.records == name || self.store == name
     }
 
+    /// Their places for bulk data.
+    #[must_use]
+    pub fn bulk(&self) -> Bulk {
+        let settings = self.settings.clone();
+        let options = BulkOptions {
+            bucket: settings.text("aws.bucket"),
+            shards: settings.number("dynamo.shards"),
+            has_shared_records: self.records != EMBEDDED,
+            has_shared_store: self.store != EMBEDDED,
+        };
+        Bulk::new(options, move |name| {
+            let settings = settings.clone();
+            Box::pin(async move { open_bucket(&settings, &format!("s3://{name}")).await })
+        })
+    }
+
     /// Opens each engine once. The embedded one has its file in `folder`.
     ///
     /// # Errors
     /// When the file can't be opened, or an engine can't be reached or rejects the connection.
     pub async fn open(&self, folder: &Path, durability: Durability) -> Result<Arc<Engine>, Failure> {
-        let (mut all, bulk) = (Parts::default(), Arc::new(Bulk::new(self.clone())));
+        let (mut all, bulk) = (Parts::default(), Arc::new(self.bulk()));
         for engine in ENGINES.iter().filter(|engine| self.uses(engine.name)) {
             let Some(open) = engine.open else { continue };
             let parts = open(Setup { settings: &self.settings, folder, durability, bulk: &bulk }).await?;
@@ -95,6 +113,19 @@ impl Engines {
             bulk,
             transactions: all.transactions,
         }))
+    }
+}
+
+/// The objects below `s3://BUCKET/PREFIX`. This sends no request.
+///
+/// # Errors
+/// When the URL is malformed, or the program lacks the feature `s3`.
+#[cfg_attr(not(feature = "s3"), expect(unused_variables))]
+pub async fn open_bucket(settings: &Settings, url: &str) -> Result<Box<dyn Bucket>, Failure> {
+    let (bucket, prefix) = split_url(url).ok_or("expected s3://BUCKET/PREFIX")?;
+    cfg_select! {
+        feature = "s3" => Ok(Box::new(crate::bucket::S3::new(&aws_config(settings).await, bucket, prefix))),
+        _ => Err("this program was built without the cargo feature `s3`".into()),
     }
 }
 

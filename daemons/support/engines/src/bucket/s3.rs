@@ -3,7 +3,7 @@
 use super::{Bucket, Unreadable};
 use crate::{
     aws::{self, Service},
-    registry::Failure,
+    failure::Failure,
 };
 use async_trait::async_trait;
 use aws_config::{Region, SdkConfig};

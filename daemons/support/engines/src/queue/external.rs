@@ -2,7 +2,7 @@
 //! messages are the only copy of the work.
 
 use super::Handle;
-use crate::registry::Failure;
+use crate::failure::Failure;
 use async_trait::async_trait;
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,10 +1,13 @@
 //! Queues in Amazon SQS, and records in Amazon DynamoDB. Both use the section `aws`.
 
-#[cfg(any(feature = "sqs", feature = "dynamo"))]
-use super::registration::{Failure, Parts, Settings};
 use super::registration::{Part, Registration, Setting, TextRule, is_url};
 use crate::{bucket::split_url, bulk::FIRST_SHARDS};
 use std::time::Duration;
+#[cfg(any(feature = "sqs", feature = "dynamo"))]
+use {
+    super::registration::{Parts, Settings},
+    crate::failure::Failure,
+};
 
 pub(super) const SQS: Registration = Registration {
     name: "sqs",

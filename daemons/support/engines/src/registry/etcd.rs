@@ -1,9 +1,12 @@
 //! Metadata in etcd.
 
-#[cfg(feature = "etcd")]
-use super::registration::{Failure, Parts, Settings};
 use super::registration::{Part, Registration, Setting, TextRule, is_url};
 use std::time::Duration;
+#[cfg(feature = "etcd")]
+use {
+    super::registration::{Parts, Settings},
+    crate::failure::Failure,
+};
 
 pub(super) const ETCD: Registration = Registration {
     name: "etcd",

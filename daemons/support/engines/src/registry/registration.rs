@@ -3,6 +3,7 @@
 use crate::{
     bulk::Bulk,
     engine::{Durability, Transactions},
+    failure::Failure,
     queue::Queues,
     records::Records,
     store::Store,
@@ -15,9 +16,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-
-/// Why an engine can't be opened or used, in one line.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// An engine that a configuration can choose.
 pub struct Registration {

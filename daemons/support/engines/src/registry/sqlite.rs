@@ -1,7 +1,7 @@
 //! Everything in one SQLite file.
 
-use super::registration::{Failure, Part, Parts, Registration, Setup};
-use crate::{engine::Engine, sqlite};
+use super::registration::{Part, Parts, Registration, Setup};
+use crate::{engine::Engine, failure::Failure, sqlite};
 
 pub(super) const SQLITE: Registration = Registration {
     name: "sqlite",

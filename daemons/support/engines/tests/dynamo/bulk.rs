@@ -7,7 +7,6 @@ use aws_sdk_dynamodb::types::AttributeValue;
 use quorate_engines::{
     Durability,
     bucket::{Bucket, S3},
-    bulk::Bulk,
     records::{Created, Finished, Lookup, NewRecord, Records, RecordsError},
     registry::Engines,
     sqlite,
@@ -28,7 +27,7 @@ impl Fixture {
             .send()
             .await
             .expect("created");
-        let bulk = Bulk::new(engines).with_bucket("bulk", Arc::new(fixture.bucket().await));
+        let bulk = engines.bulk().with_bucket("bulk", Arc::new(fixture.bucket().await));
         let folder = tempfile::tempdir().expect("a temporary folder");
         let store = sqlite::open(&folder.path().join("db"), Durability::Process).expect("it opens");
         bulk.write_layout(store.store()).await.expect("written");
@@ -102,7 +101,7 @@ async fn until_an_upgrade_is_final_nothing_is_written_that_the_release_before_ca
         .settings
         .texts
         .extend([("aws.bucket".into(), "bulk".into()), ("dynamo.shards".into(), "200".into())]);
-    let fixture = Fixture { bulk: Arc::new(Bulk::new(engines)), ..Fixture::new().await };
+    let fixture = Fixture { bulk: Arc::new(engines.bulk()), ..Fixture::new().await };
     let records = fixture.records().await;
     let refused = records.create(fixture.record_with(&text(1 << 20), None)).await;
     assert!(matches!(refused, Err(RecordsError::TooLarge { .. })));

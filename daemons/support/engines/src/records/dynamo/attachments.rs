@@ -209,7 +209,7 @@ impl Inner {
     }
 }
 
-fn unreachable_bucket(source: crate::registry::Failure) -> RecordsError {
+fn unreachable_bucket(source: crate::failure::Failure) -> RecordsError {
     RecordsError::Unavailable { source }
 }
 
