@@ -65,6 +65,8 @@ pub struct Salvage {
     pub operations: Vec<Operation>,
     /// The state after these operations, with which a new group can begin.
     pub state: State,
+    /// The version of the service whose pages that state has.
+    pub version: u32,
     /// What the journals leave open.
     pub unproven: Option<Unproven>,
     /// The first stable checkpoint after `backup` at which the service has reached another state than 2f+1 replicas have signed.
@@ -247,6 +249,7 @@ impl<S: Service> Rescue<S> {
             backup: None,
             operations: Vec::new(),
             state: State::default(),
+            version: 0,
             unproven: None,
             differs_at: None,
         };
@@ -281,7 +284,7 @@ impl<S: Service> Rescue<S> {
         for holders in &states {
             for journal in holders.values() {
                 if journal.copied().map_or(Ok(true), |certificate| self.install(journal, certificate))? {
-                    self.found.state = self.state();
+                    self.take_state();
                     if holders.len() <= self.configuration.f as usize {
                         self.doubt(Sequence(0), states.iter().map(BTreeMap::len).sum());
                     }
@@ -296,10 +299,11 @@ impl<S: Service> Rescue<S> {
         self.execution.missing_version().map_or(Ok(()), |version| Err(RecoveryFailed::Version { version }))
     }
 
-    fn state(&self) -> State {
-        let mut state = self.execution.state().fork();
-        state.time = self.execution.stage().time;
-        state
+    /// Makes the state after the last executed batch the result.
+    fn take_state(&mut self) {
+        self.found.state = self.execution.state().fork();
+        self.found.state.time = self.execution.stage().time;
+        self.found.version = self.execution.version();
     }
 
     /// Takes a valid certificate for the last executed batch. If it is for this state, it proves all before.
@@ -308,13 +312,9 @@ impl<S: Service> Rescue<S> {
         if image.digest == certificate.state {
             let backup =
                 Backup::new(self.configuration.number, certificate.clone(), &image.protocol, image.service);
-            self.found = Salvage {
-                backup: Some(backup),
-                operations: Vec::new(),
-                state: self.state(),
-                unproven: None,
-                differs_at: None,
-            };
+            self.found.operations.clear();
+            (self.found.backup, self.found.unproven, self.found.differs_at) = (Some(backup), None, None);
+            self.take_state();
         } else {
             self.found.differs_at.get_or_insert(certificate.sequence);
         }
@@ -375,7 +375,7 @@ impl<S: Service> Rescue<S> {
             Some(unproven) => unproven.operations.extend(operations),
             None => {
                 self.found.operations.extend(operations);
-                self.found.state = self.state();
+                self.take_state();
             }
         }
         Ok(())
