@@ -2,6 +2,7 @@
 
 use axum::http::{HeaderMap, Version, header, request::Parts};
 use percent_encoding::percent_decode_str;
+use quorate_config::GatewayConfig;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The connection on which a request came: from the client, or from a proxy.
@@ -62,18 +63,14 @@ pub(crate) fn is_https(head: &Parts) -> bool {
     }
 }
 
-/// The address that tells one caller without a token from another. An address of a private network may be that of a proxy, so
-/// it stands for the one that it has added to `X-Forwarded-For`. With IPv6, a client has a whole network of 64 bits.
-pub(crate) fn client(head: &Parts) -> IpAddr {
-    let is_private = |address: IpAddr| match address {
-        IpAddr::V4(address) => address.is_loopback() || address.is_private(),
-        IpAddr::V6(address) => address.is_loopback() || address.is_unique_local(),
-    };
+/// The address that tells one caller without a token from another. That of a proxy stands for the one that it has added to
+/// `X-Forwarded-For`. With IPv6, a client has a whole network of 64 bits.
+pub(crate) fn client(config: &GatewayConfig, head: &Parts) -> IpAddr {
     let parse =
         |text: &str| text.parse().or_else(|_| text.parse().map(|with_port: SocketAddr| with_port.ip())).ok();
     let mut earlier: Vec<_> = listed(&head.headers, "x-forwarded-for").collect();
     let mut client = Peer::of(head).address.ip().to_canonical();
-    while is_private(client)
+    while config.is_proxy(client)
         && let Some(address) = earlier.pop().and_then(parse)
     {
         client = address.to_canonical();
@@ -105,8 +102,19 @@ mod tests {
             ("[::ffff:10.0.0.1]:1", "198.51.100.1, 203.0.113.7:4711, 192.168.0.1", "203.0.113.7"),
             ("[::1]:1", "2001:db8:1:2:3::4", "2001:db8:1:2::"),
         ] {
-            assert_eq!(client(&head(peer, "x-forwarded-for", forwarded_for)).to_string(), expected);
+            assert_eq!(
+                client(&GatewayConfig::default(), &head(peer, "x-forwarded-for", forwarded_for)).to_string(),
+                expected
+            );
         }
+    }
+
+    #[test]
+    fn a_visitor_from_a_private_network_does_not_choose_its_address_if_it_is_no_proxy() {
+        let config = GatewayConfig { proxies: vec!["10.0.1.0/24".into()], ..GatewayConfig::default() };
+        let seen =
+            |peer| client(&config, &head(peer, "x-forwarded-for", "203.0.113.7, 10.0.2.5")).to_string();
+        assert_eq!([seen("10.0.2.9:1"), seen("10.0.1.9:1")], ["10.0.2.9", "10.0.2.5"]);
     }
 
     #[test]

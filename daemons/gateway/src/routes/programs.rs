@@ -162,7 +162,7 @@ impl<'a> Exchange<'a> {
             Err(problem) if problem.status == StatusCode::TOO_MANY_REQUESTS => return Err(problem),
             _ if !is_public => (String::new(), is_welcome.map(|()| None)?),
             _ => {
-                let from = forwarded::client(head);
+                let from = forwarded::client(&gateway.config.gateway, head);
                 // The owner of a platform without tokens has no rate.
                 if is_welcome.is_err() || !from.is_loopback() {
                     access.check_stranger(&address.name, from, arrived.into_std())?;

@@ -3,16 +3,14 @@
 use super::{
     Config, ConfigErrorKind, FunctionConfig, FunctionLimits, Replication, TriggerConfig,
     choice::{Choice, listed},
-    outbound, triggers,
+    outbound,
+    texts::{BUCKET, CALLER, DOMAIN, FUNCTION, LABEL, OBJECT, QUANTITY, QUEUE, TAINTS},
+    triggers,
 };
 use quorate_dag::BuiltIn;
-use quorate_engines::{
-    bucket,
-    queue::external,
-    registry::{self, Part, TextRule},
-};
+use quorate_engines::registry::{self, Part, TextRule};
 use quorate_formats::function::{ALL_FUNCTIONS, LIMITS_MAX, PLATFORM_DIGITS_MAX, is_free_name};
-use quorate_formats::toleration::{Toleration, is_key};
+use quorate_formats::toleration::is_key;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -50,6 +48,7 @@ keys! {
         "gateway.tls_key" => File(gateway.tls_key), "PEM file with that certificate's key";
         "gateway.origins" => Origins(gateway.origins), "origins of [web pages](security.md#cross-origin-requests-cors) that may use the gateway (CORS), separated by commas";
         "gateway.domain" => Optional(gateway.domain, DOMAIN), "base domain for programs: the program `shop` gets [the hostname](programs.md#hostnames-and-origin-isolation) `shop.DOMAIN`";
+        "gateway.proxies" => List(gateway.proxies, outbound::RANGES), "addresses of the HTTP proxies whose `X-Forwarded-For` [names a visitor](http.md#concurrency-quotas-and-rate-limits); `[]` if there are none";
         "gateway.linger" => Time(gateway.linger, from_ms(0, HOUR)), "how long a standalone gateway keeps serving after SIGTERM, so that load balancers can stop sending requests to it; meanwhile `/readyz` returns 503";
         "tls.inside" => Choice(tls.inside), "mutual TLS between the platform's processes: `on` or `off`";
         "tls.ca" => File(tls.ca), "PEM file with the CA's certificate; by default the platform creates its own CA";
@@ -91,7 +90,7 @@ keys! {
         "kubernetes.prefix" => Text(kubernetes.prefix, OBJECT), "prefix of the names of Kubernetes objects";
         "kubernetes.spread" => Choice(kubernetes.spread), "`hard`: replicas of a set never share a node. `soft`: they share one if there are too few";
         "kubernetes.cpu" => Text(kubernetes.cpu, QUANTITY), "CPU request of each pod";
-        "kubernetes.memory" => Text(kubernetes.memory, QUANTITY), "memory request of each pod; the pod's limit is the larger of 1 GiB and this value, plus the memory limit of one call";
+        "kubernetes.memory" => Text(kubernetes.memory, QUANTITY), "memory request of each pod, apart from its module; the pod's limit is the larger of 1 GiB and this value, plus the memory for the module and for one call";
         "kubernetes.state_memory" => Text(kubernetes.state_memory, QUANTITY), "memory request of each [stateful](state.md) replica whose function has no `--state-mib`, if it exceeds `kubernetes.memory`; the limit of each pod in its worker set grows by twice this value, and by at least 4 GiB";
         "kubernetes.disk" => Text(kubernetes.disk, QUANTITY), "largest size of a replica's journal, and volume size of a [stateful](state.md) replica whose function has no `--state-mib`; smaller volumes are expanded";
         "kubernetes.storage_class" => Optional(kubernetes.storage_class, TextRule::WORD), "storage class of the volumes for state; by default that of the Kubernetes cluster";
@@ -372,54 +371,6 @@ pub(super) enum ValueRef<'a> {
     Time(&'a mut Duration, RangeInclusive<Duration>),
 }
 
-/// A prefix for Kubernetes objects, whose names may have 63 characters.
-const OBJECT: TextRule = TextRule {
-    expected: "up to 30 lower-case letters, digits and `-`, such as \"quorate-\"",
-    takes: |name| is_label(name.trim_end_matches('-'), 30) && name.len() <= 30,
-};
-
-const LABEL: TextRule = TextRule {
-    expected: "up to 63 lower-case letters, digits and `-`, or empty",
-    takes: |name| name.is_empty() || is_label(name, 63),
-};
-
-const DOMAIN: TextRule = TextRule {
-    expected: "a domain in small letters without `*`, scheme and port, such as \"apps.example.com\", or empty",
-    takes: |name| name.is_empty() || name.split('.').all(|label| is_label(label, 63)),
-};
-
-const BUCKET: TextRule = TextRule {
-    expected: "a URL such as \"s3://example-backups/quorate\", or empty",
-    takes: |url| url.is_empty() || bucket::split_url(url).is_some(),
-};
-
-const QUEUE: TextRule = TextRule {
-    expected: "the name, URL or ARN of a queue in SQS, such as \"orders.fifo\"",
-    takes: |address| address.is_empty() || external::split_address(address).is_some(),
-};
-
-const FUNCTION: TextRule = TextRule {
-    expected: "the name of a deployed function, such as \"resize\" or \"shop.order\"",
-    takes: |name| {
-        name.is_empty() || !name.contains([' ', '*', ',']) && name.split('.').next().is_some_and(is_free_name)
-    },
-};
-
-const CALLER: TextRule = TextRule {
-    expected: "up to 64 letters, digits, `-` and `_`",
-    takes: |name| name.is_empty() || triggers::is_name(name),
-};
-
-const TAINTS: TextRule = TextRule {
-    expected: "a list such as [\"dedicated=quorate:NoSchedule\"]",
-    takes: |taint| Toleration::parse(taint).is_some(),
-};
-
-const QUANTITY: TextRule = TextRule {
-    expected: "a quantity such as \"100m\", \"0.5\", \"128Mi\" or \"1Gi\"",
-    takes: |text| quantity(text).is_some(),
-};
-
 /// The names of the engines for a part.
 pub(super) fn engines(part: Part) -> Vec<&'static str> {
     registry::providers(part).map(|engine| engine.name).collect()
@@ -438,42 +389,6 @@ fn at_home(text: &str) -> PathBuf {
 /// would lead elsewhere.
 fn is_path(text: &str) -> bool {
     !text.contains(char::REPLACEMENT_CHARACTER)
-}
-
-/// Whether a text is a label in the sense of RFC 1123, such as the name of a namespace.
-fn is_label(text: &str, length_max: usize) -> bool {
-    let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    (1..=length_max).contains(&text.len())
-        && text.bytes().all(inner)
-        && !text.starts_with('-')
-        && !text.ends_with('-')
-}
-
-/// Parses a Kubernetes quantity, which is a number with an optional fraction and a unit. Returns `None` for
-/// zero and for malformed text.
-pub fn quantity(text: &str) -> Option<f64> {
-    const UNITS: [(&str, f64); 10] = [
-        ("", 1.0),
-        ("m", 1e-3),
-        ("k", 1e3),
-        ("M", 1e6),
-        ("G", 1e9),
-        ("T", 1e12),
-        ("Ki", 1024.0),
-        ("Mi", 1_048_576.0),
-        ("Gi", 1_073_741_824.0),
-        ("Ti", 1_099_511_627_776.0),
-    ];
-    let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
-    let (_, factor) = UNITS.iter().find(|(unit, _)| *unit == &text[number.len()..])?;
-    let digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    let is_one = !whole.is_empty()
-        && whole.len() + fraction.len() <= 20
-        && digits(whole)
-        && digits(fraction)
-        && number.bytes().any(|byte| matches!(byte, b'1'..=b'9'));
-    number.parse::<f64>().ok().filter(|_| is_one).map(|number| number * factor)
 }
 
 /// An origin as browsers send it: they leave out the port that the scheme implies.

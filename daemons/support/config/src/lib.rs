@@ -13,10 +13,11 @@ mod outbound;
 mod pods;
 #[cfg(test)]
 mod tests;
+mod texts;
 mod triggers;
 
 pub use error::{ConfigError, ConfigErrorKind, ConfigErrors, ValueSource};
-pub use keys::{parse_time, quantity};
+pub use keys::parse_time;
 pub use load::{EffectiveSetting, FILE, LoadedConfig, Sources};
 pub use outbound::Outbound;
 pub use pods::{Kubernetes, PodBackend, Sleep, Spread, Upgrades};
@@ -24,6 +25,7 @@ pub use quorate_engines::{Durability, registry::Engines};
 pub use quorate_formats::group::Replication;
 pub use quorate_request::FunctionLimits;
 pub use quorate_transport::tls::{InternalTls, Tls};
+pub use texts::quantity;
 pub use triggers::TriggerConfig;
 
 use quorate_dag::{BuiltIn, normal_name};
@@ -205,7 +207,7 @@ pub fn nearest<'a>(written: &str, names: impl IntoIterator<Item = &'a str>) -> O
 }
 
 /// Authentication and TLS of the gateway.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatewayConfig {
     /// When requests need a token.
     pub access: Access,
@@ -224,9 +226,39 @@ pub struct GatewayConfig {
     /// How long a separate gateway continues to serve after SIGTERM.
     #[serde(default)]
     pub linger: Duration,
+    /// The addresses and ranges of proxies that name the client of a request.
+    #[serde(default = "private_ranges")]
+    pub proxies: Vec<String>,
+}
+
+fn private_ranges() -> Vec<String> {
+    ["127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1", "fc00::/7"]
+        .map(String::from)
+        .into()
+}
+
+impl Default for GatewayConfig {
+    fn default() -> Self {
+        Self {
+            access: Access::default(),
+            tokens: None,
+            tls_cert: None,
+            tls_key: None,
+            origins: Vec::new(),
+            domain: None,
+            linger: Duration::ZERO,
+            proxies: private_ranges(),
+        }
+    }
 }
 
 impl GatewayConfig {
+    /// Whether a connection from this address may come from a proxy.
+    #[must_use]
+    pub fn is_proxy(&self, address: IpAddr) -> bool {
+        outbound::is_in(&self.proxies, address)
+    }
+
     /// The file of tokens.
     #[must_use]
     pub fn tokens(&self, data: &Path) -> PathBuf {

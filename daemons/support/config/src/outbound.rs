@@ -43,6 +43,11 @@ fn range(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
+/// Whether an address is in one of these [`RANGES`].
+pub(super) fn is_in(ranges: &[String], address: IpAddr) -> bool {
+    ranges.iter().filter_map(|text| range(text)).any(|range| range.contains(&address))
+}
+
 impl Outbound {
     /// Whether an entry other than a wildcard allows this origin or queue.
     #[must_use]
@@ -65,7 +70,7 @@ impl Outbound {
     /// Whether a private address is in one of the ranges.
     #[must_use]
     pub fn has_address(&self, address: IpAddr) -> bool {
-        self.private_ranges.iter().filter_map(|text| range(text)).any(|range| range.contains(&address))
+        is_in(&self.private_ranges, address)
     }
 }
 

@@ -77,6 +77,7 @@ fn every_key_can_be_set_in_the_file() {
         origins = "https://calc.example"
         domain = "apps.example"
         linger = "5s"
+        proxies = ["10.1.0.0/16"]
         [tls]
         inside = "on"
         ca = "ca.crt"

@@ -25,7 +25,7 @@ pub fn read_head(mut head: Parts, peer: IpAddr) -> (IpAddr, Option<String>) {
     ));
     black_box((cursor_of(&head).ok(), forwarded::sign(&head), origins::is_loopback(host)));
     (
-        forwarded::client(&head),
+        forwarded::client(&quorate_config::GatewayConfig::default(), &head),
         label(&GatewayConfig::default(), host).and_then(|(label, _)| name_of_label(label)),
     )
 }
