@@ -1,7 +1,8 @@
-"""Builds the files that users download: the archive with the program, the Helm chart, and the npm packages."""
+"""Builds the files that users download: the archive with the program, the container image, the Helm chart, and the npm packages."""
 
 import hashlib
 import json
+import os
 import shutil
 import tempfile
 from pathlib import Path
@@ -24,34 +25,65 @@ NPM_PACKAGES = {
 
 
 def check_tools(kinds: list[str]) -> None:
-    for kind, tool in {"archive": "protoc", "chart": "helm", "npm": "npm"}.items():
+    needs = [("archive", "protoc"), ("image", "protoc"), ("image", "buildah"), ("chart", "helm"), ("npm", "npm")]
+    for kind, tool in needs:
         if kind in kinds and not shutil.which(tool):
             raise ReleaseError(f"`{tool}` is not installed; install it, or choose other files with --only")
 
 
-def archive(sources: Sources, folder: Path) -> None:
+def build_program(sources: Sources) -> tuple[str, dict[str, str]]:
+    """The path of the program, and the documents that accompany it, by their paths below a prefix."""
     build = ["cargo", "build", *PROGRAM, "--profile", sources.profile, "--message-format=json-render-diagnostics"]
     messages = [json.loads(line) for line in sources.run(*build).splitlines()]
     (program,) = [message["executable"] for message in messages if message.get("executable")]
     crates = {Path(message["manifest_path"]).parent for message in messages if "manifest_path" in message}
-    name = f"quorate-{sources.version}-{sources.run('rustc', '--print=host-tuple').strip()}"
-
-    texts = {path: sources.run(program, "completions", shell) for shell, path in COMPLETIONS.items()}
-    texts["share/doc/quorate/THIRD-PARTY"] = notices([it for it in crates if not it.is_relative_to(sources.folder)])
+    texts = {"share/doc/quorate/THIRD-PARTY": notices([it for it in crates if not it.is_relative_to(sources.folder)])}
     for path in [*LICENCES, "CHANGELOG.md", "daemons/quorate/README.md"]:
         texts[f"share/doc/quorate/{Path(path).name}"] = (sources.folder / path).read_text()
+    return program, texts
 
+
+def write_texts(prefix: Path, texts: dict[str, str]) -> None:
+    for path, text in texts.items():
+        (prefix / path).parent.mkdir(parents=True, exist_ok=True)
+        (prefix / path).write_text(text)
+
+
+def host(sources: Sources) -> str:
+    return sources.run("rustc", "--print=host-tuple").strip()
+
+
+def archive(sources: Sources, folder: Path) -> None:
+    program, texts = build_program(sources)
+    texts |= {path: sources.run(program, "completions", shell) for shell, path in COMPLETIONS.items()}
+    name = f"quorate-{sources.version}-{host(sources)}"
     with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
         prefix = Path(scratch, name)
-        for path, text in texts.items():
-            (prefix / path).parent.mkdir(parents=True, exist_ok=True)
-            (prefix / path).write_text(text)
+        write_texts(prefix, texts)
         sources.run("install", "-D", program, prefix / "bin/quorate")
         sources.run(program, "man", "--to", prefix / "share/man/man1")
         neutral = ["--sort=name", "--owner=0", "--group=0", "--mode=u+w,go=rX"]
         draft = Path(scratch, f"{name}.tar.gz")
         sources.run("tar", "--create", "--gzip", *neutral, "--file", draft, "--directory", scratch, name)
         draft.replace(folder / draft.name)
+
+
+def image(sources: Sources, folder: Path) -> None:
+    program, texts = build_program(sources)
+    # The files of an image have other owners than the user who builds it.
+    as_root = ["buildah", "unshare"] if os.geteuid() else []
+    (folder / "image").mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
+        root, draft = Path(scratch, "root"), Path(scratch, f"quorate-{sources.version}-{host(sources)}.tar")
+        write_texts(root / "usr", texts)
+        try:
+            sources.run("chmod", "-R", "go=rX", root)
+            sources.run(*as_root, "daemons/deploy/image-root", program, root)
+            sources.run(*as_root, "daemons/deploy/image-archive", root, f"quorate:{sources.version}", draft)
+        finally:
+            sources.run(*as_root, "rm", "-r", root)
+        sources.run("gzip", "--no-name", draft)
+        Path(f"{draft}.gz").replace(folder / "image" / f"{draft.name}.gz")
 
 
 def notices(crates: list[Path]) -> str:

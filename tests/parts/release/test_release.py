@@ -3,6 +3,7 @@
 The programs are development builds. That a release build has the same settings follows from the published manifest.
 """
 
+import json
 import os
 import re
 import shutil
@@ -175,6 +176,18 @@ class Downloads(Clone):
         self.shell("source bash-completion/completions/quorate && complete -p quorate", "archive/share")
         self.shell("grep -q '^.TH' man/man1/quorate-dev.1 && grep -q wasmi- doc/quorate/THIRD-PARTY", "archive/share")
         self.run_first_function("archive")
+
+    def test_the_image_has_a_program_that_runs_without_other_files(self) -> None:
+        self.downloads("image")
+        self.shell("mkdir root && tar --extract --file image/quorate-*.tar.gz", "image")
+        (manifest,) = json.loads((self.scratch / "image/manifest.json").read_text())
+        config = json.loads((self.scratch / "image" / manifest["Config"]).read_text())["config"]
+        self.assertRegex(manifest["RepoTags"][0], f"quorate:{VERSION}$")
+        for layer in manifest["Layers"]:
+            self.shell(f"tar --extract --directory root --file {layer}", "image")
+        run = f"unshare --map-root-user chroot root {config['Entrypoint'][0]} --version"
+        self.assertRegex(self.shell(run, "image"), "features: compiler.*engines")
+        self.shell("grep -q wasmi- root/usr/share/doc/quorate/THIRD-PARTY", "image")
 
     def test_the_packed_chart_has_the_objects_of_the_folder(self) -> None:
         self.downloads("chart")
