@@ -20,7 +20,9 @@ impl Cluster {
         };
         let size =
             version.settings.state_bytes_max().map_or(0, |bytes| bytes + version.settings.answer_bytes_max());
-        Some(format!("{common}-{rules}-{size}"))
+        // The request of memory follows the size of the module, but a small change is not worth a restart.
+        let module = (version.bytes >> 22 << 22) as u64;
+        Some(format!("{common}-{rules}-{}", size + module))
     }
 
     pub(super) fn is_outdated(&self, set: &SetRecord, member: &Member) -> bool {

@@ -1,4 +1,4 @@
-//! The CPU, memory and disk that a pod requests. For a function with a limit on its state, they follow from that limit.
+//! The CPU, memory and disk that a pod requests. They follow from the size of its module, and from the limit on its state.
 
 use quorate_config::{Kubernetes, quantity};
 use quorate_formats::function::is_of_state;
@@ -20,18 +20,22 @@ pub(super) fn resources(settings: &Kubernetes, spec: &PodSpec) -> Value {
         [&settings.memory, &settings.state_memory].map(|text| quantity(text).unwrap_or_default());
     // A node that lacks memory first evicts the pods that use more than they have requested.
     let is_keeper = spec.index.is_some() && is_of_state(&spec.function);
-    let request = match state_bytes(spec) {
-        Some(bytes) if is_keeper => format!("{:.0}", (memory + 2.0 * bytes as f64).ceil()),
-        None if is_keeper && state > memory => settings.state_memory.clone(),
-        _ => settings.memory.clone(),
+    let of_module = module_memory(spec);
+    let of_module = module_memory(spec);
+    let (setting, more) = match state_bytes(spec) {
+        Some(bytes) if is_keeper => (&settings.memory, of_module + 2.0 * bytes as f64),
+        None if is_keeper && state > memory => (&settings.state_memory, of_module),
+        _ => (&settings.memory, of_module),
     };
+    let sum = quantity(setting).unwrap_or_default() + more;
+    let request = if more > 0.0 { format!("{:.0}", sum.ceil()) } else { setting.clone() };
     let cpu = match spec.state().and_then(|state| state.bytes_max) {
         Some(..=SMALL_BYTES) => {
             format!("{:.0}m", (quantity(&settings.cpu).unwrap_or_default() * 500.0).ceil())
         }
         _ => settings.cpu.clone(),
     };
-    let of_pod = memory.max(MEMORY_MAX.into());
+    let of_pod = memory.max(MEMORY_MAX.into()) + of_module;
     let of_call = spec.module.as_ref().map_or(0, |module| module.limits.memory);
     // While a state is restored, replicas hold the old and the new one. The worker holds a state that it saves or restores.
     let of_state = if is_of_state(&spec.function) { 2.0 * state.max(STATE_MEMORY_MAX) } else { 0.0 };
@@ -39,6 +43,14 @@ pub(super) fn resources(settings: &Kubernetes, spec: &PodSpec) -> Value {
         "requests": { "cpu": cpu, "memory": request },
         "limits": { "memory": format!("{:.0}", (of_pod + f64::from(of_call) + of_state).ceil()) },
     })
+}
+
+/// The memory for a pod's module: twelve times its whole MiB to interpret and compile it, or four times to pass it on to replicas.
+/// The guide has the measurement.
+fn module_memory(spec: &PodSpec) -> f64 {
+    let mib = spec.module.as_ref().map_or(0, |module| module.bytes >> 20);
+    let executes = spec.index.is_some() || spec.replication.replicas() == 0;
+    ((if executes { 12 } else { 4 } * mib) << 20) as f64
 }
 
 /// The most bytes of a state with its answers, if its function has a limit.
@@ -56,16 +68,19 @@ pub(super) fn own_disk(spec: &PodSpec) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_config::Replication;
     use quorate_transport::pod::{ModuleFile, StateSettings};
 
     /// Places states on the guide's six nodes, each replica on another one, and returns how many fit.
-    fn states_that_fit(bytes_max: Option<u64>) -> usize {
+    fn states_that_fit(state_mib: Option<u64>, module_mib: usize) -> usize {
         // An m6i.large offers 1930m of CPU, about 6800Mi, 29 pods and 24 volumes. The daemons, etcd and the add-ons of
         // EKS take less than 900m, 1024Mi, 7 pods and 1 volume on the average node.
         let mut nodes = [[1.03, 5776.0 * f64::from(1 << 20), 22.0, 23.0]; 6];
-        let state = Some(StateSettings { bytes_max, answer_bytes_max: 16 << 20, ..StateSettings::default() });
+        let (bytes_max, answer_bytes_max) = (state_mib.map(|mib| mib << 20), state_mib.unwrap_or(128) << 20);
+        let state = Some(StateSettings { bytes_max, answer_bytes_max, ..StateSettings::default() });
         let worker = PodSpec {
-            module: Some(ModuleFile { state, ..ModuleFile::default() }),
+            module: Some(ModuleFile { state, bytes: module_mib << 20, ..ModuleFile::default() }),
+            replication: Replication::Byzantine { f: 1 },
             ..PodSpec::plain("bank-s1")
         };
         let fits = |number: &usize| {
@@ -85,7 +100,17 @@ mod tests {
 
     #[test]
     fn six_nodes_hold_fifteen_small_states() {
-        assert!(states_that_fit(None) <= 3);
-        assert!(states_that_fit(Some(16 << 20)) >= 15);
+        assert!(states_that_fit(None, 0) <= 3);
+        assert!(states_that_fit(Some(16), 0) >= 15);
+        assert!(states_that_fit(Some(64), 0) >= 15, "that is the limit of the templates");
+        assert_eq!(states_that_fit(Some(64), 18), 12, "and that the size of a module in Python");
+    }
+
+    #[test]
+    fn a_pod_that_executes_flask_requests_what_it_was_measured_to_need() {
+        let module = Some(ModuleFile { bytes: 27_162_008, ..ModuleFile::default() });
+        let all = resources(&Kubernetes::default(), &PodSpec { module, ..PodSpec::plain("site-v1") });
+        let request = all["requests"]["memory"].as_str().and_then(quantity).expect("a quantity");
+        assert!((350e6..500e6).contains(&request), "{request}");
     }
 }
