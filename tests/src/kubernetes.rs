@@ -114,6 +114,15 @@ impl Deployed {
         self.installation.prepare_chart();
     }
 
+    /// Deletes the platform's namespace with its Secrets and claims, and prepares it for the chart again. Its volumes stay, and so
+    /// does etcd.
+    pub fn lose_namespace(&self) {
+        assert_eq!(self.take_denied(), "");
+        install::remove_namespaces(&["quorate"]);
+        let _ = self.take_denied();
+        self.installation.prepare_chart();
+    }
+
     /// A client of AWS that may do anything.
     #[must_use]
     pub fn boto(&self) -> Boto {

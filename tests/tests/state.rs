@@ -27,6 +27,7 @@ mod sleep;
 mod twins;
 mod unreadable;
 mod versions;
+mod volumes;
 
 use quorate_tests::{BYZANTINE, Data, Ledger, NONE, Platform, eventually, process};
 use rustix::process::Signal;

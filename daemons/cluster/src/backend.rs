@@ -102,6 +102,22 @@ pub trait Backend: Send + Sync + 'static {
         Ok(BTreeSet::new())
     }
 
+    /// The volumes of such a group.
+    ///
+    /// # Errors
+    /// When the backend can't be reached.
+    async fn volumes_of(&self, _set: &str, _life: &str) -> Result<Vec<ReplicaVolume>, BackendError> {
+        Ok(Vec::new())
+    }
+
+    /// Starts a pod that serves the journal on one of them.
+    ///
+    /// # Errors
+    /// When it does not start in time.
+    async fn read_volume(&self, _volume: &ReplicaVolume) -> Result<Reader, BackendError> {
+        Err(BackendError::Refused { reason: "this platform has no volumes".into() })
+    }
+
     /// Deletes the volumes of such a group.
     ///
     /// # Errors
@@ -140,6 +156,22 @@ pub trait Backend: Send + Sync + 'static {
     ) -> Result<SetKeys, IdentityError> {
         let set = set.to_owned();
         identities.beside(move |identities| identities.obtain(&set, replicas)).await
+    }
+
+    /// Whether the keys of a set exist, if the backend keeps them and not [`Identities`].
+    ///
+    /// # Errors
+    /// When the backend can't be reached.
+    async fn has_keys(&self, _set: &str) -> Result<bool, BackendError> {
+        Ok(true)
+    }
+
+    /// The same for the cluster service's own key.
+    ///
+    /// # Errors
+    /// When the backend can't be reached.
+    async fn has_private_key(&self) -> Result<bool, BackendError> {
+        Ok(true)
     }
 
     /// The cluster service's private key, from which other keys are derived.
@@ -198,6 +230,32 @@ pub trait Backend: Send + Sync + 'static {
         let (set, members) = (set.to_owned(), members.clone());
         identities.beside(move |identities| identities.order(&set, &members, change)).await
     }
+}
+
+/// The volume of a present or former replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaVolume {
+    /// The name of its claim.
+    pub name: String,
+    /// The replica's set.
+    pub set: String,
+    /// The replica's index.
+    pub index: u32,
+    /// The number of the configuration that the replica has joined.
+    pub joined: u64,
+}
+
+/// A pod that serves the journal on a volume, and ends when this is dropped.
+pub struct Reader {
+    /// The address of its gRPC server, which may not listen yet.
+    pub address: String,
+    /// What ends it.
+    pub guard: Box<dyn Send + Sync>,
+}
+
+impl Reader {
+    /// The name in its certificate.
+    pub const POD: &str = "reader";
 }
 
 /// The program of a pod.

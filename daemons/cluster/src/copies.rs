@@ -1,7 +1,9 @@
 //! Reads, makes and deletes the copies of a state that no running group uses: the gRPC service `Copies`.
 
+mod salvage;
 mod volumes;
 
+pub(crate) use salvage::Salvage;
 pub(crate) use volumes::Volumes;
 
 use crate::{
@@ -26,6 +28,7 @@ use quorate_process::machine::{Disk, megabytes};
 use quorate_records::{
     set::{SetRecord, life},
     states::{StateRecord, States, newest_set, patiently},
+    table::catch_unreadable,
 };
 use quorate_transport::{
     identity::Identities,
@@ -64,21 +67,34 @@ impl Source {
         record: &StateRecord,
         key: &EnvironmentKey,
     ) -> io::Result<Self> {
+        let mut replayed = Vec::new();
+        for group in Journals::find(state)?.into_iter().filter(|it| it.counts_for(function, record)) {
+            if let Some(error) = group.error {
+                return Err(io::Error::other(error));
+            }
+            let saved = group.replay(state, key);
+            replayed.push((group, saved));
+        }
+        let snapshot = record.life.since.and_then(|since| Function::of_state(function, since));
+        Self::choose(record, snapshot.map(|function| backup::file(state, function.name())), replayed)
+    }
+
+    /// The newest of a backup's snapshot and the states of groups. With a snapshot, this blocks.
+    fn choose(
+        record: &StateRecord,
+        snapshot: Option<PathBuf>,
+        groups: Vec<(Journals, io::Result<Saved>)>,
+    ) -> io::Result<Self> {
         let age = |heritage: &Heritage| (heritage.point().epoch, heritage.point().position);
         let (mut kept, mut sources) = (Vec::new(), Vec::new());
-        let file = record.life.since.and_then(|since| Function::of_state(function, since));
-        if let Some(file) = file.map(|function| backup::file(state, function.name()))
+        if let Some(file) = snapshot
             && let Ok(Some(heritage)) = File::open(&file).and_then(inspect)
         {
             kept.push(Kept::Backup(age(&heritage)));
             sources.push(Ok(Self::File(file)));
         }
-        let counts = |it: &Journals| it.function == function && recovery::counts(&record.life, it.found.id);
-        for group in Journals::find(state)?.into_iter().filter(counts) {
-            if let Some(error) = group.error {
-                return Err(io::Error::other(error));
-            }
-            let (Found { id, epoch, .. }, saved) = (group.found, group.replay(state, key));
+        for (group, saved) in groups {
+            let Found { id, epoch, .. } = group.found;
             kept.push(
                 saved.as_ref().map_or(Kept::Damaged(id, epoch), |it| Kept::Journals(id, age(it.heritage()))),
             );
@@ -142,6 +158,7 @@ pub(crate) struct CopyService {
     pub(crate) identities: Identities,
     pub(crate) states: Arc<States>,
     pub(crate) volumes: Volumes,
+    pub(crate) salvage: Salvage,
     pub(crate) inspections: mpsc::Sender<Inspection>,
 }
 
@@ -176,6 +193,37 @@ impl CopyService {
                 "there is no copy `{copy:.200}`; `quorate functions states` lists them"
             ))
         })
+    }
+
+    /// The state in a snapshot or in the journals of a group; without the name of a copy, the newest one for a recovery.
+    async fn source(&self, name: CopyName) -> Result<io::Result<Source>, Status> {
+        if let Some(file) = self.snapshot(&name) {
+            return Ok(Ok(Source::File(file)));
+        }
+        let key =
+            EnvironmentKey::new(&self.backend.private_key(&self.identities).await.map_err(unavailable)?);
+        if !name.copy.is_empty() {
+            let group = self.group(&name).await?;
+            let saved = match self.state.clone() {
+                Some(state) => {
+                    spawn_blocking(move || group.replay(&state, &key)).await.map_err(unavailable)?
+                }
+                None => self.salvage.state_of(&group, &key).await?,
+            };
+            return Ok(saved.map(|saved| Source::Replayed(saved.into())));
+        }
+        let record = catch_unreadable(StateRecord::of(self.engine.store(), &name.function).await);
+        let record = record.map_err(unavailable)?.unwrap_or_default();
+        if let Some(state) = self.state.clone() {
+            let newest = spawn_blocking(move || Source::newest(&state, &name.function, &record, &key));
+            return newest.await.map_err(unavailable);
+        }
+        let mut salvaged = Vec::new();
+        for group in self.journals().await?.into_iter().filter(|it| it.counts_for(&name.function, &record)) {
+            let saved = self.salvage.state_of(&group, &key).await?;
+            salvaged.push((group, saved));
+        }
+        Ok(Source::choose(&record, None, salvaged))
     }
 
     /// Writes the running state, whose last change was at `changed_ms`, to a file. Returns its name.
@@ -245,27 +293,13 @@ impl Copies for CopyService {
 
     async fn read(&self, request: Request<CopyName>) -> Result<Response<Self::ReadStream>, Status> {
         let name = request.into_inner();
-        let Some(state) = self.state.clone() else {
-            let set = self.volumes.set_with(&name).await?;
-            let set = set.ok_or_else(|| Status::unimplemented("only its own replica can read a volume"))?;
+        if self.state.is_none()
+            && let Some(set) = self.volumes.set_with(&name).await?
+        {
             let parts = self.volumes.read(&set, &name.copy).await?;
             return Ok(Response::new(parts.map_ok(|bytes| BackupPart { bytes }).boxed()));
-        };
-        let key =
-            EnvironmentKey::new(&self.backend.private_key(&self.identities).await.map_err(unavailable)?);
-        let source = if let Some(file) = self.snapshot(&name) {
-            Ok(Ok(Source::File(file)))
-        } else if name.copy.is_empty() {
-            let record = quorate_records::table::catch_unreadable(
-                StateRecord::of(self.engine.store(), &name.function).await,
-            );
-            let record = record.map_err(unavailable)?.unwrap_or_default();
-            spawn_blocking(move || Source::newest(&state, &name.function, &record, &key)).await
-        } else {
-            let group = self.group(&name).await?;
-            spawn_blocking(move || Ok(Source::Replayed(group.replay(&state, &key)?.into()))).await
-        };
-        let source = source.map_err(unavailable)?.map_err(|error| Status::not_found(error.to_string()))?;
+        }
+        let source = self.source(name).await?.map_err(|error| Status::not_found(error.to_string()))?;
         Ok(Response::new(source.into_parts().map(|bytes| Ok(BackupPart { bytes })).boxed()))
     }
 
@@ -282,8 +316,8 @@ impl Copies for CopyService {
         let copy = match (&self.state, status.is_waiting) {
             // The journals of the former group are its copy.
             (Some(_), true) => String::new(),
+            (None, true) => self.volumes.inherit(&set).await.map(|()| String::new())?,
             (Some(state), false) => self.save_to_folder(state, function, status.changed_ms).await?,
-            (None, true) => self.volumes.inherit(&set).await?,
             (None, false) => self.volumes.save(&set).await?,
         };
         self.inspected(CopyName { function: name, copy }).await

@@ -14,9 +14,10 @@ use quorate_formats::{
     group::life,
     hex,
 };
-use quorate_lifecycle::{Found, GroupId};
+use quorate_lifecycle::{Found, GroupId, recovery};
 use quorate_pbft::membership::Chain;
 use quorate_pods::state::{JournalFolder, Saved, replay};
+use quorate_records::states::StateRecord;
 use quorate_transport::pod::PodSpec;
 use std::{
     fs, io,
@@ -123,6 +124,11 @@ impl Journals {
             }
         }
         Ok(all)
+    }
+
+    /// Whether a recovery of this function may take their state.
+    pub(crate) fn counts_for(&self, function: &str, record: &StateRecord) -> bool {
+        self.function == function && recovery::counts(&record.life, self.found.id)
     }
 
     /// Their name in commands.

@@ -21,7 +21,7 @@ use crate::{
     api::{self, Request},
     backend::{Backend, BackendError, PodDaemon, PodEvent, Stop},
     backup,
-    copies::{CopyService, Inspection, Volumes},
+    copies::{CopyService, Inspection, Salvage, Volumes},
     reconcile::{self, Change},
 };
 use quorate_config::{Config, PodBackend, Replication};
@@ -191,8 +191,17 @@ async fn work(mut setup: Setup) -> Result<(), ClusterError> {
     let state = (setup.config.backend == PodBackend::Process).then(|| setup.state.clone());
     let states = Arc::new(States::new(setup.network.clone()));
     let volumes = Volumes::new(Arc::clone(&engine), Arc::clone(&states));
-    let copies =
-        CopyService { state, engine, backend, identities: identities.clone(), states, volumes, inspections };
+    let salvage = Salvage::new(engine.clone(), backend.clone(), states.clone(), setup.config.data.clone());
+    let copies = CopyService {
+        state,
+        engine,
+        backend,
+        identities: identities.clone(),
+        states,
+        volumes,
+        salvage,
+        inspections,
+    };
     let serving = api::serve(incoming, ask, copies.clone(), setup.shutdown.clone());
     // The API must stop when this future is dropped, because the service is no longer the leader then.
     let mut server = JoinSet::new();

@@ -5,6 +5,7 @@
 //! group. A running replica depends only on its peers, not on the control plane.
 
 mod backups;
+mod journal;
 mod volume;
 
 use crate::{liar::Liar, program::Program, state::StateSize};
@@ -65,6 +66,15 @@ pub fn run(spec: PodSpec, attachment: Attachment) -> Running<Result<(), ReplicaE
 /// As [`run`].
 pub fn run_to_play(spec: PodSpec, attachment: Attachment) -> Running<Result<(), ReplicaError>> {
     Box::pin(run_program(spec, attachment, |program| Ok(Arc::new(Liar::on_signal(program)?))))
+}
+
+/// Only serves the journal in the folder of a specification, for a recovery. Never ends by itself.
+///
+/// # Errors
+/// When it can't listen.
+pub async fn serve_journal(spec: PodSpec) -> Result<(), ReplicaError> {
+    let incoming = spec.network()?.listen(bind(&spec.listen).await?, "journal", &[Role::Control])?;
+    incoming.serve(Routes::new(journal::server(&spec)), None).await.map_err(ReplicaError::Server)
 }
 
 /// The service is a trait object, so that the replica is compiled only once.
@@ -163,6 +173,14 @@ async fn serve_as(
         transport: Some(transport.local_addr()?.to_string()),
     };
     let path = spec.journal();
+    let keeps_state = program.as_ref().is_some_and(|program| program.function().keeps_state());
+    // A replica with a full volume still has to start.
+    if has_volume
+        && keeps_state
+        && let Err(error) = journal::name_members(&spec)
+    {
+        tracing::warn!(%error, "can't write the members of the group to the volume");
+    }
     if !spec.resumes {
         match runtime::create_journal(&path, spec.chain()?.latest(), ReplicaId(index)) {
             Ok(()) | Err(JournalFailed::Exists { .. }) => {}
@@ -227,7 +245,9 @@ async fn serve_as(
         routes = routes.add_service(backups);
     }
     if let Some(copies) = &copies {
-        routes = routes.add_service(VolumeServer::from_arc(Arc::clone(copies)));
+        routes = routes
+            .add_service(VolumeServer::from_arc(Arc::clone(copies)))
+            .add_service(journal::server(&spec));
     }
     let mut looking = pin!(OptionFuture::from(copies.as_ref().map(|copies| copies.report(&send))));
     let server = network.listen(listener, "replica", &[Role::Control])?.serve(routes, None);
@@ -261,7 +281,7 @@ async fn serve_as(
         let is_outdated = handle.details().borrow().is_rewound;
         return Err(if is_outdated { report_damage(error, &send, &mut ended).await } else { error });
     }
-    if program.as_ref().is_some_and(|program| program.function().keeps_state()) {
+    if keeps_state {
         // Otherwise, each wake would execute the last calls again.
         let _ = tokio::time::timeout(pod::LAST_COPY, handle.copy_state()).await;
     }

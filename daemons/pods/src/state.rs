@@ -11,7 +11,8 @@
 //! its sender, and `outbox` serves workers and operators. They keep their records in `mail`, and make their calls in a `round`.
 //! `departures` knows which messages may have been sent before, `budget` which have room, and `forks` which multiply in a cycle.
 //!
-//! `snapshot` reads and writes saved states, `adoption` has what travels with them, and `replay` gets one out of journals.
+//! `snapshot` reads and writes saved states, `adoption` has what travels with them, and `replay` and `rescue` get one out of
+//! journals.
 
 mod adoption;
 mod alarms;
@@ -32,6 +33,7 @@ mod modules;
 mod outbox;
 mod releases;
 mod replay;
+mod rescue;
 mod restore;
 mod round;
 mod schedule;
@@ -46,6 +48,7 @@ pub use bare::{Bare, Invocation};
 pub(crate) use calls::kind_of;
 pub use quorate_formats::state::Failure;
 pub use replay::{JournalFolder, replay};
+pub use rescue::{JOURNAL, MEMBERS, Rescued, VolumeFolder, rescue};
 pub use sending::{cancelled_by, checked};
 pub use snapshot::{Saved, Written, check_alarm, check_entry, export, inspect, rewrite};
 

@@ -203,6 +203,9 @@ enum Command {
     Worker(daemon::Pod),
     /// Pod: one replica of a worker set.
     Replica(daemon::Pod),
+    /// Pod: sends the journal on a volume to the cluster service.
+    #[command(hide = true)]
+    Reader(daemon::Pod),
     /// The control plane, which `quorate up` starts.
     #[command(hide = true)]
     Control,
@@ -305,6 +308,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Autoscaler(daemon) => serve(daemon.run(Daemon::Autoscaler, global)),
         Command::Worker(pod) => wait_for(pod.run_worker()),
         Command::Replica(pod) => wait_for(pod.run_replica(&global)),
+        Command::Reader(pod) => wait_for(pod.run_reader()),
         Command::Control => {
             serve(async { control::run(global.accept_faults).await.map_err(|_| Failure::Control) })
         }

@@ -7,6 +7,7 @@ mod copies;
 mod failures;
 mod guide;
 mod requests;
+mod salvage;
 mod sleep;
 mod state;
 mod tour;

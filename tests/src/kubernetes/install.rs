@@ -129,6 +129,9 @@ impl Installation {
                 ("quorate", "etcd-client", "client"),
                 ("quorate", "gateway-tokens", "tokens.json"),
             ] {
+                if !kubectl(&["-n", namespace, "get", "secret", name, "--ignore-not-found"]).is_empty() {
+                    continue;
+                }
                 kubectl(&[
                     "-n",
                     namespace,
@@ -190,9 +193,16 @@ pub(super) fn allow_schedulers_to_reach(port: u16) {
 
 /// Deletes a platform with its volumes, and waits until it is gone. It may belong to an aborted run.
 pub(super) fn remove() {
-    let namespaces = [&["delete", "--ignore-not-found", "namespaces"][..], &NAMESPACES].concat();
+    remove_namespaces(&NAMESPACES);
+    kubectl(&["delete", "persistentvolumes", "-l", "provisioner=addons", "--wait=false"]);
+    // Helm does not take over what kubectl has created.
+    kubectl(&["delete", "--ignore-not-found", "storageclasses", "etcd", "quorate-state"]);
+}
+
+pub(super) fn remove_namespaces(names: &[&str]) {
+    let namespaces = [&["delete", "--ignore-not-found", "namespaces"][..], names].concat();
     kubectl(&[&namespaces[..], &["--wait=false"]].concat());
-    for namespace in NAMESPACES {
+    for namespace in names {
         // A gateway would go on serving for two minutes.
         kubectl(&[
             "-n",
@@ -206,7 +216,4 @@ pub(super) fn remove() {
         ]);
     }
     kubectl(&[&namespaces[..], &["--timeout=240s"]].concat());
-    kubectl(&["delete", "persistentvolumes", "-l", "provisioner=addons", "--wait=false"]);
-    // Helm does not take over what kubectl has created.
-    kubectl(&["delete", "--ignore-not-found", "storageclasses", "etcd", "quorate-state"]);
 }

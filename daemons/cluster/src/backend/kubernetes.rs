@@ -14,13 +14,14 @@ pub mod inspection;
 mod labels;
 mod manifest;
 mod pod_connection;
+mod readers;
 mod resources;
 mod secrets;
 mod status;
 
 pub use call::CallError;
 
-use super::{Backend, BackendError, PodDaemon, PodEvent, RunningPod, Stop};
+use super::{Backend, BackendError, PodDaemon, PodEvent, Reader, ReplicaVolume, RunningPod, Stop};
 use async_trait::async_trait;
 use budgets::Budgets;
 use call::{Call, PATIENCE, delete};
@@ -46,6 +47,7 @@ use quorate_transport::{
     pod::{PodSpec, ToPod},
     tls::Authority,
 };
+use readers::Readers;
 use secrets::{CertifyError, Secrets};
 use std::{
     collections::BTreeSet,
@@ -84,6 +86,7 @@ pub struct KubernetesBackend {
     secrets: Secrets,
     budgets: Budgets,
     claims: Claims,
+    readers: Readers,
     /// Issues the pods' certificates, if connections are protected.
     authority: Option<Arc<Authority>>,
     incarnations: SharedIncarnations,
@@ -214,6 +217,8 @@ impl KubernetesBackend {
         let budgets = Budgets::new(client.clone(), namespace.clone(), settings.clone());
         let claims = Claims::new(client, namespace.clone(), settings.clone());
         following.spawn(claims.clone().expand());
+        let readers = Readers::new(pods.clone(), namespace.clone(), settings.clone(), pod_start);
+        following.spawn(readers.clone().remove_former());
         let backend = Self {
             revision: manifest::revision(&settings),
             pods,
@@ -224,6 +229,7 @@ impl KubernetesBackend {
             secrets,
             budgets,
             claims,
+            readers,
             authority,
             incarnations,
             watched,
@@ -430,6 +436,15 @@ impl Backend for KubernetesBackend {
         }
     }
 
+    async fn volumes_of(&self, set: &str, life: &str) -> Result<Vec<ReplicaVolume>, BackendError> {
+        self.claims.of_group(set, life).await.map_err(unavailable("listed"))
+    }
+
+    async fn read_volume(&self, volume: &ReplicaVolume) -> Result<Reader, BackendError> {
+        let started = self.readers.start(volume, &self.arguments, &self.secrets, self.authority.as_deref());
+        started.await.map_err(|why| BackendError::Refused { reason: why.to_string() })
+    }
+
     async fn delete_volumes(&self, set: &str, life: &str) -> Result<(), BackendError> {
         self.claims.remove(set, life).await.map_err(unavailable("forgotten"))
     }
@@ -453,6 +468,14 @@ impl Backend for KubernetesBackend {
         replicas: u32,
     ) -> Result<SetKeys, IdentityError> {
         self.secrets.obtain(identities, set, replicas).await
+    }
+
+    async fn has_keys(&self, set: &str) -> Result<bool, BackendError> {
+        Ok(self.secrets.owner(set).await.map_err(unavailable("started"))?.is_some())
+    }
+
+    async fn has_private_key(&self) -> Result<bool, BackendError> {
+        self.has_keys(secrets::OPERATOR).await
     }
 
     async fn private_key(&self, identities: &Identities) -> Result<Zeroizing<Vec<u8>>, IdentityError> {

@@ -5,9 +5,10 @@
 //! and `backup.restore` can stay in the configuration without ever acting again.
 
 use super::{
-    error::{BackupError, writing},
+    error::{BackupError, reading, writing},
     files::{DATABASE, Scratch, state_folder},
     identity::ancestor,
+    listing::LATEST,
     metadata::Metadata,
     start::prepare_store,
     vault::Vault,
@@ -26,13 +27,17 @@ use quorate_formats::state::RULES;
 use quorate_lifecycle::Stop;
 use quorate_records::{
     deployed,
-    restore::Restore,
+    restore::{Ancestor, Restore},
     set::{CONDEMNED, SetRecord, life},
     states::StateRecord,
 };
 use quorate_transport::identity::Identities;
 
 use std::{collections::BTreeSet, fs, path::PathBuf, sync::Arc, time::Duration};
+use zeroize::Zeroizing;
+
+/// The file in a backup with the cluster service's key.
+const PRIVATE_KEY: &str = "identities/operator.der";
 
 /// How often the service looks whether the snapshots are still needed.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -55,6 +60,39 @@ async fn is_empty(store: &dyn Store) -> Result<bool, StoreError> {
     Ok(is_empty)
 }
 
+/// Takes the service's private key from the platform's newest backup if its Secret is lost, but the store is not. A new key
+/// would not open the variables of any function.
+async fn regain_key(
+    config: &Config,
+    store: &dyn Store,
+    backend: &dyn Backend,
+    restored: Option<&Restore>,
+) -> Result<(), BackupError> {
+    let has_key = backend.has_private_key().await?;
+    if has_key || deployed::table(store).list().await?.whole().is_ok_and(|all| all.is_empty()) {
+        return Ok(());
+    }
+    let (vault, scratch) = (Vault::open(config).await?, Scratch::new(&config.data)?);
+    let began = |ancestor: Option<&Ancestor>| ancestor.map(|ancestor| ancestor.began_ms);
+    for (name, manifest) in vault.list().await?.iter().rev() {
+        let Some(manifest) = manifest else { continue };
+        let is_own = began(manifest.ancestor.as_ref()) == began(restored.and_then(|it| it.ancestor.as_ref()));
+        let file = scratch.path().join("key");
+        if (is_own || restored.is_some_and(|it| it.backup == *name))
+            && vault.fetch_file(name, manifest, PRIVATE_KEY.as_ref(), &file).await?
+        {
+            tracing::warn!(
+                backup = name,
+                "the Secret with the platform's key is missing; taking the key from a backup"
+            );
+            let key = Zeroizing::new(fs::read(&file).map_err(reading(&file))?);
+            return Ok(backend.restore_key(&Identities::at(&config.data), &key).await?);
+        }
+    }
+    // The operator may only have to correct `backup.key`.
+    if vault.list().await?.is_empty() { Ok(()) } else { vault.find(LATEST).await.map(drop) }
+}
+
 /// Does what is left of the restore that `backup.restore` asks for, and returns the snapshots that it has fetched.
 pub(crate) async fn restore(
     config: &Config,
@@ -63,6 +101,9 @@ pub(crate) async fn restore(
 ) -> Result<Vec<PathBuf>, BackupError> {
     let store = engine.store();
     let begun = if config.backup.url.is_some() { Restore::of(store).await? } else { None };
+    if config.backup.url.is_some() {
+        regain_key(config, store, backend, begun.as_ref()).await?;
+    }
     let wanted = match (&begun, &config.backup.restore) {
         (Some(begun), _) if !begun.is_imported || needs_snapshots(store).await? => &begun.backup,
         (None, Some(wanted)) if is_empty(store).await? => wanted,

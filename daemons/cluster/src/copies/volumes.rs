@@ -12,7 +12,7 @@ use futures::{
     stream::{BoxStream, FuturesUnordered},
 };
 use quorate_engines::Engine;
-use quorate_formats::{backup::copy_suffix, state::STATE_BYTES_MAX};
+use quorate_formats::backup::copy_suffix;
 use quorate_process::retry::until;
 use quorate_records::{
     set::{Member, MemberState, SetRecord},
@@ -24,8 +24,6 @@ use std::{future::ready, sync::Arc, time::Duration};
 use tokio::{sync::Mutex, time::timeout};
 use tonic::{Code, Status};
 
-/// What the pages of a group have besides entries: modules, answers and messages.
-const BESIDE_STATE_BYTES: u64 = 256 << 20;
 /// The least that a replica writes of a copy in a second, or it counts as failed.
 const BYTES_PER_S_MIN: u64 = 4 << 20;
 
@@ -114,35 +112,15 @@ impl Volumes {
         self.agreed(set, names).await
     }
 
-    /// Gives a new group the copies of the former one, and one more with that group's last proven state, whose name this returns.
-    pub(super) async fn inherit(&self, new: &SetRecord) -> Result<String, Status> {
+    /// Gives a new group the copies of the former one, as far as its replicas still run.
+    pub(super) async fn inherit(&self, new: &SetRecord) -> Result<(), Status> {
         let sets = sets_of(self.engine.store(), new.function).await?;
-        let Some(former) = holder(&sets).filter(|former| former.name != new.name) else {
-            return Ok(String::new());
-        };
-        let former = self.states.responding(former.clone()).await;
-        let turn = self.turn.lock().await;
-        self.fill(&former, new).await;
-        drop(turn);
-        let first = KeepPart { size: self.states.size(&former).await, ..KeepPart::default() };
-        // A replica holds the file in memory before it can check the proof.
-        let limit = former.deployed.as_ref().and_then(|code| code.version.settings.state_bytes_max());
-        let (bytes_max, mut skipped) = (3 * limit.unwrap_or(STATE_BYTES_MAX) + BESIDE_STATE_BYTES, 0);
-        loop {
-            let mut names = Vec::new();
-            for replica in &new.replicas {
-                let mut sent = 0;
-                let state = self.states.saved(&former, 0, skipped).await?.try_take_while(move |part| {
-                    sent += part.len() as u64;
-                    ready(Ok(sent <= bytes_max))
-                });
-                names.push(self.keep(replica, first.clone(), state.boxed()).await);
-            }
-            match self.agreed(new, names).await {
-                Err(status) if status.code() != Code::ResourceExhausted => skipped += 1,
-                end => return end,
-            }
+        if let Some(former) = holder(&sets).filter(|former| former.name != new.name) {
+            let former = self.states.responding(former.clone()).await;
+            let _turn = self.turn.lock().await;
+            self.fill(&former, new).await;
         }
+        Ok(())
     }
 
     async fn keep(&self, replica: &Member, first: KeepPart, file: Parts) -> Result<String, Status> {

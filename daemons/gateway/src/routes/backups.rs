@@ -84,17 +84,11 @@ pub(super) async fn save(
         let saved = match read_copy(&gateway, &name, String::new()).await? {
             Ok(body) if skip == 0 => return Ok(file(body)),
             Ok(_) => Err(tonic::Status::not_found("the journals have no other one")),
-            Err(status) if status.code() == Code::Unimplemented => {
-                let stop =
-                    StateRecord::of(store, &deployed.name).await.ok().and_then(|state| state.life.stop);
-                if let Some(Stop::UnknownJournals(_)) = stop {
-                    Err(tonic::Status::not_found("volumes that the store does not know may have a newer one"))
-                } else {
-                    async { states.saved(&states.survivors(store, function).await?, 0, skip).await }.await
-                }
-            }
-            // A replica whose disk is gone may still run.
-            Err(status) if status.code() == Code::NotFound => {
+            // A replica whose disk is gone may still run. Whoever forces a recovery does not wait for volumes out of reach.
+            Err(status)
+                if status.code() == Code::NotFound
+                    || status.code() == Code::Aborted && deployed.stopped.is_none() =>
+            {
                 async { states.saved(&newest_set(store, function).await?, 0, skip).await }
                     .await
                     .or(Err(status))

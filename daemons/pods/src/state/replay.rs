@@ -2,13 +2,13 @@
 //!
 //! The journals are only read, and no private key of a replica is used, so an old copy can't contradict a vote. One journal
 //! proves the state at its last stable checkpoint. A later state counts if f + 1 journals replay to it, because one of these is
-//! from a correct replica.
+//! from a correct replica. `rescue` adds the library's salvage, for journals of which none is trusted.
 
 use super::{Saved, StateModule};
 use crate::program::Program;
 use quorate_formats::{environment::StateKey, function::Function};
 use quorate_pbft::{
-    Replica, ReplicaId, Sequence, Start,
+    RecoveryFailed, Replica, ReplicaId, Sequence, Start,
     crypto::{Identity, Keychain, Principal, SeedRng},
     journal::{Journal, JournalPosition, JournalSetup, Opened, Owner, Record},
     membership::Chain,
@@ -133,14 +133,28 @@ impl Replay<'_> {
     }
 
     /// Executes the batches of a journal up to `end`.
-    fn open(
-        &self,
-        JournalFolder { path, index, chain }: &JournalFolder,
-        end: Sequence,
-    ) -> io::Result<Replica<Program>> {
-        // A replica that waits for a quorum still has the lock of its folder.
-        let (links, mut segments) = (tempfile::tempdir()?, BTreeSet::new());
-        for file in fs::read_dir(path.canonicalize()?)? {
+    fn open(&self, journal: &JournalFolder, end: Sequence) -> io::Result<Replica<Program>> {
+        let Opened { first, records, copy, .. } = journal.read()?;
+        let (joined, me) = (journal.chain.latest(), ReplicaId(journal.index));
+        let keychain = Keychain::new(
+            joined.scope(),
+            joined.public_keys(),
+            Principal::Replica(me),
+            self.identity.clone(),
+        );
+        let records = (first.0..).map(JournalPosition).zip(committed_until(records, end));
+        let start = Start::new(journal.chain.clone(), me, keychain, records).pages(copy);
+        execute(self.function, self.set, self.key, |service| Replica::open(start, service))
+    }
+}
+
+impl JournalFolder {
+    /// Its records and pages. Its replica may still run.
+    pub(super) fn read(&self) -> io::Result<Opened> {
+        // A replica that waits for a quorum still has the lock of its folder. A pod has no folder for temporary files.
+        let links = tempfile::tempdir().or_else(|_| tempfile::tempdir_in(self.path.join("..")))?;
+        let mut segments = BTreeSet::new();
+        for file in fs::read_dir(self.path.canonicalize()?)? {
             let file = file?;
             if file.file_name().as_encoded_bytes().starts_with(b".") {
                 continue; // a Mac adds such files
@@ -149,7 +163,7 @@ impl Replay<'_> {
             std::os::unix::fs::symlink(file.path(), &link)?;
             segments.extend(Some(link).filter(|link| link.extension().is_some_and(|it| it == "journal")));
         }
-        let (joined, me) = (chain.latest(), ReplicaId(*index));
+        let (joined, me) = (self.chain.latest(), ReplicaId(self.index));
         let owner = Owner { group: joined.group, configuration: joined.digest(), replica: me };
         let open = || Journal::open_with_pages(&JournalSetup::new(links.path()), owner, joined.scope());
         let mut opened = open();
@@ -161,30 +175,28 @@ impl Replay<'_> {
             fs::remove_file(oldest)?;
             opened = open().or(opened);
         }
-        let [link, real] = [links.path(), path].map(|folder| folder.display().to_string());
-        let Opened { first, records, copy, .. } =
-            opened.map_err(|error| io::Error::other(error.to_string().replace(&link, &real)))?;
-
-        let keychain = Keychain::new(
-            joined.scope(),
-            joined.public_keys(),
-            Principal::Replica(me),
-            self.identity.clone(),
-        );
-        let records = (first.0..).map(JournalPosition).zip(committed_until(records, end));
-        let start = Start::new(chain.clone(), me, keychain, records).pages(copy);
-        let module =
-            Arc::new(StateModule { key: Some(self.key.cipher()), ..StateModule::unloaded(self.set.into()) });
-        let service = Program::of_state(self.function, Arc::clone(&module));
-        // A faulty replica can have written anything, and must not keep the others from being read.
-        let opened = catch_unwind(AssertUnwindSafe(|| Replica::open(start, service)));
-        if module.has_wrong_key.load(Ordering::Relaxed) {
-            return Err(io::Error::other(
-                "its environment variables need the identities/operator.der of its own platform",
-            ));
-        }
-        opened.map_err(|_| io::Error::other("the journal contradicts itself"))?.map_err(io::Error::other)
+        let [link, real] = [links.path(), &self.path].map(|folder| folder.display().to_string());
+        opened.map_err(|error| io::Error::other(error.to_string().replace(&link, &real)))
     }
+}
+
+/// Gives a new service of a set to something that executes the batches of journals.
+pub(super) fn execute<T>(
+    function: Function,
+    set: &str,
+    key: &StateKey,
+    run: impl FnOnce(Program) -> Result<T, RecoveryFailed>,
+) -> io::Result<T> {
+    let module = Arc::new(StateModule { key: Some(key.cipher()), ..StateModule::unloaded(set.into()) });
+    let service = Program::of_state(function, Arc::clone(&module));
+    // A faulty replica can have written anything, and must not keep the others from being read.
+    let done = catch_unwind(AssertUnwindSafe(|| run(service)));
+    if module.has_wrong_key.load(Ordering::Relaxed) {
+        return Err(io::Error::other(
+            "its environment variables need the identities/operator.der of its own platform",
+        ));
+    }
+    done.map_err(|_| io::Error::other("the journal contradicts itself"))?.map_err(io::Error::other)
 }
 
 /// Lets a journal commit its batches up to `end`, and no later ones. A replica responds before it has stored that a batch is

@@ -57,6 +57,11 @@ impl Pod {
         run(spec, attachment).await.map_err(|error| Failure::Daemon(error.into()))
     }
 
+    pub(super) async fn run_reader(self) -> Result<(), Failure> {
+        let spec = PodSpec::read(&self.spec).map_err(|error| Failure::Daemon(error.into()))?;
+        replica::serve_journal(spec).await.map_err(|error| Failure::Daemon(error.into()))
+    }
+
     async fn attach(self) -> Result<(PodSpec, Attachment), Failure> {
         let mut spec = PodSpec::read(&self.spec).map_err(|error| Failure::Daemon(error.into()))?;
         let replicas = spec.replication.replicas();

@@ -90,7 +90,7 @@ pub(crate) fn retire(facts: &Facts) -> Option<Action> {
 pub(crate) fn wind_up(facts: &Facts) -> Option<Action> {
     let keeper = facts.keeper().map(|keeper| keeper.id);
     facts.groups.iter().filter(|group| Some(group.id) != keeper).find_map(|group| {
-        let is_needed = !facts.reads_journals && facts.record.given_up.contains(&group.id);
+        let is_needed = !facts.reads_journals && group.has_keys && facts.record.given_up.contains(&group.id);
         if is_needed && !group.worker.is_running() {
             return start_replica(facts, group);
         }

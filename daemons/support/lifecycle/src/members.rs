@@ -27,10 +27,11 @@ pub(crate) fn start_replica(facts: &Facts, group: &Group) -> Option<Action> {
 pub(crate) fn run(facts: &Facts) -> Option<Action> {
     let group = facts.keeper()?;
     match (facts.record.stop, facts.reads_journals) {
+        (Some(_), false) if !group.has_keys => return halt(group),
         (None | Some(Stop::NoState), _) | (Some(Stop::LostJournals { .. }), false) => {}
         (Some(Stop::LostJournals { .. }), true) => return None,
         (Some(Stop::Locked), _) => return halt(group),
-        // Only the replicas can hand over this state. Without a worker, they get nothing to vote on.
+        // Only the replicas can hand over the copies on their volumes. Without a worker, they get nothing to vote on.
         (Some(_), false) if !group.worker.is_running() => return start_replica(facts, group),
         (Some(_), _) => return halt(group),
     }

@@ -8,7 +8,7 @@ pub use pause::{PAUSES, Pause};
 pub use record::{COMPLETE, STATES, StateCopy, StateRecord, backup_times};
 pub use summons::Summons;
 
-use crate::set::{Journal, Member, SetRecord, SetState};
+use crate::set::{Member, SetRecord, SetState};
 use bytes::Bytes;
 use futures::{FutureExt, Stream, StreamExt, future::join_all, stream, stream::FuturesUnordered};
 use quorate_engines::store::Store;
@@ -19,13 +19,14 @@ use quorate_formats::{
     group::set_number,
     state::{Order, Reply, outbox::DRAIN},
 };
-use quorate_process::retry::{AGAIN, until};
+use quorate_process::retry::AGAIN;
 use quorate_transport::{
     network::Network,
     proto::{
         BackupRequest, CheckpointRequest, CheckpointResponse, CloseRequest, CloseResponse, DeployRequest,
-        DrainRequest, MESSAGE_BYTES_MAX, ReplicaStatusRequest, ReplicaStatusResponse, StateOrder, StateReply,
-        backups_client::BackupsClient, replica_client::ReplicaClient, states_client::StatesClient,
+        DrainRequest, FilePart, JournalRequest, MESSAGE_BYTES_MAX, ReplicaStatusRequest,
+        ReplicaStatusResponse, StateOrder, StateReply, backups_client::BackupsClient,
+        journal_client::JournalClient, replica_client::ReplicaClient, states_client::StatesClient,
         volume_client::VolumeClient,
     },
     tls::Name,
@@ -151,15 +152,19 @@ impl States {
     fn channel(&self, member: &Member) -> Result<Channel, Status> {
         let address =
             member.address.as_ref().ok_or_else(|| Status::unavailable("its pods are not running"))?;
+        self.channel_to(&member.pod, address)
+    }
+
+    fn channel_to(&self, pod: &str, address: &str) -> Result<Channel, Status> {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if channels.len() >= CHANNELS_MAX {
             channels.clear();
         }
-        let key = (member.pod.clone(), address.clone());
+        let key = (pod.to_owned(), address.to_owned());
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }
-        let channel = self.network.channel(address, Name::of_pod(&member.pod), CONNECT)?;
+        let channel = self.network.channel(address, Name::of_pod(pod), CONNECT)?;
         Ok(channels.entry(key).or_insert(channel).clone())
     }
 
@@ -177,6 +182,15 @@ impl States {
     /// When it has no address.
     pub fn volume_of(&self, replica: &Member) -> Result<VolumeClient<Channel>, Status> {
         Ok(VolumeClient::new(self.channel(replica)?))
+    }
+
+    /// The files of the journal that a pod has.
+    ///
+    /// # Errors
+    /// When it can't be asked.
+    pub async fn journal_at(&self, pod: &str, address: &str) -> Result<Streaming<FilePart>, Status> {
+        let mut journal = JournalClient::new(self.channel_to(pod, address)?);
+        Ok(within(2 * CONNECT, journal.read(JournalRequest {})).await?.into_inner())
     }
 
     /// The reply of a set's replicas to an order that changes nothing, with the reason of a refusal.
@@ -283,25 +297,6 @@ impl States {
             .filter(|(_, answer)| answer.is_err())
             .for_each(|(replica, _)| replica.address = None);
         set
-    }
-
-    /// The newest set that has had a state. This waits a while until each of its replicas with a journal answers, because one
-    /// that is only starting may have the newest state.
-    ///
-    /// # Errors
-    /// When no group has had it, or the store can't be reached.
-    pub async fn survivors(&self, store: &dyn Store, function: Function) -> Result<SetRecord, Status> {
-        let find = async || Ok::<_, Status>(holder(&sets_of(store, function).await?).cloned());
-        let all_answer = || async {
-            for replica in find().await?.map(|set| set.replicas).unwrap_or_default() {
-                if replica.journal == Journal::Begun {
-                    self.stable(&replica).await?;
-                }
-            }
-            Ok(())
-        };
-        let _ = until(all_answer, Result::<(), Status>::is_ok).await;
-        find().await?.ok_or_else(|| Status::not_found("no group has had it"))
     }
 
     /// The file with the newest proven state that a replica has, not before this batch. The replica that sends it may lie, so

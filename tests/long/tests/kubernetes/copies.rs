@@ -42,9 +42,9 @@ impl Bank {
         eventually_within(PATIENCE, &arguments.join(" "), once).await.stdout.trim().into()
     }
 
-    /// Runs a restore or a recovery, and returns the name of its copy.
-    async fn replace_state(&self, arguments: &[&str]) -> String {
-        let restored = self.answer(&[&["functions"], arguments, &["--json"]].concat()).await;
+    /// Restores a wrong state, and returns the name of the former one's copy.
+    async fn restore_wrongly(&self) -> String {
+        let restored = self.answer(&["functions", "restore", "account", "wrong.jsonl", "--json"]).await;
         let restored: Value = serde_json::from_str(&restored).expect("it is JSON");
         restored["set_aside"].as_str().unwrap_or_else(|| panic!("no copy: {restored}")).into()
     }
@@ -77,7 +77,7 @@ fn copies_of(replica: u32) -> String {
 async fn a_wrong_restore_and_a_wrong_recovery_are_taken_back_although_volumes_are_lost_or_rot() {
     let bank = Bank::open().await;
     let before = bank.replicas().await;
-    let copy = bank.replace_state(&["restore", "account", "wrong.jsonl"]).await;
+    let copy = bank.restore_wrongly().await;
     assert!(bank.answer(&["functions", "states"]).await.contains(&copy));
 
     let first = format!("{SET},quorate.io/index=0");
@@ -98,8 +98,10 @@ async fn a_wrong_restore_and_a_wrong_recovery_are_taken_back_although_volumes_ar
     bank.answer(&["functions", "discard", "account", &copy]).await;
     assert!(!bank.answer(&["functions", "states"]).await.contains(&copy));
 
-    let copy = bank.replace_state(&["recover", "account", "wrong.jsonl", "--force"]).await;
-    bank.take_back(&copy).await;
+    bank.answer(&["functions", "recover", "account", "wrong.jsonl", "--force"]).await;
+    let copies = bank.answer(&["functions", "states"]).await;
+    let volumes = copies.split_whitespace().find(|word| word.starts_with("account-s1-0."));
+    bank.take_back(volumes.unwrap_or_else(|| panic!("the former group is no copy: {copies}"))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

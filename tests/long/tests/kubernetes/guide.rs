@@ -21,8 +21,7 @@ use std::{
     thread,
 };
 
-const CONFIG: &str =
-    "[triggers.transfers]\nqueue = \"transfers\"\nfunction = \"account.transfer\"\nreplies = \"replies\"\n";
+const CONFIG: &str = "gateway.proxies = []\n[triggers.transfers]\nqueue = \"transfers\"\nfunction = \"account.transfer\"\nreplies = \"replies\"\n";
 const MONEY: usize = 1_000_000;
 
 /// Moves 1 from ada to bob in each transfer.
@@ -203,7 +202,6 @@ async fn transfers_through_sqs_survive_nodes_an_upgrade_and_the_loss_of_the_clus
     backups("take");
     bank.send(sent + 1);
     bank.work();
-    insist(&desk, "functions save account proven").await; // the replicas would take their checkpoint within 15 seconds
     kubectl(&["-n", "etcd", "delete", "statefulset,persistentvolumeclaims", "--all"]);
     helm(&values);
     in_namespace("rollout restart deployment,statefulset");

@@ -12,7 +12,7 @@ use super::{
     manifest::{self, DISK},
     resources::own_disk,
 };
-use crate::backend::Stop;
+use crate::backend::{ReplicaVolume, Stop};
 use k8s_openapi::{api::core::v1::PersistentVolumeClaim, apimachinery::pkg::api::resource::Quantity};
 use kube::{
     Api, Client, ResourceExt,
@@ -104,6 +104,17 @@ impl Claims {
             Some((claim.labels().get(SET)?.clone(), manifest::life_of_claim(&claim.name_any())?.to_owned()))
         };
         Ok(self.list(SET).await?.iter().filter_map(group).collect())
+    }
+
+    /// The disks of a set's group.
+    pub(super) async fn of_group(&self, set: &str, life: &str) -> Result<Vec<ReplicaVolume>, CallError> {
+        let claims = self.list(&format!("{SET}={set}")).await?;
+        let volume = |claim: &PersistentVolumeClaim| {
+            let name = claim.name_any();
+            let (index, joined) = manifest::replica_of_claim(&name, life)?;
+            Some(ReplicaVolume { name, set: set.into(), index, joined })
+        };
+        Ok(claims.iter().filter_map(volume).collect())
     }
 
     /// Deletes the disks of a set's group.

@@ -24,6 +24,8 @@ pub(super) const INDEX: &str = "quorate.io/index";
 pub(super) const KEY: &str = "quorate.io/key";
 /// Tells whether a member's Secret is current, so that nobody has to read it.
 pub(super) const DIGEST: &str = "quorate.io/digest";
+/// Marks a pod that reads a volume, with the run of the cluster service that has started it.
+pub(super) const READER: &str = "quorate.io/reader";
 /// `worker` or `replica`.
 pub(super) const COMPONENT: &str = "app.kubernetes.io/component";
 

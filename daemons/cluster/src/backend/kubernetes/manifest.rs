@@ -259,6 +259,13 @@ pub(super) fn life_of_claim(name: &str) -> Option<&str> {
     name.rsplit_once('-').map(|(_, life)| life)
 }
 
+/// The index of the replica that has a claim of this name, and the configuration that it has joined; `None` for another group.
+pub(super) fn replica_of_claim(name: &str, life: &str) -> Option<(u32, u64)> {
+    let (_, key) = name.strip_suffix(life)?.strip_suffix('-')?.rsplit_once("-replica-")?;
+    let (index, joined) = key.split_once('.').unwrap_or((key, "0"));
+    Some((index.parse().ok()?, joined.parse().ok()?))
+}
+
 pub(super) fn claim(settings: &Kubernetes, spec: &PodSpec) -> PersistentVolumeClaim {
     let index = spec.index.unwrap_or_default().to_string();
     let own = [(SET, &*spec.set), (FUNCTION, &spec.function), (INDEX, &index)];

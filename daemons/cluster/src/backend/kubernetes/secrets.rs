@@ -72,7 +72,7 @@ fn public(name: &str) -> String {
 }
 
 /// No set has this name, because no function is called `operator`.
-const OPERATOR: &str = "operator";
+pub(super) const OPERATOR: &str = "operator";
 
 /// The Secrets of one platform.
 pub(super) struct Secrets {
@@ -198,6 +198,10 @@ impl Secrets {
         change: identity::MemberChange,
     ) -> Result<Reconfigure, IdentityError> {
         let names = change.keys(members);
+        // A Secret with only the newcomers' keys would hide that those of the others are lost.
+        if self.owner(set).await.map_err(not_kept(set))?.is_none() {
+            return Err(not_kept(set)(CallError::Unreachable("the Secret of its group is missing".into())));
+        }
         let of_set = self.have(identities, set, &names).await?;
         let fresh = names.iter().map(|name| public_of(&of_set, name)).collect::<Result<_, _>>()?;
         let kept = self.have(identities, OPERATOR, &[OPERATOR.into()]).await?;
@@ -378,6 +382,22 @@ impl Secrets {
         let found = self.call("get").answer(secrets.get_metadata_opt(&name)).await?;
         let uid = found.and_then(|found| found.metadata.uid);
         Ok(uid.map(|uid| owner(name, uid)))
+    }
+
+    /// Creates a Secret with the certificate of a pod that is no member of a set. It has the pod's name, and is deleted with it.
+    pub(super) async fn certify_pod(
+        &self,
+        authority: &Authority,
+        whom: &Name,
+        pod: OwnerReference,
+    ) -> Result<(), CertifyError> {
+        let issued = authority.issue(Role::Replica, Some(whom))?;
+        let mut kept = self.empty("");
+        (kept.metadata.name, kept.metadata.labels) = (pod.name.clone(), labels(&self.settings, []));
+        kept.metadata.owner_references.push(pod);
+        let items = [authority.pem().as_bytes(), issued.cert.as_bytes(), issued.key.as_bytes()];
+        kept.data.extend(tls::NAMES.map(String::from).into_iter().zip(items.map(|it| ByteString(it.into()))));
+        Ok(self.write(&kept, false).await?.map(drop).ok_or_else(contended)?)
     }
 
     /// Creates a Secret that contains no keys.

@@ -95,7 +95,6 @@ impl Cluster {
                 "the journals of `{name}` can't be read ({error}); correct that or move the folder away, and restart"
             );
         }
-        let file = if facts.reads_journals { "" } else { " FILE" };
         let recover = format!("quorate functions recover {name}");
         let backup = stored
             .function()
@@ -107,7 +106,7 @@ impl Cluster {
                 let set = facts.unreadable.first().map(|id| format!("sets/{}", stored.set(*id)));
                 let key = stored.unreadable.clone().or(set).unwrap_or_default();
                 let otherwise = match stored.deployed {
-                    Some(_) => format!("begin a new group with `{recover}{file}`"),
+                    Some(_) => format!("begin a new group with `{recover}`"),
                     None => format!("save its state with `quorate functions save {name} FILE --copy COPY`"),
                 };
                 format!("the record `{key}` can't be read; run the version that wrote it, or {otherwise}")
@@ -120,7 +119,7 @@ impl Cluster {
             ),
             (Stop::UnknownJournals(id), None) => format!(
                 "`{name}` has journals ({}) that the database does not know; put the right database back and restart, or {}begin a new \
-                 group with `{recover}{file}`",
+                 group with `{recover}`",
                 stored.set(id),
                 if stored.function().is_some() { "" } else { "deploy the function again and " },
             ),
@@ -134,13 +133,20 @@ impl Cluster {
             ),
             (Stop::LostJournals { lost, voters }, _) => format!(
                 "{lost} of the {voters} replicas of `{name}` have lost their journals; bring the disks back{}, or begin a new group with `{recover}{}`",
-                if facts.reads_journals { " and restart" } else { "" },
+                if facts.reads_journals {
+                    " and restart"
+                } else {
+                    " (the chart's script `reclaim` does that for released volumes)"
+                },
                 if lost == voters { " [FILE]" } else { "" },
             ),
             (Stop::Locked, _) => format!(
                 "the variables of `{name}` need the key that the platform has lost; keep a copy of its new key, put identities/operator.* \
                  back, which each backup has, and restart; if the key is gone for good, restore a snapshot to a function with another \
                  name, and then run `quorate functions remove {name} --delete-state`"
+            ),
+            (Stop::LostKeys, _) if !facts.reads_journals => format!(
+                "the Secret with the keys of the replicas of `{name}` is missing; `{recover}` gives the state on their volumes to a new group"
             ),
             (Stop::LostKeys, _) => format!(
                 "the keys of the replicas of `{name}` are missing; put the folder identities/ back and restart, or begin a new group with `{recover}`"

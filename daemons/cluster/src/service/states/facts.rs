@@ -109,11 +109,16 @@ impl Cluster {
         let can_roll = self.backend.revision().is_some()
             && code.is_some_and(|code| (RULES_OF_ALARMS..=RULES).contains(&code.rules));
         let keeps_rules = can_roll && self.config.kubernetes.upgrades == Upgrades::Reversible;
+        let worker = self.pod(set, &set.worker);
+        // Each look at a Secret is a request to the API server.
+        let has_secret = !worker.is_due || self.backend.has_keys(&set.name).await?;
         Ok(Group {
             id,
             is_retired: self.replaced.contains(&set.name),
             is_waiting: set.is_waiting,
-            has_keys: has_key(identity::member(None)) && keyless.count() <= set.replication.faulty() as usize,
+            has_keys: has_secret
+                && has_key(identity::member(None))
+                && keyless.count() <= set.replication.faulty() as usize,
             is_locked: self.states.due.contains_key(&set.worker.pod) && self.is_locked(set).await,
             has_other_rules: !keeps_rules && code.is_some_and(|code| code.rules != RULES),
             can_roll,
@@ -133,7 +138,7 @@ impl Cluster {
             incarnation: self.states.due.get(&set.worker.pod).copied().unwrap_or(set.worker.incarnation),
             rest: self.rest_of(stored, set),
             is_check_due: self.is_check_due(set),
-            worker: self.pod(set, &set.worker),
+            worker,
             replicas,
         })
     }
