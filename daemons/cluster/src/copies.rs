@@ -67,34 +67,20 @@ impl Source {
         record: &StateRecord,
         key: &EnvironmentKey,
     ) -> io::Result<Self> {
-        let mut replayed = Vec::new();
-        for group in Journals::find(state)?.into_iter().filter(|it| it.counts_for(function, record)) {
-            if let Some(error) = group.error {
-                return Err(io::Error::other(error));
-            }
-            let saved = group.replay(state, key);
-            replayed.push((group, saved));
-        }
-        let snapshot = record.life.since.and_then(|since| Function::of_state(function, since));
-        Self::choose(record, snapshot.map(|function| backup::file(state, function.name())), replayed)
-    }
-
-    /// The newest of a backup's snapshot and the states of groups. With a snapshot, this blocks.
-    fn choose(
-        record: &StateRecord,
-        snapshot: Option<PathBuf>,
-        groups: Vec<(Journals, io::Result<Saved>)>,
-    ) -> io::Result<Self> {
         let age = |heritage: &Heritage| (heritage.point().epoch, heritage.point().position);
         let (mut kept, mut sources) = (Vec::new(), Vec::new());
-        if let Some(file) = snapshot
+        let file = record.life.since.and_then(|since| Function::of_state(function, since));
+        if let Some(file) = file.map(|function| backup::file(state, function.name()))
             && let Ok(Some(heritage)) = File::open(&file).and_then(inspect)
         {
             kept.push(Kept::Backup(age(&heritage)));
             sources.push(Ok(Self::File(file)));
         }
-        for (group, saved) in groups {
-            let Found { id, epoch, .. } = group.found;
+        for group in Journals::find(state)?.into_iter().filter(|it| it.counts_for(function, record)) {
+            if let Some(error) = group.error {
+                return Err(io::Error::other(error));
+            }
+            let (Found { id, epoch, .. }, saved) = (group.found, group.replay(state, key));
             kept.push(
                 saved.as_ref().map_or(Kept::Damaged(id, epoch), |it| Kept::Journals(id, age(it.heritage()))),
             );
@@ -218,12 +204,8 @@ impl CopyService {
             let newest = spawn_blocking(move || Source::newest(&state, &name.function, &record, &key));
             return newest.await.map_err(unavailable);
         }
-        let mut salvaged = Vec::new();
-        for group in self.journals().await?.into_iter().filter(|it| it.counts_for(&name.function, &record)) {
-            let saved = self.salvage.state_of(&group, &key).await?;
-            salvaged.push((group, saved));
-        }
-        Ok(Source::choose(&record, None, salvaged))
+        let groups = self.journals().await?.into_iter().filter(|it| it.counts_for(&name.function, &record));
+        Ok(self.salvage.newest(groups.collect(), &key).await?.map(|saved| Source::Replayed(saved.into())))
     }
 
     /// Writes the running state, whose last change was at `changed_ms`, to a file. Returns its name.

@@ -50,7 +50,7 @@ pub use quorate_formats::state::Failure;
 pub use replay::{JournalFolder, replay};
 pub use rescue::{JOURNAL, MEMBERS, Rescued, VolumeFolder, rescue};
 pub use sending::{cancelled_by, checked};
-pub use snapshot::{Saved, Written, check_alarm, check_entry, export, inspect, rewrite};
+pub use snapshot::{NO_STATE, Saved, Written, check_alarm, check_entry, export, inspect, rewrite};
 
 use crate::room::Room;
 use books::Books;

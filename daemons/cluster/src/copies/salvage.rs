@@ -9,7 +9,7 @@ use crate::{
 use futures::future::join_all;
 use quorate_engines::Engine;
 use quorate_formats::{environment::EnvironmentKey, function::Function};
-use quorate_pods::state::{JOURNAL, MEMBERS, Saved, VolumeFolder, rescue};
+use quorate_pods::state::{JOURNAL, MEMBERS, NO_STATE, Saved, VolumeFolder, rescue};
 use quorate_process::{machine::Disk, retry::until};
 use quorate_records::{
     set::{Member, MemberState, SetRecord, life},
@@ -104,6 +104,35 @@ impl Salvage {
         Self { engine, backend, states, data, turn: Arc::default() }
     }
 
+    /// The state of the last of these groups that has had one. The names of the claims give their order, because a forged volume
+    /// of an earlier group could claim any age.
+    ///
+    /// # Errors
+    /// As [`Self::state_of`], and if only an earlier group may be left.
+    pub(super) async fn newest(
+        &self,
+        mut groups: Vec<Journals>,
+        key: &EnvironmentKey,
+    ) -> Result<io::Result<Saved>, Status> {
+        // A new group gets a higher number than all volumes of its function, whichever version their state began with.
+        groups.sort_by_key(|group| (group.found.id.number, group.found.id.since));
+        while let Some(group) = groups.pop() {
+            let error = match self.state_of(&group, key).await? {
+                Ok(saved) => return Ok(Ok(saved)),
+                Err(error) => error,
+            };
+            if groups.is_empty() {
+                return Ok(Err(io::Error::other(format!("{}: {error}", group.set))));
+            } else if error.kind() != NO_STATE {
+                return Err(Status::aborted(format!(
+                    "{}: {error}; `quorate functions states` lists older copies, which `quorate functions save --copy` writes to a file",
+                    group.set
+                )));
+            }
+        }
+        Ok(Err(io::Error::other("it has no volumes")))
+    }
+
     /// The newest state that the volumes of a group prove, or why they prove none.
     ///
     /// # Errors
@@ -152,8 +181,18 @@ impl Salvage {
         });
         match (rescued.await.map_err(unavailable)?, failures.is_empty()) {
             (Ok(rescued), _) if rescued.is_whole => Ok(Ok(rescued.saved)),
-            (rescued, true) => Ok(rescued.map(|rescued| rescued.saved)),
-            (_, false) => Err(Status::aborted(format!(
+            (Ok(rescued), true) => {
+                tracing::warn!(
+                    set = group.set,
+                    "too few volumes are left to prove that a state has every call"
+                );
+                Ok(Ok(rescued.saved))
+            }
+            (Err(error), _) if record.is_some_and(|set| set.is_waiting) => {
+                Ok(Err(io::Error::new(NO_STATE, error)))
+            }
+            (Err(error), has_all) if has_all || error.kind() == NO_STATE => Ok(Err(error)),
+            _ => Err(Status::aborted(format!(
                 "{}; the other volumes may lack calls, so try again, or delete the claim of a volume that is lost",
                 failures.join("; ")
             ))),

@@ -9,6 +9,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use bytes::Bytes;
+use quorate_config::PodBackend;
 use quorate_formats::{
     encoding::Encoded,
     function::Function,
@@ -289,8 +290,13 @@ impl Gateway {
     pub(super) async fn lacks_state(&self, deployed: &FunctionRecord) -> Result<bool, Problem> {
         let Err(refusal) = refuse_if_stopped(deployed) else { return Ok(false) };
         let (store, function) = (self.engine.store(), deployed.function());
-        match (StateRecord::of(store, &deployed.name).await?.life.stop, function) {
+        let life = StateRecord::of(store, &deployed.name).await?.life;
+        // After a restore, the volumes may have run a version that the backup lacks. Their group never resumes.
+        let is_restored = self.config.backend == PodBackend::Kubernetes
+            && matches!(life.distrusted, Some((_, Stop::OldStore)));
+        match (life.stop, function) {
             (Some(Stop::NoState), _) => Ok(true),
+            (Some(Stop::OldStore | Stop::UnknownJournals(_)), _) if is_restored => Ok(true),
             (Some(Stop::UnknownJournals(_)), Some(function))
                 if sets_of(store, function).await.is_ok_and(|sets| sets.is_empty()) =>
             {

@@ -26,6 +26,9 @@ use quorate_wasm::{ALARM_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use sha2::{Digest as _, Sha256};
 use std::io::{self, BufRead, BufReader, Read, Write};
 
+/// The kind of the error for pages of a group that was still waiting for its state.
+pub const NO_STATE: io::ErrorKind = io::ErrorKind::NotFound;
+
 const MAGIC: &[u8] = b"\0\0\0\0QRJ1";
 /// The most memory for a saved state. Its pages are not full, and contain answers, too.
 const SAVED_BYTES_MAX: u64 = 3 * STATE_BYTES_MAX;
@@ -77,8 +80,8 @@ impl Saved {
             _ => return Err(io::Error::other("a later release has saved this state")),
         }
         let books = Books::of(&state);
-        let heritage =
-            adoption::heritage(&books, &state).ok_or_else(|| io::Error::other("its group had no state"))?;
+        let heritage = adoption::heritage(&books, &state)
+            .ok_or_else(|| io::Error::new(NO_STATE, "its group had no state"))?;
         Ok(Self { books, heritage, state })
     }
 

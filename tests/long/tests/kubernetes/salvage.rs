@@ -103,7 +103,9 @@ async fn three_volumes_bring_back_every_call_after_the_loss_of_the_namespace_and
     assert_eq!(bank.insist(&["eval", "3+4"]).await, "7");
     bank.recover().await;
 
-    // The backup knows neither this group, nor that the former one was given up.
+    // The backup knows neither this group and this version, nor that the former group was given up.
+    let deploy = ["deploy", ledger::MODULE, "--state-mib", "16", "--env", "BRANCH=west"];
+    bank.insist(&deploy).await;
     bank.transfer().await;
     kubectl(&["-n", "etcd", "delete", "statefulset,persistentvolumeclaims", "--all"]);
     values["backup"]["restore"] = json!("latest");
@@ -111,6 +113,8 @@ async fn three_volumes_bring_back_every_call_after_the_loss_of_the_namespace_and
     in_namespace("rollout restart deployment,statefulset");
     await_rollout();
     bank.await_advice("that the database does not know").await;
+    bank.insist(&deploy).await;
     bank.recover().await;
+    assert!(bank.insist(&["functions", "show", "account"]).await.contains("BRANCH"));
     bank.platform.end_unchecked();
 }

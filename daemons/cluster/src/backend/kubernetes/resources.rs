@@ -21,7 +21,6 @@ pub(super) fn resources(settings: &Kubernetes, spec: &PodSpec) -> Value {
     // A node that lacks memory first evicts the pods that use more than they have requested.
     let is_keeper = spec.index.is_some() && is_of_state(&spec.function);
     let of_module = module_memory(spec);
-    let of_module = module_memory(spec);
     let (setting, more) = match state_bytes(spec) {
         Some(bytes) if is_keeper => (&settings.memory, of_module + 2.0 * bytes as f64),
         None if is_keeper && state > memory => (&settings.state_memory, of_module),

@@ -133,10 +133,12 @@ impl Cluster {
             ),
             (Stop::LostJournals { lost, voters }, _) => format!(
                 "{lost} of the {voters} replicas of `{name}` have lost their journals; bring the disks back{}, or begin a new group with `{recover}{}`",
-                if facts.reads_journals {
-                    " and restart"
-                } else {
-                    " (the chart's script `reclaim` does that for released volumes)"
+                match facts.keeper().filter(|_| !facts.reads_journals) {
+                    Some(group) => format!(
+                        " (for released volumes, with the chart's script: `reclaim {}`)",
+                        stored.set(group.id)
+                    ),
+                    None => " and restart".into(),
                 },
                 if lost == voters { " [FILE]" } else { "" },
             ),
