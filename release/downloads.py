@@ -1,4 +1,4 @@
-"""Builds the files that users download: the archive with the program, the container image, the Helm chart, and the npm packages."""
+"""Builds the files that users download: the program, the container image, the Helm chart, and the npm packages."""
 
 import hashlib
 import json
