@@ -17,6 +17,7 @@ use quorate_formats::{
 use quorate_lifecycle::{Found, GroupId, recovery};
 use quorate_pbft::membership::Chain;
 use quorate_pods::state::{JournalFolder, Saved, replay};
+use quorate_process::machine::Disk;
 use quorate_records::states::StateRecord;
 use quorate_transport::pod::PodSpec;
 use std::{
@@ -68,6 +69,14 @@ pub(crate) fn size(path: &Path) -> u64 {
         Ok(about) if about.is_file() => about.len(),
         _ => entries(path).unwrap_or_default().iter().map(|entry| size(entry)).sum(),
     }
+}
+
+/// What the cluster service leaves free in a folder because it runs in a pod. By default, a kubelet evicts pods when less than 15 % of
+/// its disk is free (<https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/>). The limit is that share of
+/// the usual nodes, so that a very large disk stays usable.
+pub(crate) fn spare_bytes(folder: &Path) -> u64 {
+    let disk = std::env::var_os("KUBERNETES_SERVICE_HOST").and_then(|_| Disk::of(folder));
+    disk.map_or(0, |disk| (disk.total_bytes / 100 * 15).min(15 << 30))
 }
 
 /// The function and the first version of the state in a snapshot, by the file's name.

@@ -1,7 +1,7 @@
 //! The files of a backup, and how they appear only when all of them are complete.
 
 use super::error::{BackupError, reading, refused, writing};
-use crate::disks::{entries, name_of};
+use crate::disks::{entries, name_of, spare_bytes};
 use quorate_process::machine::{Claim, Disk, RESERVE_BYTES};
 use quorate_transport::{check_owner, identity};
 use std::{
@@ -78,6 +78,7 @@ impl<'a> Draft<'a> {
     /// work of a platform in the folder `state` leaves that room alone, until the result is dropped.
     pub(super) fn claim_room(&self, state: Option<&Path>, bytes: u64) -> Result<Claim, BackupError> {
         let claim = Claim::new(state.unwrap_or(self.to), self.to);
+        let bytes = bytes.saturating_add(spare_bytes(self.to));
         claim.set(bytes).map(|()| claim).map_err(|room| BackupError::NoRoom {
             folder: self.to.into(),
             free_bytes: Disk::of(self.to).map_or(0, |disk| disk.free_bytes.min(room + RESERVE_BYTES)),

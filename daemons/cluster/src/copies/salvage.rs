@@ -4,7 +4,7 @@
 
 use crate::{
     backend::{Backend, Reader, ReplicaVolume},
-    disks::Journals,
+    disks::{Journals, spare_bytes},
 };
 use futures::future::join_all;
 use quorate_engines::Engine;
@@ -72,7 +72,7 @@ fn is_expected(path: &str) -> bool {
 async fn receive(mut parts: Streaming<FilePart>, folder: &Path) -> Result<(), Status> {
     let _ = fs::remove_dir_all(folder).await; // it exists only after a failed attempt
     fs::create_dir_all(folder.join(JOURNAL)).await?;
-    let (began, mut bytes) = (Instant::now(), 0);
+    let (began, spare, mut bytes) = (Instant::now(), spare_bytes(folder), 0);
     loop {
         let end = began + CHECKPOINT + Duration::from_secs_f64(bytes as f64 / BYTES_PER_S_MIN);
         let next = timeout_at(end, within(CHECKPOINT, parts.message())).await;
@@ -83,7 +83,7 @@ async fn receive(mut parts: Streaming<FilePart>, folder: &Path) -> Result<(), St
         if bytes > BYTES_MAX || !is_expected(&part.path) {
             return Err(Status::data_loss("it has other files than a replica writes"));
         }
-        if Disk::of(folder).is_some_and(|disk| disk.room_bytes() < part.bytes.len() as u64) {
+        if Disk::of(folder).is_some_and(|disk| disk.room_bytes() < spare + part.bytes.len() as u64) {
             return Err(Status::resource_exhausted(
                 "the node of the cluster service has no room for its files",
             ));
