@@ -98,6 +98,9 @@ pub(crate) struct StateSize {
     pub(crate) tidied: watch::Sender<Sequence>,
 }
 
+/// A panic can't leave a number half sent. The public types of `quorate-group` contain this, and have to stay unwind safe.
+impl std::panic::RefUnwindSafe for StateSize {}
+
 impl StateSize {
     /// Reads may see earlier states than the last operation.
     fn note(&self, context: &Context, status: Status) {
