@@ -30,7 +30,8 @@ async fn backup_of_bank() -> Data {
 
 async fn assert_has_bank(data: &Data, backup: &str) {
     let said = data.answer(&["backup", "--verify", backup]).await;
-    assert!(said.contains("complete") && said.ends_with("with the state of bank"), "{said}");
+    let verdict = said.lines().next().unwrap_or_default();
+    assert!(verdict.contains("is a complete") && verdict.ends_with("with the state of bank"), "{said}");
 }
 
 #[tokio::test]
