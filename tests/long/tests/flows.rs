@@ -165,6 +165,10 @@ async fn a_hanging_worker_is_restarted_and_answers_the_waiting_request() {
             ),
             ("(c) the cluster service takes it", &received("cluster", "events", f1)),
             (
+                "the event is deleted, because the admin would repeat its suspicion",
+                &deletes("cluster", "events"),
+            ),
+            (
                 "(d), (e) it misses its own probe, too, and dispatch pauses",
                 &writes("cluster", "sets/add-0", set_is("paused", None, "down", 1)),
             ),
@@ -175,7 +179,6 @@ async fn a_hanging_worker_is_restarted_and_answers_the_waiting_request() {
             ("(g) its pod is ordered", &orders("add-0-worker", 2)),
             ("another function's request is answered meanwhile", &answered(&other)),
             ("the pod may be made", &does("has the pod made")),
-            ("the event is deleted: the bus is empty", &deletes("cluster", "events")),
             ("(g) the pod is ready", &became("add-0-worker", 2, "ready")),
             ("dispatch may go on", &writes("cluster", "sets/add-0", set_is("ready", None, "ready", 2))),
             ("(h) the request that waited is dispatched", &proposes("20+22")),
@@ -228,6 +231,10 @@ async fn a_hanging_primary_is_voted_out_before_it_is_restarted() {
             ),
             ("(c) the cluster service takes it", &received("cluster", "events", f2)),
             (
+                "the event is deleted, because the admin would repeat its suspicion",
+                &deletes("cluster", "events"),
+            ),
+            (
                 "(d), (e) it misses its own probe, too, and dispatch goes on",
                 &writes("cluster", "sets/add-0", set_is("ready", at, "down", 1)),
             ),
@@ -243,7 +250,6 @@ async fn a_hanging_primary_is_voted_out_before_it_is_restarted() {
             ("and answered", &concludes(&id)),
             ("the user has it", &answered(&id)),
             ("the pod may be made", &does("has the pod made")),
-            ("the event is deleted: the bus is empty", &deletes("cluster", "events")),
             ("(g) the pod is ready", &became(&replica.pod, 2, "ready")),
             ("(h) and a member again", &writes("cluster", "sets/add-0", set_is("ready", at, "ready", 2))),
         ],
