@@ -1,7 +1,7 @@
 //! Keeps modules and large payloads out of etcd and DynamoDB, in the bucket that `aws.bucket` names.
 //!
 //! Version 0.1.4 would not find them there, nor the records in further shards of the table's indexes. So both wait until the store
-//! has a [`Layout`], which says that no such daemon is left. Whatever refers to an object also names its bucket, so a daemon reads
+//! has a *layout*, which says that no such daemon is left. Whatever refers to an object also names its bucket, so a daemon reads
 //! it whatever its own settings are.
 
 use crate::{
@@ -24,7 +24,7 @@ use uuid::Uuid;
 /// The key of the [`Layout`] in the store.
 const LAYOUT: &str = "layout";
 
-/// The shards of each index before there is a [`Layout`].
+/// The shards of each index before there is a layout.
 pub const FIRST_SHARDS: u8 = 8;
 
 /// The pause between two reads of the [`Layout`].
