@@ -74,7 +74,8 @@ async fn regain_key(
     }
     let (vault, scratch) = (Vault::open(config).await?, Scratch::new(&config.data)?);
     let began = |ancestor: Option<&Ancestor>| ancestor.map(|ancestor| ancestor.began_ms);
-    for (name, manifest) in vault.list().await?.iter().rev() {
+    let listing = vault.list().await?;
+    for (name, manifest) in listing.iter().rev() {
         let Some(manifest) = manifest else { continue };
         let is_own = began(manifest.ancestor.as_ref()) == began(restored.and_then(|it| it.ancestor.as_ref()));
         let file = scratch.path().join("key");
@@ -90,7 +91,7 @@ async fn regain_key(
         }
     }
     // The operator may only have to correct `backup.key`.
-    if vault.list().await?.is_empty() { Ok(()) } else { vault.find(LATEST).await.map(drop) }
+    if listing.is_empty() { Ok(()) } else { vault.find(LATEST).await.map(drop) }
 }
 
 /// Does what is left of the restore that `backup.restore` asks for, and returns the snapshots that it has fetched.

@@ -2,6 +2,7 @@
 //!
 //! A replica that runs sends its own files. For any other volume, the backend starts a reader.
 
+use super::unavailable;
 use crate::{
     backend::{Backend, Reader, ReplicaVolume},
     disks::{Journals, spare_bytes},
@@ -56,10 +57,6 @@ pub(crate) struct Salvage {
 struct Ways<'a> {
     member: Option<&'a Member>,
     volume: Option<&'a ReplicaVolume>,
-}
-
-fn unavailable(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(error.to_string())
 }
 
 /// Whether a path that a pod has sent is one of a volume's.

@@ -84,7 +84,8 @@ pub(super) async fn save(
         let saved = match read_copy(&gateway, &name, String::new()).await? {
             Ok(body) if skip == 0 => return Ok(file(body)),
             Ok(_) => Err(tonic::Status::not_found("the journals have no other one")),
-            // A replica whose disk is gone may still run. Whoever forces a recovery does not wait for volumes out of reach.
+            // A replica whose disk is gone may still run, so ask it for its checkpoint. A function that has not stopped also gets
+            // that checkpoint if some of its volumes can't be read, because its recovery was forced.
             Err(status)
                 if status.code() == Code::NotFound
                     || status.code() == Code::Aborted && deployed.stopped.is_none() =>
