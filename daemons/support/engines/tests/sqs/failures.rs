@@ -68,13 +68,28 @@ async fn a_service_that_keeps_failing_is_soon_unavailable() {
     assert!(said(&error).contains("ListQueues"), "{error}");
 }
 
+/// The SDK asks its provider for new credentials, and tries again (`INVALID_CREDENTIAL_ERRORS` in `aws-runtime`).
 #[tokio::test]
-async fn expired_credentials_are_reported_without_retries() {
+async fn expired_credentials_are_retried_and_reported_if_they_stay_expired() {
     let bench = Fixture::new().await;
     let queue = bench.queue("q").await;
+    bench.sqs.intercept_first(1, SEND, |_| Interference::Refuse(403, "ExpiredToken"));
+    queue.send(vec!["a".into()]).await.expect("sent");
+    assert_eq!(bench.sqs.asked(SEND).len(), 2);
+    assert_eq!(bodies(&*queue).await, ["a"]);
+
     bench.sqs.intercept(|_, _| Some(Interference::Refuse(403, "ExpiredToken")));
-    let error = said(&refused(queue.send(vec!["a".into()]).await));
+    let error = said(&refused(soon(queue.send(vec!["b".into()])).await));
     assert!(error.contains("ExpiredToken") && error.contains("renew them"), "{error}");
+}
+
+#[tokio::test]
+async fn a_missing_permission_is_reported_without_retries() {
+    let bench = Fixture::new().await;
+    let queue = bench.queue("q").await;
+    bench.sqs.intercept(|_, _| Some(Interference::Refuse(403, "AccessDenied")));
+    let error = said(&refused(queue.send(vec!["a".into()]).await));
+    assert!(error.contains("AccessDenied") && error.contains("the role's policy"), "{error}");
     assert_eq!(bench.sqs.asked(SEND).len(), 1);
 }
 
