@@ -211,7 +211,9 @@ impl CopyService {
             return newest.await.map_err(unavailable);
         }
         let groups = self.journals().await?.into_iter().filter(|it| it.counts_for(&name.function, &record));
-        Ok(self.salvage.newest(groups.collect(), &key).await?.map(Source::from))
+        let key = &key;
+        let state_of = |group| async move { self.salvage.state_of(&group, key).await };
+        Ok(salvage::newest(groups.collect(), state_of).await?.map(Source::from))
     }
 
     /// Writes the running state, whose last change was at `changed_ms`, to a file. Returns its name.

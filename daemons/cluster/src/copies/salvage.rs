@@ -92,6 +92,34 @@ async fn receive(mut parts: Streaming<FilePart>, folder: &Path) -> Result<(), St
     }
 }
 
+/// The state of the last of these groups that has had one. The names of the claims give their order, because a forged volume
+/// of an earlier group could claim any age.
+///
+/// # Errors
+/// As `state_of`, and if only an earlier group may be left.
+pub(super) async fn newest<State, F: Future<Output = Result<io::Result<State>, Status>>>(
+    mut groups: Vec<Journals>,
+    state_of: impl Fn(Journals) -> F,
+) -> Result<io::Result<State>, Status> {
+    // A new group gets a higher number than all volumes of its function, whichever version their state began with.
+    groups.sort_by_key(|group| (group.found.id.number, group.found.id.since));
+    while let Some(group) = groups.pop() {
+        let set = group.set.clone();
+        let error = match state_of(group).await? {
+            Ok(state) => return Ok(Ok(state)),
+            Err(error) => error,
+        };
+        if groups.is_empty() {
+            return Ok(Err(io::Error::other(format!("{set}: {error}"))));
+        } else if error.kind() != NO_STATE {
+            return Err(Status::aborted(format!(
+                "{set}: {error}; `quorate functions states` lists older copies, which `quorate functions save --copy` writes to a file"
+            )));
+        }
+    }
+    Ok(Err(io::Error::other("it has no volumes")))
+}
+
 impl Salvage {
     pub(crate) fn new(
         engine: Arc<Engine>,
@@ -100,35 +128,6 @@ impl Salvage {
         data: PathBuf,
     ) -> Self {
         Self { engine, backend, states, data, turn: Arc::default() }
-    }
-
-    /// The state of the last of these groups that has had one. The names of the claims give their order, because a forged volume
-    /// of an earlier group could claim any age.
-    ///
-    /// # Errors
-    /// As [`Self::state_of`], and if only an earlier group may be left.
-    pub(super) async fn newest(
-        &self,
-        mut groups: Vec<Journals>,
-        key: &EnvironmentKey,
-    ) -> Result<io::Result<Rescued>, Status> {
-        // A new group gets a higher number than all volumes of its function, whichever version their state began with.
-        groups.sort_by_key(|group| (group.found.id.number, group.found.id.since));
-        while let Some(group) = groups.pop() {
-            let error = match self.state_of(&group, key).await? {
-                Ok(rescued) => return Ok(Ok(rescued)),
-                Err(error) => error,
-            };
-            if groups.is_empty() {
-                return Ok(Err(io::Error::other(format!("{}: {error}", group.set))));
-            } else if error.kind() != NO_STATE {
-                return Err(Status::aborted(format!(
-                    "{}: {error}; `quorate functions states` lists older copies, which `quorate functions save --copy` writes to a file",
-                    group.set
-                )));
-            }
-        }
-        Ok(Err(io::Error::other("it has no volumes")))
     }
 
     /// The newest state that the volumes of a group prove, or why they prove none.
@@ -213,6 +212,26 @@ impl Salvage {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The set whose state is chosen, if the volumes of the newest one fail in this way.
+    async fn chosen(failure: Option<io::ErrorKind>) -> Result<String, Status> {
+        let group = |set: &str| Journals::on_volumes(set.into(), "1".into()).unwrap();
+        let groups = ["bank-s3-9", "bank-s1-10", "bank-s1-2"].map(group).into();
+        let state_of = async |group: Journals| match failure {
+            Some(kind) if group.set == "bank-s1-10" => Ok(Err(kind.into())),
+            _ => Ok(Ok(group.set)),
+        };
+        newest(groups, state_of).await.map(Result::unwrap)
+    }
+
+    #[tokio::test]
+    async fn an_earlier_group_counts_only_if_the_newest_one_never_had_a_state() {
+        assert_eq!(chosen(None).await.unwrap(), "bank-s1-10");
+        assert_eq!(chosen(Some(NO_STATE)).await.unwrap(), "bank-s3-9");
+        let damaged = chosen(Some(io::ErrorKind::InvalidData)).await.unwrap_err();
+        assert_eq!(damaged.code(), tonic::Code::Aborted);
+        assert!(damaged.message().starts_with("bank-s1-10: "), "{damaged}");
+    }
 
     #[test]
     fn a_pod_can_write_only_to_the_folder_of_its_own_files() {
