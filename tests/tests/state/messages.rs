@@ -275,7 +275,8 @@ async fn commands_break_off_no_request_and_hurry_only_what_they_name() {
     shows(&platform, "outbox shop list", "status 503 (next attempt in 29").await;
     send("held").await;
     partner.held(1).await;
-    for command in ["outbox shop resume", "outbox shop discard --all", "outbox shop pause"] {
+    let of_one = format!("outbox shop discard --all --to {}", partner.origin);
+    for command in ["outbox shop resume", "outbox shop discard --all", &of_one, "outbox shop pause"] {
         shows(&platform, command, "").await;
     }
     partner.release().await;

@@ -8,7 +8,7 @@ use super::{
     platform::Platform,
     table::{cell, size_of, table},
 };
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use quorate_engines::clock::epoch_ms;
 use quorate_formats::target::{ALARMS, Target};
 use quorate_formats::words::{age, counted};
@@ -34,7 +34,7 @@ With the outcome `unknown`, it may then take effect twice. A failed alarm is a d
 `:alarms`, and a retry rings it again.";
 
 #[derive(Args, Debug)]
-#[command(after_help = AFTER_HELP)]
+#[command(after_help = AFTER_HELP, group = ArgGroup::new("which").multiple(true))]
 pub(crate) struct Outbox {
     /// The function, as it was deployed.
     name: String,
@@ -45,7 +45,7 @@ pub(crate) struct Outbox {
     #[arg(long, value_name = "RECEIVER", value_parser = Target::lane, group = "which")]
     to: Option<String>,
     /// Only the message with this id.
-    #[arg(long, group = "which")]
+    #[arg(long, group = "which", conflicts_with_all = ["to", "all"])]
     id: Option<Uuid>,
     /// All messages, for `drop` and `discard`.
     #[arg(long, group = "which")]
