@@ -4,8 +4,10 @@ use super::{
     accidents::{assert_fails, shell, value},
     counter,
 };
-use quorate_tests::{Data, NONE, Platform, eventually};
+use quorate_tests::{Data, NONE, PATIENCE, Platform, eventually, process};
+use rustix::process::Signal;
 use serde_json::Value;
+use tokio::{io::AsyncReadExt, net::TcpListener, time::timeout};
 
 async fn listed(data: &Data, folder: &str) -> Vec<Value> {
     serde_json::from_str(&data.answer(&["backups", "list", folder, "--json"]).await).expect("it is a list")
@@ -115,4 +117,20 @@ async fn a_state_goes_through_pipes_and_links_and_replaces_none() {
         assert_eq!(value(&platform, "bank").await, "1", "{file}");
     }
     platform.stop().await;
+}
+
+#[tokio::test]
+async fn ctrl_c_during_a_download_leaves_no_file() {
+    let (data, silent) = (Data::empty(), TcpListener::bind("127.0.0.1:0").await.expect("a port is free"));
+    let url = format!("http://{}", silent.local_addr().expect("it is bound"));
+    let save = ["functions", "save", "bank", "bank.state", "--url", &url];
+    let mut saving = data.command(&save).spawn().expect("it starts");
+    let (mut asking, _) = timeout(PATIENCE, silent.accept()).await.expect("it asks").expect("it connects");
+    let mut request = *b"GET /v1/functions/bank/backup";
+    asking.read_exact(&mut request).await.expect("it sends a request");
+    assert_eq!(&request, b"GET /v1/functions/bank/backup");
+    process::signal(saving.id().expect("it runs"), Signal::INT);
+    assert!(!saving.wait().await.expect("it ends").success());
+    let left = Vec::from_iter(std::fs::read_dir(data.path()).expect("it is a folder"));
+    assert!(left.is_empty(), "{left:?}");
 }

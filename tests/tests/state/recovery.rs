@@ -6,8 +6,13 @@ use super::{
 };
 use hyper::Method;
 use quorate_tests::{NONE, Platform, eventually, process};
-use rustix::process::Signal;
+use rustix::{
+    fs::{CWD, Mode, mkfifoat},
+    process::Signal,
+};
 use serde_json::{Value, json};
+use std::{fs, io::Write};
+use tokio::task::spawn_blocking;
 
 #[tokio::test]
 #[ignore = "slow: tests/all slow"]
@@ -34,7 +39,7 @@ async fn the_state_of_another_function_is_refused_and_no_journal_is_deleted() {
         .http
         .request(Method::PUT, &format!("{}/v1/functions/bank/backup?new_group=true", platform.url));
     let refused = request
-        .body(std::fs::read(data.place("shop.state")).expect("it was saved"))
+        .body(fs::read(data.place("shop.state")).expect("it was saved"))
         .send()
         .await
         .expect("an answer");
@@ -273,5 +278,38 @@ async fn a_write_that_was_tried_as_a_read_can_be_undone() {
     platform.data.answer(&["functions", "restore", "bank", "bank.state"]).await;
     let answer = platform.get(&address).await.json();
     assert_eq!(answer["error"]["kind"], "undone", "{answer}");
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn an_interrupted_recovery_asks_to_be_repeated() {
+    let platform = counter::up(NONE, &["bank"]).await;
+    let data = &platform.data;
+    data.answer(&["functions", "save", "bank", "bank.state"]).await;
+    let state = fs::read(data.place("bank.state")).expect("it is saved");
+    let [pipe, next] = ["pipe", "next"].map(|name| data.place(name));
+    for path in [&pipe, &next] {
+        mkfifoat(CWD, path, Mode::RWXU).expect("the folder is ours");
+    }
+    let recover = |file| ["functions", "recover", "bank", file, "--force", "--use-file"];
+    let recovering = data.command(&recover("pipe")).spawn().expect("it starts");
+    // The command reads its file to check it, and again to send it. The second time, the file does not end.
+    let feed = move || {
+        let mut first = fs::File::create(&pipe)?;
+        fs::rename(next, &pipe)?;
+        first.write_all(&state)?;
+        drop(first);
+        let mut second = fs::File::create(&pipe)?;
+        second.write_all(&state).map(|()| second)
+    };
+    let _open = spawn_blocking(feed).await.expect("it ends").expect("the command reads");
+    advises(&platform, "wait for its state").await;
+    process::signal(recovering.id().expect("it runs"), Signal::INT);
+    let ended = recovering.wait_with_output().await.expect("it ends");
+    let said = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.code() == Some(130) && said.contains("until you repeat this command"), "{ended:?}");
+    data.answer(&recover("bank.state")).await;
+    assert_eq!(value(&platform, "bank").await, "1");
     platform.stop().await;
 }

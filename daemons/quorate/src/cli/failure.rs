@@ -530,10 +530,12 @@ pub(crate) struct Change {
     pub(super) inquiry: String,
     /// Whether it is known to have taken effect.
     pub(super) is_made: bool,
+    /// What to do if it has broken off halfway.
+    pub(super) remedy: Option<&'static str>,
 }
 
 /// Says what is known about a change, and how to learn the rest.
-fn unconfirmed(cause: &Failure, Change { inquiry, is_made }: &Change) -> String {
+fn unconfirmed(cause: &Failure, Change { inquiry, is_made, remedy }: &Change) -> String {
     let why = match cause {
         // The usual words would read as if nothing had been sent.
         Failure::Client(ClientError::Unreachable { url, source }) => {
@@ -544,7 +546,10 @@ fn unconfirmed(cause: &Failure, Change { inquiry, is_made }: &Change) -> String 
     match (is_made, cause.is_cut_off()) {
         (true, _) => format!("{why}. A change was made before that; `{inquiry}` shows it"),
         (false, true) => {
-            format!("{why}. The change may take effect, or may have done so; `{inquiry}` shows the outcome")
+            let remedy = remedy.map(|remedy| format!(". {remedy}")).unwrap_or_default();
+            format!(
+                "{why}. The change may take effect, or may have done so; `{inquiry}` shows the outcome{remedy}"
+            )
         }
         (false, false) => format!("{why}. `{inquiry}` shows whether anything has changed"),
     }

@@ -20,13 +20,15 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 /// The command of this process. There is one, as there is one handler for a signal.
 struct Command {
     change: Option<Change>,
+    remedy: Option<&'static str>,
     is_json: bool,
     /// Whether it has returned, so that a signal adds nothing to what it says.
     has_ended: bool,
 }
 
 fn command() -> MutexGuard<'static, Command> {
-    static COMMAND: Mutex<Command> = Mutex::new(Command { change: None, is_json: false, has_ended: false });
+    static COMMAND: Mutex<Command> =
+        Mutex::new(Command { change: None, remedy: None, is_json: false, has_ended: false });
     COMMAND.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -39,13 +41,19 @@ pub(super) fn account_for(is_json: bool, run: impl FnOnce() -> Result<(), Failur
     ended.map_err(|failure| failure.after(command.change.take()))
 }
 
+/// Says what to do if one of the command's next changes breaks off halfway.
+pub(super) fn advise(remedy: &'static str) {
+    command().remedy = Some(remedy);
+}
+
 /// Notes what has become of the command's latest change.
 pub(super) fn note(event: ChangeEvent) {
     static WATCH: Once = Once::new();
     let mut command = command();
     match event {
         ChangeEvent::Sent(arguments) => {
-            command.change = Some(Change { inquiry: format!("quorate {arguments}"), is_made: false });
+            let (inquiry, remedy) = (format!("quorate {arguments}"), command.remedy);
+            command.change = Some(Change { inquiry, is_made: false, remedy });
             WATCH.call_once(watch_signals);
         }
         ChangeEvent::Made => command.change.iter_mut().for_each(|change| change.is_made = true),

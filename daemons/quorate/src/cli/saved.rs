@@ -1,9 +1,10 @@
 //! `quorate functions save`, `restore` and `recover`: the state of one function in a file.
 
 use super::{
-    destination::Destination,
+    destination::{Destination, Draft},
     failure::Failure,
     options::{GlobalOptions, PlatformOptions},
+    outcome,
     output::{print, print_json},
     platform::{Platform, progress},
     table::{entries, size_of},
@@ -23,11 +24,12 @@ use quorate_pods::state::{export, inspect};
 use quorate_request::ProblemKind;
 use serde_json::json;
 use std::{
+    env::temp_dir,
+    fs,
     io::{self, BufWriter},
     path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
 };
-use tempfile::NamedTempFile;
 
 const SAVE_HELP: &str = "\
 Examples:
@@ -125,8 +127,8 @@ impl Save {
         let (draft, heritage) = download(platform.client(), &self.name, source, &folder).await?;
         let changed_ms = heritage.origin.changed_ms;
         let draft = if self.lines { exported(&draft, &folder).map_err(write)? } else { draft };
-        let (bytes, is_output) = (draft.as_file().metadata().map_err(write)?.len(), destination.is_output());
-        destination.fill(draft).map_err(write)?;
+        let (bytes, is_output) = (draft.bytes().map_err(write)?, destination.is_output());
+        destination.fill(&draft).map_err(write)?;
         let json = json!({ "file": self.file, "bytes": bytes, "changed_ms": changed_ms });
         let text =
             format!("saved the state of {} in {} ({})", self.name, self.file.display(), size_of(bytes));
@@ -146,7 +148,7 @@ impl Restore {
         let how = Restoration { skip_migration: self.skip_migration, ..Restoration::default() };
         let is_input = self.file == Path::new("-") && !self.file.exists();
         let file = if is_input { Path::new("/dev/stdin") } else { &self.file };
-        let restored = upload(platform.client(), &self.name, how, file).await?;
+        let restored = upload(platform.client(), &self.name, how, open(file)?).await?;
         tell(&self.name, &self.file.display().to_string(), &restored, global)
     }
 }
@@ -160,8 +162,9 @@ impl Recover {
         if !has_stopped && !self.force {
             return Err(Failure::NotStopped { name: self.name });
         }
-        let read =
-            |path: &PathBuf| heritage(path).map_err(|source| Failure::Read { path: path.clone(), source });
+        let read = |path: &PathBuf| {
+            inspect(open(path)?).map_err(|source| Failure::Read { path: path.clone(), source })
+        };
         let given = self.file.as_ref().map(|path| Ok::<_, Failure>((path, read(path)?))).transpose()?;
         let how = Restoration {
             new_group: true,
@@ -189,12 +192,15 @@ impl Recover {
         // The worker compares a state with what the store remembers, which the choice has overruled if the journals differ.
         let how =
             Restoration { use_file: self.use_file || offers.kept.is_some_and(|it| it.id.is_some()), ..how };
+        outcome::advise(
+            "A recovery that has broken off leaves the function stopped until you repeat this command",
+        );
         match (choose(&offers), given, surviving) {
             (Choice::File, Some((path, _)), surviving) => {
                 surviving.err().inspect(|why| eprintln!("warning: {why}"));
                 let is_final = file == Some(File::Final);
                 let former = if is_final { former_outbox(client, &function).await } else { None };
-                let restored = upload(client, &self.name, how, path).await?;
+                let restored = upload(client, &self.name, how, open(path)?).await?;
                 if let Some(messages) = former {
                     eprintln!(
                         "note: the former group had {messages} in its outbox; those that the file lacks are dropped"
@@ -208,7 +214,8 @@ impl Recover {
                 given.inspect(|(path, _)| {
                     eprintln!("note: {origin} has a newer state than {}", path.display())
                 });
-                tell(&self.name, &origin, &upload(client, &self.name, how, draft.path()).await?, global)
+                let file = draft.open().map_err(|source| Failure::Read { path: temp_dir(), source })?;
+                tell(&self.name, &origin, &upload(client, &self.name, how, file).await?, global)
             }
             (Choice::Foreign, Some((path, Some(saved))), _) => {
                 let why = foreign(&saved, &function, offers.id()).unwrap_or_default();
@@ -236,9 +243,9 @@ async fn former_outbox(client: &mut Client, function: &DeployedFunction) -> Opti
 }
 
 /// A new file in the folder, with the entries and alarms of a snapshot.
-fn exported(snapshot: &NamedTempFile, folder: &Path) -> io::Result<NamedTempFile> {
-    let draft = NamedTempFile::new_in(folder)?;
-    export(snapshot.reopen()?, BufWriter::new(draft.as_file()))?;
+fn exported(snapshot: &Draft, folder: &Path) -> io::Result<Draft> {
+    let draft = Draft::new(folder)?;
+    export(snapshot.open()?, BufWriter::new(draft.open()?))?;
     Ok(draft)
 }
 
@@ -250,8 +257,7 @@ async fn snapshot_with(
 ) -> Option<String> {
     let state = state?;
     let copy = state.copies.iter().find(|copy| copy.needed && copy.name.ends_with(".backup"))?;
-    let (_, saved) =
-        download(client, &state.function, Source::Copy(&copy.name), &std::env::temp_dir()).await.ok()?;
+    let (_, saved) = download(client, &state.function, Source::Copy(&copy.name), &temp_dir()).await.ok()?;
     (saved.point() == newest.point()).then(|| copy.name.clone())
 }
 
@@ -277,12 +283,8 @@ enum Source<'a> {
 }
 
 /// The newest state of a group. One that works has all calls so far.
-async fn newest(
-    client: &mut Client,
-    name: &str,
-    has_stopped: bool,
-) -> Result<(NamedTempFile, Heritage), Failure> {
-    let folder = std::env::temp_dir();
+async fn newest(client: &mut Client, name: &str, has_stopped: bool) -> Result<(Draft, Heritage), Failure> {
+    let folder = temp_dir();
     if !has_stopped {
         match download(client, name, Source::Group, &folder).await {
             Err(Failure::Client(ClientError::Problem(problem)))
@@ -297,16 +299,12 @@ async fn newest(
     download(client, name, Source::Journals, &folder).await
 }
 
-/// Checks a file, and returns what it says about itself; `None` for bare entries.
-fn heritage(path: &Path) -> io::Result<Option<Heritage>> {
-    inspect(open(path)?)
-}
-
-fn open(path: &Path) -> io::Result<std::fs::File> {
+fn open(path: &Path) -> Result<fs::File, Failure> {
+    let read = |source| Failure::Read { path: path.to_owned(), source };
     if path.is_dir() {
-        return Err(io::Error::other("it is a folder; a backup has the states in platform/states/"));
+        return Err(read(io::Error::other("it is a folder; a backup has the states in platform/states/")));
     }
-    std::fs::File::open(path)
+    fs::File::open(path).map_err(read)
 }
 
 /// A bar on a terminal.
@@ -323,12 +321,12 @@ async fn download(
     name: &str,
     source: Source<'_>,
     folder: &Path,
-) -> Result<(NamedTempFile, Heritage), Failure> {
+) -> Result<(Draft, Heritage), Failure> {
     let write = |source| Failure::Write { path: folder.to_owned(), source };
     let mut skip = 0;
     loop {
-        let (draft, bar) = (NamedTempFile::new_in(folder).map_err(write)?, bar("saving", None));
-        let mut file = tokio::fs::File::from_std(draft.reopen().map_err(write)?);
+        let (draft, bar) = (Draft::new(folder).map_err(write)?, bar("saving", None));
+        let mut file = tokio::fs::File::from_std(draft.open().map_err(write)?);
         let progress = |bytes| bar.inc(bytes as u64);
         let saved = match source {
             Source::Copy(copy) => client.save_copy(name, copy, &mut file, progress).await,
@@ -338,10 +336,8 @@ async fn download(
             if let ClientError::File(source) = error { write(source) } else { error.into() }
         })?;
         warning.inspect(|warning| bar.suspend(|| eprintln!("warning: {warning}")));
-        match (
-            heritage(draft.path()).and_then(|heritage| heritage.ok_or_else(quorate_formats::backup::damaged)),
-            source,
-        ) {
+        let heritage = inspect(draft.open().map_err(write)?);
+        match (heritage.and_then(|heritage| heritage.ok_or_else(quorate_formats::backup::damaged)), source) {
             (Ok(heritage), _) => return Ok((draft, heritage)),
             (Err(source), Source::Copy(copy)) => return Err(Failure::Read { path: copy.into(), source }),
             (Err(error), _) => eprintln!(
@@ -352,12 +348,14 @@ async fn download(
     }
 }
 
-async fn upload(client: &mut Client, name: &str, how: Restoration, path: &Path) -> Result<Restored, Failure> {
-    let read = |source| Failure::Read { path: path.to_owned(), source };
-    let file = tokio::fs::File::from_std(open(path).map_err(read)?);
-    let about = file.metadata().await.map_err(read)?;
-
-    let bar = bar("restoring", about.is_file().then_some(about.len()));
+async fn upload(
+    client: &mut Client,
+    name: &str,
+    how: Restoration,
+    file: fs::File,
+) -> Result<Restored, Failure> {
+    let bytes = file.metadata().ok().filter(fs::Metadata::is_file).map(|about| about.len());
+    let (bar, file) = (bar("restoring", bytes), tokio::fs::File::from_std(file));
     Ok(client.restore(name, how, file, move |bytes| bar.inc(bytes as u64)).await?)
 }
 
