@@ -38,6 +38,12 @@ metadata:
     service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: ip
     service.beta.kubernetes.io/aws-load-balancer-healthcheck-protocol: http
     service.beta.kubernetes.io/aws-load-balancer-healthcheck-path: /readyz
+    # The least interval and thresholds that AWS allows. With the controller's defaults, a gateway on a dead node gets new connections
+    # for 30 s (https://github.com/kubernetes-sigs/aws-load-balancer-controller/blob/main/docs/guide/service/annotations.md).
+    service.beta.kubernetes.io/aws-load-balancer-healthcheck-interval: "5"
+    service.beta.kubernetes.io/aws-load-balancer-healthcheck-timeout: "3"
+    service.beta.kubernetes.io/aws-load-balancer-healthcheck-unhealthy-threshold: "2"
+    service.beta.kubernetes.io/aws-load-balancer-healthcheck-healthy-threshold: "2"
     # Gateways see the addresses of their clients. One that shuts down is unhealthy at once, and finishes the requests of its
     # connections.
     service.beta.kubernetes.io/aws-load-balancer-target-group-attributes: >-

@@ -183,6 +183,11 @@ def routes(all_of_them: list[dict]) -> None:
     attributes = "service.beta.kubernetes.io/aws-load-balancer-target-group-attributes"
     attributes = service["metadata"]["annotations"][attributes].split(",")
     expect("visitors have the load balancer's addresses", "preserve_client_ip.enabled=true" in attributes)
+    interval, misses, timeout = (
+        int(service["metadata"]["annotations"].get(f"service.beta.kubernetes.io/aws-load-balancer-healthcheck-{key}", default))
+        for key, default in {"interval": 10, "unhealthy-threshold": 3, "timeout": 10}.items()
+    )
+    expect("a dead gateway gets connections for more than 15 s", interval * misses + timeout <= 15)
     for each in of_kind(all_of_them, "Deployment", "StatefulSet"):
         (container,) = each["spec"]["template"]["spec"]["containers"]
         (members,) = [entry["value"] for entry in container["env"] if entry["name"] == "QUORATE_ETCD_ENDPOINTS"]
