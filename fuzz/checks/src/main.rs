@@ -6,10 +6,15 @@ const USAGE: &str = "usage: cargo run -p quorate-fuzz [--features daemons] TARGE
 
 fn main() -> ExitCode {
     let mut arguments = env::args_os().skip(1);
-    let check = arguments.next().and_then(|name| quorate_fuzz::target(name.to_str()?));
-    let Some(check) = check.filter(|_| arguments.len() > 0) else {
-        eprintln!("{USAGE}\n\nfuzz/README.md lists the targets, and says which of them need the feature.");
-        return ExitCode::from(2);
+    let refuse = |why: &str| {
+        eprintln!(
+            "{why}\n\nfuzz/README.md lists the targets, and says which of them need `--features daemons`."
+        );
+        ExitCode::from(2)
+    };
+    let Some(name) = arguments.next().filter(|_| arguments.len() > 0) else { return refuse(USAGE) };
+    let Some(check) = name.to_str().and_then(quorate_fuzz::target) else {
+        return refuse(&format!("this build has no target \"{}\"", name.display()));
     };
     for path in arguments {
         println!("{}", path.display());
