@@ -128,6 +128,7 @@ impl Trigger {
 
     /// A new or restored platform must not turn a backlog into dead letters before it has its functions.
     async fn check_functions(&self) -> Result<(), Failure> {
+        self.gateway.check_restored().await.map_err(|problem| problem.detail)?;
         let (store, TriggerConfig { function, allow, .. }) = (self.gateway.engine.store(), &self.config);
         if let Some(name) = function
             && self.gateway.callees.find(store, name).await?.is_none()

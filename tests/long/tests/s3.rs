@@ -60,6 +60,14 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
     let checked = waiting.data.run(&["status", "--check", "--json"]).await;
     assert!(checked.code == Some(1) && checked.stdout.contains("restore-waiting"), "{checked:?}");
     assert_eq!(waiting.get(&lost).await.json()["kind"], "unavailable");
+    // A client would take `unknown-function` as final.
+    let expression = r#"{"expression": "account.balance(\"ada\")"}"#;
+    for (path, body) in
+        [("/v1/functions/account.balance", "ada"), ("/v1/expressions", expression), ("/f/site/", "")]
+    {
+        let answer = waiting.post(path, body).await;
+        assert_eq!((answer.status, &answer.json()["kind"]), (503, &"unavailable".into()), "{path}");
+    }
     let data = waiting.stop().await;
     data.file("backup.key", &"a".repeat(64));
     // The records of all three have survived, and the backup lacks the last two.

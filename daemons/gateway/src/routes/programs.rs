@@ -109,6 +109,7 @@ async fn exchange(
     if !is_free_name(module_of(name)) {
         return Err(unknown(name));
     }
+    gateway.check_restored().await?;
     let deployed = gateway.callees.record(gateway.engine.store(), name).await?;
     let version = deployed.as_ref().and_then(|deployed| deployed.version(deployed.current));
     let exchange =

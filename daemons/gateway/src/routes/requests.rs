@@ -79,6 +79,7 @@ impl Identity {
         name: &str,
     ) -> Result<Option<Callee>, Problem> {
         grant.check(name)?;
+        gateway.check_restored().await?;
         match gateway.callees.find(gateway.engine.store(), name).await? {
             None => Ok(self.earlier(gateway).await?.and_then(|mut earlier| earlier.functions.remove(name))),
             current => Ok(current),

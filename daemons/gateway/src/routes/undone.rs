@@ -91,10 +91,9 @@ impl Gateway {
         if self.is_restored.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        let is_pending = match Restore::of(store).await? {
-            Some(restore) => !restore.is_imported,
-            None => deployed::ever(store).await?.is_empty(),
-        };
+        // In this order, the first functions of a restore are not taken for deployed ones.
+        let is_empty = deployed::ever(store).await?.is_empty();
+        let is_pending = Restore::of(store).await?.map_or(is_empty, |restore| !restore.is_imported);
         self.is_restored.store(!is_pending, Ordering::Relaxed);
         Ok(is_pending.then(|| {
             format!(
@@ -102,6 +101,14 @@ impl Gateway {
                  Correct backup.restore or backup.key; to begin empty, remove backup.restore and choose another backup.url"
             )
         }))
+    }
+
+    /// Fails while a restore is pending, because a missing record then proves nothing. Visitors see the text, too.
+    pub(crate) async fn check_restored(&self) -> Result<(), Problem> {
+        match self.pending_restore().await? {
+            Some(_) => Err(ProblemKind::Unavailable.with("the platform has not restored its backup yet")),
+            None => Ok(()),
+        }
     }
 
     /// Lets a stored request fail if one of its changes was undone, or is in doubt.
@@ -119,9 +126,7 @@ impl Gateway {
             return Ok(record);
         };
         // Until then, a state has no record, which would look as if it had lost nothing.
-        if let Some(why) = self.pending_restore().await? {
-            return Err(ProblemKind::Unavailable.with(why));
-        }
+        self.check_restored().await?;
         let mut states = BTreeMap::new();
         for name in BTreeSet::from_iter(outcome.changes.iter().map(|call| module_of(&call.effect.function))) {
             let state = StateRecord::of(self.engine.store(), name).await?;
