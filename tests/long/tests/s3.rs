@@ -60,6 +60,10 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
     let checked = waiting.data.run(&["status", "--check", "--json"]).await;
     assert!(checked.code == Some(1) && checked.stdout.contains("restore-waiting"), "{checked:?}");
     assert_eq!(waiting.get(&lost).await.json()["kind"], "unavailable");
+    assert!(!checked.stdout.contains("does not respond"), "{checked:?}");
+    for path in ["/v1/functions", "/v1/functions/account", "/v1/functions/account/state"] {
+        assert_eq!(waiting.get(path).await.status, 503, "{path}");
+    }
     // A client would take `unknown-function` as final.
     let expression = r#"{"expression": "account.balance(\"ada\")"}"#;
     for (path, body) in

@@ -96,6 +96,7 @@ pub(super) async fn functions(
     State(gateway): State<Arc<Gateway>>,
     grant: Grant,
 ) -> Result<Json<Vec<DeployedFunction>>, Problem> {
+    gateway.check_restored().await?;
     let all = deployed::all(gateway.engine.store()).await?;
     Ok(Json(all.into_iter().filter(|function| grant.has(&function.name)).map(Into::into).collect()))
 }
@@ -113,6 +114,7 @@ pub(super) async fn function(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
 ) -> Result<Json<DeployedFunction>, Problem> {
+    gateway.check_restored().await?;
     let deployed = deployed::find(gateway.engine.store(), &name).await?;
     deployed.map(|deployed| Json(deployed.into())).ok_or_else(|| unknown(&name))
 }

@@ -60,11 +60,8 @@ impl Gateway {
         let of_sets = sets.values().flat_map(|set| self.of_record(set));
         others.extend(of_sets.filter(|it| it.function.as_ref().is_some_and(|name| grant.has(name))));
         if grant.functions().is_none() {
-            let (missing, waiting, failing) = (
-                self.missing_daemons(&processes).await,
-                self.pending_restore().await?,
-                self.backup_troubles().await?,
-            );
+            let (waiting, failing) = (self.pending_restore().await?, self.backup_troubles().await?);
+            let missing = self.missing_daemons(&processes, waiting.is_some()).await;
             others.extend(missing.into_iter().map(|why| of_platform(ConditionKind::Down, why.into())));
             others.extend(waiting.map(|why| of_platform(ConditionKind::RestoreWaiting, why)));
             others.extend(self.low_disks().map(|why| of_platform(ConditionKind::LowDisk, why)));
@@ -89,12 +86,13 @@ impl Gateway {
             .filter_map(move |(kind, detail)| Some(Condition::problem(kind, Some(name.clone()), detail?)))
     }
 
-    async fn missing_daemons(&self, processes: &[ProcessStatus]) -> Vec<&'static str> {
+    async fn missing_daemons(&self, processes: &[ProcessStatus], is_restoring: bool) -> Vec<&'static str> {
         let runs = |daemon| processes.iter().any(|process| process.daemon == daemon);
         let mut missing = Vec::from_iter((!runs("scheduler")).then_some("No scheduler is running"));
         if !runs("cluster") {
             missing.push("No cluster service is running");
-        } else {
+        } else if !is_restoring {
+            // It responds only after the restore.
             missing.extend(self.why_cluster_is_unreachable().await);
         }
         missing

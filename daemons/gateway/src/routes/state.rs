@@ -146,6 +146,7 @@ fn part(listed: StateEntries, prefix: &[u8]) -> StatePart {
 impl Gateway {
     /// The record of a function that keeps state, and its sets.
     pub(crate) async fn state_of(&self, name: &str) -> Result<(FunctionRecord, Function), Problem> {
+        self.check_restored().await?;
         let deployed = deployed::find(self.engine.store(), name).await?.ok_or_else(|| unknown(name))?;
         let function = deployed.function().filter(|function| function.keeps_state());
         Ok((

@@ -106,7 +106,7 @@ impl Gateway {
     /// Fails while a restore is pending, because a missing record then proves nothing. Visitors see the text, too.
     pub(crate) async fn check_restored(&self) -> Result<(), Problem> {
         match self.pending_restore().await? {
-            Some(_) => Err(ProblemKind::Unavailable.with("the platform has not restored its backup yet")),
+            Some(_) => Err(ProblemKind::Unavailable.with("the platform's backup is not restored yet")),
             None => Ok(()),
         }
     }
