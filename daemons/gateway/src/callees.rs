@@ -2,7 +2,6 @@
 
 use quorate_engines::store::{Store, StoreError};
 use quorate_records::deployed::{FunctionRecord, KnownFunctions};
-use quorate_request::Callee;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -30,11 +29,6 @@ struct Known {
 }
 
 impl Callees {
-    /// The version of a function that new requests call.
-    pub(super) async fn find(&self, store: &dyn Store, name: &str) -> Result<Option<Callee>, StoreError> {
-        Ok(self.record(store, name).await?.and_then(|deployed| deployed.callee(name)))
-    }
-
     /// The record of the function that a name calls.
     pub(super) async fn record(
         &self,
@@ -111,8 +105,8 @@ mod tests {
         };
         let (here, elsewhere) = (Callees::default(), Callees::default());
         let current = async |callees: &Callees| {
-            let callee = callees.find(store, "price").await.expect("the store answers");
-            callee.map(|callee| callee.version)
+            let deployed = callees.record(store, "price").await.expect("the store answers");
+            deployed.map(|deployed| deployed.current)
         };
         assert_eq!(current(&here).await, None);
         for module in [&b"first"[..], b"second"] {

@@ -22,6 +22,7 @@ mod gateway;
 mod grant;
 mod guard;
 mod history;
+mod lookup;
 mod metrics;
 pub mod monitor;
 pub mod openapi;

@@ -128,10 +128,10 @@ impl Trigger {
 
     /// A new or restored platform must not turn a backlog into dead letters before it has its functions.
     async fn check_functions(&self) -> Result<(), Failure> {
-        self.gateway.check_restored().await.map_err(|problem| problem.detail)?;
-        let (store, TriggerConfig { function, allow, .. }) = (self.gateway.engine.store(), &self.config);
+        let store = self.gateway.restored_store().await.map_err(|problem| problem.detail)?;
+        let TriggerConfig { function, allow, .. } = &self.config;
         if let Some(name) = function
-            && self.gateway.callees.find(store, name).await?.is_none()
+            && self.gateway.callees.record(store, name).await?.is_none()
         {
             let advice = meant(&self.gateway, &Grant::ALL, name)
                 .await

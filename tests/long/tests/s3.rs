@@ -61,8 +61,12 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
     assert!(checked.code == Some(1) && checked.stdout.contains("restore-waiting"), "{checked:?}");
     assert_eq!(waiting.get(&lost).await.json()["kind"], "unavailable");
     assert!(!checked.stdout.contains("does not respond"), "{checked:?}");
-    for path in ["/v1/functions", "/v1/functions/account", "/v1/functions/account/state"] {
-        assert_eq!(waiting.get(path).await.status, 503, "{path}");
+    for path in ["", "/account", "/account/state", "/account/logs", "/account/usage"] {
+        assert_eq!(waiting.get(&format!("/v1/functions{path}")).await.status, 503, "{path}");
+    }
+    for change in [&["remove", "account"][..], &["remove", "account", "1"], &["roll-back", "account", "1"]] {
+        let refused = waiting.data.run(&[&["functions"], change].concat()).await;
+        assert!(refused.stderr.contains("not restored yet"), "{refused:?}");
     }
     // A client would take `unknown-function` as final.
     let expression = r#"{"expression": "account.balance(\"ada\")"}"#;

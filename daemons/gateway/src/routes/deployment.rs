@@ -68,7 +68,7 @@ pub(super) async fn deploy(
     let is_dry = how.dry_run;
     let (name, mut new) = checked(&gateway, &module, Rule::NEWEST, how).await?;
     loop {
-        let before = deployed::find(gateway.engine.store(), &name).await?;
+        let before = gateway.deployed(&name).await?;
         let before =
             before.unwrap_or_else(|| FunctionRecord { name: name.clone(), ..FunctionRecord::default() });
         if let Some(deployed) = follow(&gateway, (&grant, &trace), before, &mut new, &changes, is_dry).await?
@@ -110,17 +110,15 @@ pub(super) async fn amend(
             ProblemKind::MalformedBody.with(format!("{error}; expected such as {{\"public\": true}}"))
         })?;
     let given = Some(amendment.environment.clone()).filter(|given| !given.is_null());
-    let (changes, store) = (given.map(changes_of).transpose()?.unwrap_or_default(), gateway.engine.store());
+    let changes = given.map(changes_of).transpose()?.unwrap_or_default();
     loop {
-        let before = deployed::find(store, &name)
-            .await?
-            .filter(|_| !name.contains('.'))
-            .ok_or_else(|| unknown(&name))?;
+        let before =
+            gateway.deployed(&name).await?.filter(|_| !name.contains('.')).ok_or_else(|| unknown(&name))?;
         gateway.lacks_state(&before).await?;
         if let Some(next) = before.next {
             // Whatever the replicas decide about that version, the change belongs to the one that runs then.
             let _ = gateway.settled(before).await;
-            if deployed::find(store, &name).await?.is_some_and(|after| after.next == Some(next)) {
+            if gateway.deployed(&name).await?.is_some_and(|after| after.next == Some(next)) {
                 return Err(ProblemKind::Unavailable
                     .with(format!("version {next} is being installed; try again later")));
             }

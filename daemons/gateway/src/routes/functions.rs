@@ -96,8 +96,7 @@ pub(super) async fn functions(
     State(gateway): State<Arc<Gateway>>,
     grant: Grant,
 ) -> Result<Json<Vec<DeployedFunction>>, Problem> {
-    gateway.check_restored().await?;
-    let all = deployed::all(gateway.engine.store()).await?;
+    let all = gateway.all_deployed().await?;
     Ok(Json(all.into_iter().filter(|function| grant.has(&function.name)).map(Into::into).collect()))
 }
 
@@ -114,9 +113,7 @@ pub(super) async fn function(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
 ) -> Result<Json<DeployedFunction>, Problem> {
-    gateway.check_restored().await?;
-    let deployed = deployed::find(gateway.engine.store(), &name).await?;
-    deployed.map(|deployed| Json(deployed.into())).ok_or_else(|| unknown(&name))
+    gateway.deployed(&name).await?.map(|deployed| Json(deployed.into())).ok_or_else(|| unknown(&name))
 }
 
 /// Makes another version current: new requests call it.
@@ -147,7 +144,7 @@ pub(super) async fn choose(
     let store = gateway.engine.store();
     let unknown =
         || ProblemKind::UnknownVersion.with(format!("there is no version {version} of `{name:.80}`"));
-    let deployed = deployed::find(store, &name).await?.ok_or_else(unknown)?;
+    let deployed = gateway.deployed(&name).await?.ok_or_else(unknown)?;
     if deployed.state().is_some() && deployed.version(version).is_some_and(|version| version.state.is_none())
     {
         return Err(ProblemKind::KeepsState
@@ -198,7 +195,7 @@ pub(super) async fn remove(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let store = gateway.engine.store();
-    let stateful = deployed::find(store, &name).await?.filter(|deployed| deployed.state().is_some());
+    let stateful = gateway.deployed(&name).await?.filter(|deployed| deployed.state().is_some());
     let mut preferences =
         headers.get_all("prefer").iter().flat_map(|value| value.to_str().unwrap_or_default().split(','));
     let is_asked =
@@ -265,7 +262,11 @@ pub(super) async fn remove_version(
     State(gateway): State<Arc<Gateway>>,
     Path((name, version)): Path<(String, u32)>,
 ) -> Result<StatusCode, Problem> {
-    match deployed::remove(&gateway.engine, &name, Some(version)).await? {
+    let removal = match gateway.deployed(&name).await? {
+        Some(_) => deployed::remove(&gateway.engine, &name, Some(version)).await?,
+        None => Removal::Unknown,
+    };
+    match removal {
         Removal::Gone => Ok(StatusCode::NO_CONTENT),
         Removal::Unknown => {
             Err(ProblemKind::UnknownVersion.with(format!("there is no version {version} of `{name:.80}`")))

@@ -7,7 +7,7 @@ use crate::{
     gateway::Gateway,
 };
 use axum::{Json, extract::State};
-use quorate_records::{deployed, function_log};
+use quorate_records::function_log;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ pub(super) async fn logs(
 ) -> Result<Json<LogPart>, Problem> {
     let store = gateway.engine.store();
     let wait = waiting(wait, gateway.config.timeouts.wait)?;
-    if deployed::find(store, &name).await?.is_none() {
+    if gateway.deployed(&name).await?.is_none() {
         return Err(unknown(&name));
     }
     let log = function_log::read(store, &name, after).await?;

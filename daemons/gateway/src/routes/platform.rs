@@ -10,9 +10,8 @@ use quorate_engines::{
     queue::{Queue, QueueName},
 };
 use quorate_formats::function::{Function, version_in};
-use quorate_records::{
-    deployed,
-    set::{AnnouncedDaemon, DaemonRecord, Member, MemberState, SetRecord, SetState, desired_sets},
+use quorate_records::set::{
+    AnnouncedDaemon, DaemonRecord, Member, MemberState, SetRecord, SetState, desired_sets,
 };
 use quorate_request::ProblemKind;
 use quorate_transport::{
@@ -296,7 +295,7 @@ impl Gateway {
         if let Some(function) = BuiltIn::from_name(name) {
             return Ok(function.into());
         }
-        let deployed = deployed::find(self.engine.store(), name).await?;
+        let deployed = self.deployed(name).await?;
         deployed.and_then(|deployed| deployed.function()).ok_or_else(|| {
             ProblemKind::UnknownFunction.with(format!(
                 "there are {}, and those that were deployed, but not `{name:.80}`",

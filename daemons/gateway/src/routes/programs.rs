@@ -109,8 +109,7 @@ async fn exchange(
     if !is_free_name(module_of(name)) {
         return Err(unknown(name));
     }
-    gateway.check_restored().await?;
-    let deployed = gateway.callees.record(gateway.engine.store(), name).await?;
+    let deployed = gateway.called(name).await?;
     let version = deployed.as_ref().and_then(|deployed| deployed.version(deployed.current));
     let exchange =
         Exchange::admit(gateway, address, head, version.is_some_and(|version| version.settings.public))?;

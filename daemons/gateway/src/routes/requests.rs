@@ -79,8 +79,7 @@ impl Identity {
         name: &str,
     ) -> Result<Option<Callee>, Problem> {
         grant.check(name)?;
-        gateway.check_restored().await?;
-        match gateway.callees.find(gateway.engine.store(), name).await? {
+        match gateway.called(name).await?.and_then(|deployed| deployed.callee(name)) {
             None => Ok(self.earlier(gateway).await?.and_then(|mut earlier| earlier.functions.remove(name))),
             current => Ok(current),
         }
@@ -366,11 +365,11 @@ pub(super) fn unknown(name: &str) -> Problem {
 
 /// Advice for somebody who has called a function that does not exist: a similar one, or those of the same module.
 pub(crate) async fn meant(gateway: &Gateway, grant: &Grant, name: &str) -> Option<String> {
-    let (store, module) = (gateway.engine.store(), deployed::module_of(name));
-    let own = deployed::find(store, module).await.ok()?;
+    let module = deployed::module_of(name);
+    let own = gateway.deployed(module).await.ok()?;
     let records = match own.clone() {
         Some(own) => vec![own],
-        None => deployed::all(store).await.ok()?,
+        None => gateway.all_deployed().await.ok()?,
     };
     let called = |deployed: FunctionRecord| {
         let current = FunctionVersion::from(deployed.version(deployed.current)?.clone());

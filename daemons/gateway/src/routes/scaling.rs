@@ -3,7 +3,6 @@
 use crate::api::{Problem, ScalingStatus};
 use crate::{extract::Query, gateway::Gateway};
 use axum::{Json, extract::State};
-use quorate_records::deployed;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -44,7 +43,7 @@ pub(super) async fn scaling_history(
     Query(of): Query<Of>,
 ) -> Json<Vec<ScalingStatus>> {
     // The autoscaler knows a deployed function by the name of its worker sets.
-    let deployed = deployed::find(gateway.engine.store(), &of.function).await.ok().flatten();
+    let deployed = gateway.deployed(&of.function).await.ok().flatten();
     let sets = deployed.and_then(|deployed| deployed.function());
     Json(gateway.scaling_history.of(sets.as_ref().map_or(&of.function, |sets| sets.name())))
 }

@@ -146,8 +146,7 @@ fn part(listed: StateEntries, prefix: &[u8]) -> StatePart {
 impl Gateway {
     /// The record of a function that keeps state, and its sets.
     pub(crate) async fn state_of(&self, name: &str) -> Result<(FunctionRecord, Function), Problem> {
-        self.check_restored().await?;
-        let deployed = deployed::find(self.engine.store(), name).await?.ok_or_else(|| unknown(name))?;
+        let deployed = self.deployed(name).await?.ok_or_else(|| unknown(name))?;
         let function = deployed.function().filter(|function| function.keeps_state());
         Ok((
             deployed,
@@ -217,7 +216,7 @@ impl Gateway {
         let stopped = async {
             loop {
                 sleep(LOOK_EVERY).await;
-                if let Ok(Some(now)) = deployed::find(self.engine.store(), &deployed.name).await {
+                if let Ok(Some(now)) = self.deployed(&deployed.name).await {
                     refuse_if_stopped(&now)?;
                 }
             }
@@ -325,7 +324,7 @@ impl Gateway {
     pub(super) async fn settled(&self, mut deployed: FunctionRecord) -> Result<FunctionRecord, Problem> {
         let Some(next) = deployed.next else { return Ok(deployed) };
         let (store, name) = (self.engine.store(), deployed.name.clone());
-        let again = async || deployed::find(store, &name).await?.ok_or_else(|| unknown(&name));
+        let again = async || self.deployed(&name).await?.ok_or_else(|| unknown(&name));
         let mut changes = deployed::watch(store).await?;
         deployed = again().await?;
         let waiting = async {

@@ -12,16 +12,12 @@ use crate::{
 use axum::{Json, extract::State};
 use quorate_engines::records::Changes;
 use quorate_formats::state::Point;
-use quorate_records::{
-    deployed::{self, module_of},
-    restore::Restore,
-    states::StateRecord,
-};
+use quorate_records::{deployed::module_of, states::StateRecord};
 use quorate_request::{CHANGES_MAX, Change, Failure, ProblemKind, Record};
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
 };
 use uuid::Uuid;
 
@@ -83,34 +79,6 @@ pub(super) async fn undone(
 }
 
 impl Gateway {
-    /// What to tell a client while the store lacks the records of the backup in `backup.restore`.
-    pub(super) async fn pending_restore(&self) -> Result<Option<String>, Problem> {
-        let (store, Some(backup)) = (self.engine.store(), &self.config.backup.restore) else {
-            return Ok(None);
-        };
-        if self.is_restored.load(Ordering::Relaxed) {
-            return Ok(None);
-        }
-        // In this order, the first functions of a restore are not taken for deployed ones.
-        let is_empty = deployed::ever(store).await?.is_empty();
-        let is_pending = Restore::of(store).await?.map_or(is_empty, |restore| !restore.is_imported);
-        self.is_restored.store(!is_pending, Ordering::Relaxed);
-        Ok(is_pending.then(|| {
-            format!(
-                "the backup `{backup}` is not restored yet; the log of the cluster service says why. \
-                 Correct backup.restore or backup.key; to begin empty, remove backup.restore and choose another backup.url"
-            )
-        }))
-    }
-
-    /// Fails while a restore is pending, because a missing record then proves nothing. Visitors see the text, too.
-    pub(crate) async fn check_restored(&self) -> Result<(), Problem> {
-        match self.pending_restore().await? {
-            Some(_) => Err(ProblemKind::Unavailable.with("the platform's backup is not restored yet")),
-            None => Ok(()),
-        }
-    }
-
     /// Lets a stored request fail if one of its changes was undone, or is in doubt.
     pub(crate) async fn as_of_now(&self, record: Record) -> Result<Record, Problem> {
         self.as_of_epochs(record, &mut BTreeMap::new()).await
@@ -125,11 +93,11 @@ impl Gateway {
         let Some(outcome) = record.outcome.as_mut().filter(|outcome| !outcome.changes.is_empty()) else {
             return Ok(record);
         };
-        // Until then, a state has no record, which would look as if it had lost nothing.
-        self.check_restored().await?;
+        // Before the restore, a state has no record, which would look as if it had lost nothing.
+        let store = self.restored_store().await?;
         let mut states = BTreeMap::new();
         for name in BTreeSet::from_iter(outcome.changes.iter().map(|call| module_of(&call.effect.function))) {
-            let state = StateRecord::of(self.engine.store(), name).await?;
+            let state = StateRecord::of(store, name).await?;
             if state.is_lineage_stale {
                 return Err(ProblemKind::Unavailable
                     .with(format!("`{name}` is being restored, which may undo this request")));

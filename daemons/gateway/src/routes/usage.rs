@@ -4,7 +4,7 @@ use super::requests::unknown;
 use crate::{api::Problem, extract::Path, gateway::Gateway, problem::WithDetail};
 use axum::{Json, extract::State};
 use futures::future::join_all;
-use quorate_records::{deployed, set::DaemonRecord};
+use quorate_records::set::DaemonRecord;
 use quorate_request::{ProblemKind, milliseconds};
 use quorate_transport::{
     proto::{Usage, UsageRequest, UsageResponse, scheduler_client::SchedulerClient},
@@ -73,7 +73,7 @@ pub(super) async fn usage(
     Path(name): Path<String>,
 ) -> Result<Json<FunctionUsage>, Problem> {
     let store = gateway.engine.store();
-    let function = deployed::find(store, &name).await?.ok_or_else(|| unknown(&name))?.name;
+    let function = gateway.deployed(&name).await?.ok_or_else(|| unknown(&name))?.name;
     let schedulers = DaemonRecord::addresses(store, "scheduler").await?.into_iter();
     let responses = join_all(schedulers.map(|address| ask(&gateway, address, function.clone()))).await;
     let now_ms = responses.iter().flatten().map(|response| response.now_ms).max();

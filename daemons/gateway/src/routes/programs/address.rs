@@ -46,6 +46,7 @@ impl Address {
         else {
             return Ok(None);
         };
+        // This asks the store even while a restore waits, when operators must still reach the gateway itself.
         let store = gateway.engine.store();
         let name = match name_of_label(label) {
             Some(name) if !is_local || gateway.callees.record(store, &name).await?.is_some() => name,
