@@ -65,12 +65,38 @@ async fn follow(what: &str, is_reached: impl Fn(&[Member]) -> bool) {
 const OLD: &str = "quorate:released";
 const NEW: &str = "quorate:local";
 
+/// Makes the program of a release the image [`OLD`].
+fn load_release(commit: &str) {
+    let program = env::var_os(format!("PROGRAM_OF_{}", commit.to_uppercase())).expect("tests/all builds it");
+    load_image(Path::new(&program), OLD);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a cluster: tests/all kubernetes"]
-async fn a_ledger_is_upgraded_under_load_after_going_back_from_half_way() {
+async fn a_ledger_is_upgraded_under_load_after_going_back_to_0_1_4_from_half_way() {
+    let has_returned = |all: &[Member]| is_whole(all) && all.iter().all(|member| member.image == OLD);
+    upgrade_after_going_back("02d6f6e", follow("the former image", has_returned)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a cluster: tests/all kubernetes"]
+async fn a_ledger_is_upgraded_under_load_after_going_back_to_ab2ec42_by_hand() {
+    // That release does not restart replicas by itself.
+    let restart = async {
+        follow("a whole group", is_whole).await;
+        for member in members().await.iter().filter(|member| member.image == NEW) {
+            in_namespace(&format!("delete pod {}", member.name));
+            follow("its successor", is_whole).await;
+        }
+    };
+    upgrade_after_going_back("ab2ec42", restart).await;
+}
+
+/// `members_return` ends when the members run the release again, after its daemons do.
+async fn upgrade_after_going_back(release: &str, members_return: impl Future<Output = ()>) {
     let (platform, desk) = (Deployed::for_chart().await, Data::empty());
-    load_image(Path::new(&env::var_os("PREVIOUS_PROGRAM").expect("tests/all builds it")), OLD);
-    // That release has no setting for a node selector.
+    load_release(release);
+    // These releases have no setting for a node selector.
     let install = |image: &str, more: &str| {
         helm(&json!({ "image": image, "architecture": "any", "config": format!("{NONE}{more}") }));
     };
@@ -91,12 +117,7 @@ async fn a_ledger_is_upgraded_under_load_after_going_back_from_half_way() {
     .await;
     install(OLD, "");
     await_rollout();
-    // That release does not restart replicas by itself.
-    follow("a whole group", is_whole).await;
-    for member in members().await.iter().filter(|member| member.image == NEW) {
-        in_namespace(&format!("delete pod {}", member.name));
-        follow("its successor", is_whole).await;
-    }
+    members_return.await;
     assert!(runs(OLD).await);
     ledger.answered(10).await;
 
@@ -121,7 +142,7 @@ async fn a_ledger_is_upgraded_under_load_after_going_back_from_half_way() {
 #[ignore = "needs a cluster: tests/all kubernetes"]
 async fn a_cluster_of_0_1_4_is_upgraded_under_load_with_its_values_and_its_backup_restores() {
     let (platform, desk) = (Deployed::for_chart().await, Data::empty());
-    load_image(Path::new(&env::var_os("PROGRAM_OF_0_1_4").expect("tests/all builds it")), OLD);
+    load_release("02d6f6e");
     let (chart, boto) = (desk.place("chart.tar.gz"), platform.boto());
     let archive = ["archive", "--prefix=quorate/", "--output", &chart, "02d6f6e:daemons/deploy"];
     let repository = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
