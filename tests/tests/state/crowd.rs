@@ -115,10 +115,11 @@ async fn a_crowd_of_sleepers_comes_back_from_a_backup_and_rings_its_alarms_in_tu
         has_waited.set(has_waited.get() || !waiting.is_empty());
         (running.is_empty() && waiting.is_empty()).then_some(())
     });
-    // A backup is complete, although some groups have no processes when it begins.
+    // A backup is complete, although some groups have no processes when it begins. It waits for their turns.
     let place = copy.place("");
     let arguments = ["backup", &place];
-    tokio::join!(restart, data.answer(&arguments));
+    let ((), taken) = tokio::join!(restart, data.run_within(PATIENCE * 3, &arguments));
+    assert_eq!(taken.code, Some(0), "{taken:?}");
     assert!(has_waited.get());
     let check = async |name: &String| {
         let has_rung = async || {
