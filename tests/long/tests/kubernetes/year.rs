@@ -39,6 +39,12 @@ fn claims(selector: &str) -> Vec<String> {
     all.split_whitespace().map(str::to_owned).collect()
 }
 
+fn delete_at_once(objects: &[&str]) {
+    // Another mishap may have deleted one of them just now.
+    let at_once = ["--grace-period=0", "--force", "--wait=false", "--ignore-not-found"];
+    kubectl(&[&["-n", "quorate", "delete"], objects, &at_once].concat());
+}
+
 impl Site for Cluster {
     const PATIENCE: Duration = PATIENCE;
     /// moto answers some dozens of requests a second, and each client that waits asks for its record.
@@ -49,22 +55,22 @@ impl Site for Cluster {
     }
 
     fn kill(&self, process: &ProcessStatus) -> bool {
-        // Another mishap may have deleted the pod just now.
-        let at_once = ["--grace-period=0", "--force", "--wait=false", "--ignore-not-found"];
-        let delete = |pod: &String| kubectl(&[&["-n", "quorate", "delete", pod][..], &at_once].concat());
-        self.platform.pods(&selector(process)).first().map(delete).is_some()
+        self.platform.pods(&selector(process)).first().map(|pod| delete_at_once(&[pod])).is_some()
     }
 
-    fn lose_disk(&self, replica: &ProcessStatus) -> bool {
-        let selector = selector(replica);
-        let claims = claims(&selector);
-        if claims.is_empty() {
-            return false;
-        }
-        self.lost.borrow_mut().extend(claims);
-        kubectl(&["-n", "quorate", "delete", "persistentvolumeclaims", "-l", &selector, "--wait=false"]);
-        self.kill(replica);
-        true
+    fn lose_disks<'a>(&self, replicas: &[&'a ProcessStatus]) -> Vec<&'a ProcessStatus> {
+        let mut hit = replicas.to_vec();
+        hit.retain(|replica| {
+            let claims = claims(&selector(replica));
+            self.lost.borrow_mut().extend_from_slice(&claims);
+            !claims.is_empty()
+        });
+        let Some(set) = hit.first().and_then(|replica| replica.set.as_ref()) else { return hit };
+        let indices = Vec::from_iter(hit.iter().filter_map(|replica| Some(replica.index?.to_string())));
+        let all = format!("quorate.io/set={set},quorate.io/index in ({})", indices.join(","));
+        // On a busy machine, the group replaces a replica in the time between two commands.
+        delete_at_once(&["persistentvolumeclaims,pods", "-l", &all]);
+        hit
     }
 
     fn is_tidy(&self) -> bool {

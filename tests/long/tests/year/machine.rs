@@ -239,8 +239,8 @@ impl Site for Machine {
         self.running(process).map(process::kill).is_some()
     }
 
-    fn lose_disk(&self, replica: &ProcessStatus) -> bool {
-        self.harm_running(replica, Harm::Loss)
+    fn lose_disks<'a>(&self, replicas: &[&'a ProcessStatus]) -> Vec<&'a ProcessStatus> {
+        replicas.iter().copied().filter(|replica| self.harm_running(replica, Harm::Loss)).collect()
     }
 
     fn is_tidy(&self) -> bool {

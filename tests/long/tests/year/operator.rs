@@ -12,7 +12,11 @@ use super::{
 use quorate_gateway::api::{AlarmPart, DeployedFunction, ProcessStatus, Restored, StateEntry, StateStatus};
 use quorate_tests::{Data, Http, Output, eventually_within};
 use serde::de::DeserializeOwned;
-use std::{cell::RefCell, fs, time::Instant};
+use std::{
+    cell::RefCell,
+    fs,
+    time::{Duration, Instant},
+};
 
 /// Each version has this much fuel plus the number of its edition, so its record tells which module it should run.
 const FUEL: u64 = 1_000_000_000;
@@ -22,6 +26,9 @@ pub(super) const MEANWHILE: usize = 20;
 
 /// The number of requests that are sent again at the end of the year.
 const REPEATS: usize = 50;
+
+/// A wake has to take less than the minute for which replicas doubt a jump of the clock.
+const WAKE: Duration = Duration::from_secs(30);
 
 pub(super) struct Operator<'a, S> {
     site: &'a S,
@@ -171,6 +178,22 @@ impl<'a, S: Site> Operator<'a, S> {
         (answer.status == 200).then(|| answer.json())
     }
 
+    /// Calls a sleeping bank. On a busy machine, its wake outlasts the short deadline of a request. Nothing else may fail the call.
+    async fn wake(&self, bank: usize) {
+        let url = format!("{}/v1/functions/{}.edition?wait=10", self.url().await, BANKS[bank]);
+        eventually_within(WAKE, "the wake of a bank", || async {
+            let answer = self.http.post(&url).send().await.expect("the gateway answers");
+            if answer.status == 200 {
+                return Some(());
+            }
+            let problem: serde_json::Value = answer.json();
+            assert_eq!(problem["kind"], "deadline", "{problem}");
+            println!("    the call that wakes {} has failed: {problem}", BANKS[bank]);
+            None
+        })
+        .await;
+    }
+
     async fn url(&self) -> String {
         eventually_within(S::PATIENCE, "a gateway", || async { self.site.door().borrow().url.clone() }).await
     }
@@ -256,7 +279,7 @@ impl<'a, S: Site> Operator<'a, S> {
             let mut has_happened = None;
             for victim in all.into_iter().filter(|one| one.state == "ready" && is_victim(one)).take(most) {
                 let is_hit = match kind {
-                    Mishap::Disk(Harm::Loss) => self.site.lose_disk(&victim),
+                    Mishap::Disk(Harm::Loss) => !self.site.lose_disks(&[&victim]).is_empty(),
                     Mishap::Disk(harm) => self.machine().harm_running(&victim, harm),
                     Mishap::Lie => self.run(&["inject", "lie", victim.pod.as_ref()?]).await.code == Some(0),
                     _ => self.site.kill(&victim),
@@ -308,7 +331,7 @@ impl<'a, S: Site> Operator<'a, S> {
             (all.iter().filter(|one| one.state == "asleep").count() == BANKS.len()).then_some(())
         })
         .await;
-        machine.while_a_year_ahead(self.ask(bank, "edition")).await.expect("the bank wakes");
+        machine.while_a_year_ahead(self.wake(bank)).await;
         // Earlier months have moved the clock by hours.
         let is_unharmed = |one: &ProcessStatus| one.time_ahead_s.is_none_or(|seconds| seconds < 86_400);
         self.in_status("the sleep of both banks with their former time", |all| {
@@ -427,9 +450,9 @@ impl<'a, S: Site> Operator<'a, S> {
             let victims = RefCell::new(victims);
             self.in_status("replicas that can lose their disks", |all| {
                 let mut left = victims.borrow_mut();
-                left.retain(|victim| {
-                    !all.iter().any(|now| now.pod == victim.pod && self.site.lose_disk(now))
-                });
+                let is_left = |now: &&ProcessStatus| left.iter().any(|victim| victim.pod == now.pod);
+                let hit = self.site.lose_disks(&Vec::from_iter(all.iter().filter(is_left)));
+                left.retain(|victim| hit.iter().all(|now| now.pod != victim.pod));
                 left.is_empty().then_some(())
             })
             .await;

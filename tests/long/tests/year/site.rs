@@ -27,8 +27,8 @@ pub(crate) trait Site {
     /// Kills a process, and returns whether it was running.
     fn kill(&self, process: &ProcessStatus) -> bool;
 
-    /// Takes a running replica's disk away and kills it. Returns whether it was running.
-    fn lose_disk(&self, replica: &ProcessStatus) -> bool;
+    /// Kills replicas of one set at the same moment, and deletes their disks. Returns those that it has hit.
+    fn lose_disks<'a>(&self, replicas: &[&'a ProcessStatus]) -> Vec<&'a ProcessStatus>;
 
     /// Whether all disks that were lost or damaged are out of use and gone.
     fn is_tidy(&self) -> bool;
