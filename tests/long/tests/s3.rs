@@ -64,8 +64,8 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
     for path in ["", "/account", "/account/state", "/account/logs", "/account/usage"] {
         assert_eq!(waiting.get(&format!("/v1/functions{path}")).await.status, 503, "{path}");
     }
-    for change in [&["remove", "account"][..], &["remove", "account", "1"], &["roll-back", "account", "1"]] {
-        let refused = waiting.data.run(&[&["functions"], change].concat()).await;
+    for command in ["states", "remove account", "remove account 1", "roll-back account 1"] {
+        let refused = waiting.data.run(&Vec::from_iter(format!("functions {command}").split(' '))).await;
         assert!(refused.stderr.contains("not restored yet"), "{refused:?}");
     }
     // A client would take `unknown-function` as final.

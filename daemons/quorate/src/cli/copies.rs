@@ -36,7 +36,13 @@ impl Discard {
 }
 
 pub(super) async fn states(at: &PlatformOptions, global: &GlobalOptions) -> Result<(), Failure> {
-    let states = Platform::find(at).await?.client().states().await?;
+    let mut platform = Platform::find(at).await?;
+    let client = platform.client();
+    let states = client.states().await?;
+    if states.is_empty() {
+        // While a restore waits, the list is empty, because the status needs it. This question is refused then.
+        client.functions().await?;
+    }
     if global.json {
         return print_json(&states);
     }
