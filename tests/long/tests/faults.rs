@@ -1,9 +1,10 @@
 //! Faults under load: every request receives exactly one correct answer, and the failed process is replaced.
 
 use quorate_core::tls::Role;
-use quorate_tests::{BYZANTINE, Load, Mix, NONE, PATIENCE, Platform, Status, process};
-use rustix::process::Signal;
+use quorate_tests::{BYZANTINE, Load, Mix, NONE, PATIENCE, Platform, Status, eventually, process};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
+use std::time::Duration;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
@@ -170,6 +171,42 @@ async fn a_stopped_backup_delays_no_requests_and_is_replaced() {
     let platform = warm(BYZANTINE).await;
     let backup = platform.backup("div").await;
     strike(&platform, &backup, Signal::STOP, Mix::Both).await;
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all faults"]
+async fn a_slow_replica_is_not_restarted_for_ever_but_one_that_hangs_is() {
+    /// How late the replica answers, as on an overloaded machine.
+    const LATE: Duration = Duration::from_millis(2500);
+    let platform = Platform::up_logging(BYZANTINE, "warn").await;
+    assert_eq!(platform.result("8/2").await, "4");
+    let mut replica = platform.backup("div").await;
+    let pod = format!("pod=div-0-replica-{}", replica.index.expect("is a replica"));
+    let logged = |what: &str| {
+        platform
+            .log()
+            .iter()
+            .filter(|line| line.replace('"', "").contains(&pod) && line.contains(what))
+            .count()
+    };
+    for restarts in 0.. {
+        assert!(restarts < 5, "each life of the replica is ended");
+        let suspicions = logged("probes=");
+        process::signal(replica.process(), Signal::STOP);
+        eventually("a suspicion", async || (logged("probes=") > suspicions).then_some(())).await;
+        tokio::time::sleep(LATE).await;
+        // It may have been ended meanwhile.
+        let _ = Pid::from_raw(replica.process().cast_signed()).map(|pid| kill_process(pid, Signal::CONT));
+        let stays = async || (logged("it answers the cluster service") > 0).then_some(());
+        tokio::select! {
+            () = eventually("a replica that stays", stays) => break,
+            successor = platform.replaced(&replica) => replica = successor,
+        }
+    }
+    process::signal(replica.process(), Signal::STOP);
+    platform.replaced(&replica).await;
+    assert_eq!(platform.result("9/3").await, "3");
     platform.stop().await;
 }
 

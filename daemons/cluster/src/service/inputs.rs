@@ -41,7 +41,7 @@ enum Input {
     Keys(String, CreatedKeys),
     Order(SignedOrder),
     Finished(String, Finished),
-    Inquired(String, Lives),
+    Inquired(Fault, Lives),
     Fault(Message),
     /// The record of this function has changed, or those of any.
     Changed(Option<String>),
@@ -78,7 +78,7 @@ impl Cluster {
                         Some((name, keys)) = inbox.keys.recv() => Input::Keys(name, keys),
                         Some(order) = inbox.orders.recv() => Input::Order(order),
                         Some(Ok((name, it))) = self.states.tasks.join_next() => Input::Finished(name, it),
-                        Some(Ok((set, heard))) = self.inquiries.tasks.join_next() => Input::Inquired(set, heard),
+                        Some(Ok((it, heard))) = self.inquiries.tasks.join_next() => Input::Inquired(it, heard),
                         Some(message) = faults.recv() => Input::Fault(message),
                         Some(name) = changes.recv() => Input::Changed(name),
                         () = tokio::time::sleep_until(wake_at.into()) => {
@@ -134,7 +134,7 @@ impl Cluster {
             Input::Keys(name, keys) => self.on_keys(&name, keys).await?,
             Input::Order(order) => self.on_order(order).await?,
             Input::Finished(name, finished) => self.states.on_finished(name, finished),
-            Input::Inquired(set, heard) => self.on_inquired(&set, &heard).await?,
+            Input::Inquired(suspicion, heard) => self.on_inquired(suspicion, &heard).await?,
             Input::Fault(message) => self.on_fault_message(bus, message).await?,
             Input::Changed(name) => {
                 self.clean_soon();

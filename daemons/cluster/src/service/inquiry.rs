@@ -18,7 +18,7 @@ use quorate_transport::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::task::JoinSet;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
@@ -26,15 +26,24 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 /// The time limit for a new connection and one answer.
 const PROBE: Duration = Duration::from_secs(1);
 
+/// The longest limit for a replica. Its limit doubles whenever it is ended for its silence, because it may only be slow. Unlike a
+/// worker, it returns to the same disk, and so to the same overloaded machine, where each restart is more work.
+const PROBE_MAX: Duration = Duration::from_secs(16);
+
+/// How long a doubled limit holds.
+const SLOW_FOR: Duration = Duration::from_mins(10);
+
 /// Pods with their incarnations.
 pub(super) type Lives = BTreeSet<(String, u64)>;
 
 pub(super) struct Inquiries {
     network: Network,
-    /// The admin's suspicions, for each set that is being probed.
-    suspicions: BTreeMap<String, Vec<Fault>>,
-    /// Each returns a set, and its members that have answered.
-    pub(super) tasks: JoinSet<(String, Lives)>,
+    /// The suspects whose sets are being probed.
+    suspects: Lives,
+    /// Each returns a suspicion, and the members that have answered.
+    pub(super) tasks: JoinSet<(Fault, Lives)>,
+    /// The replicas with a longer limit than [`PROBE`], and when that was last doubled.
+    limits: BTreeMap<String, (Duration, Instant)>,
     /// The pods whose last start has failed.
     unstarted: BTreeSet<String>,
     /// The suspects that the log has named.
@@ -43,8 +52,8 @@ pub(super) struct Inquiries {
 
 impl Inquiries {
     pub(super) fn new(network: Network) -> Self {
-        let (suspicions, tasks, unstarted, spared) = Default::default();
-        Self { network, suspicions, tasks, unstarted, spared }
+        let (suspects, tasks, limits, unstarted, spared) = Default::default();
+        Self { network, suspects, tasks, limits, unstarted, spared }
     }
 
     /// Notes an event before it changes the member's record.
@@ -61,17 +70,28 @@ impl Inquiries {
     /// Forgets the pods that no longer exist.
     pub(super) fn retain(&mut self, sets: &BTreeMap<String, SetRecord>) {
         let member = |pod: &str| sets.values().find_map(|set| set.member(pod));
+        self.limits.retain(|pod, _| member(pod).is_some());
         self.unstarted.retain(|pod| member(pod).is_some());
         self.spared.retain(|(pod, life)| member(pod).is_some_and(|member| member.incarnation == *life));
     }
 
-    fn finding(&self, member: &Member, heard: &Lives, suspicions: &[Fault]) -> Finding {
+    /// The time that a suspect has for its answer.
+    fn limit(&self, pod: &str, now: Instant) -> Duration {
+        let longer = self.limits.get(pod).filter(|(_, doubled)| now.duration_since(*doubled) < SLOW_FOR);
+        longer.map_or(PROBE, |(limit, _)| *limit)
+    }
+
+    fn double_limit(&mut self, pod: &str, now: Instant) {
+        self.limits.insert(pod.into(), (PROBE_MAX.min(2 * self.limit(pod, now)), now));
+    }
+
+    fn finding(&self, member: &Member, heard: &Lives, suspicion: &Fault) -> Finding {
         let is_lost = matches!(member.journal, Journal::Missing | Journal::Damaged);
         match member.state {
             MemberState::Starting | MemberState::Ready if heard.contains(&life_of(member)) => {
                 Finding::Answers
             }
-            MemberState::Ready if suspicions.iter().any(|fault| is_about(fault, member)) => Finding::Failed,
+            MemberState::Ready if is_about(suspicion, member) => Finding::Failed,
             MemberState::Ready => Finding::Silent,
             _ if is_lost || self.unstarted.contains(&member.pod) => Finding::Absent,
             _ => Finding::Awaited,
@@ -88,8 +108,13 @@ fn is_about(fault: &Fault, member: &Member) -> bool {
 }
 
 /// Asks a member what the admin's probes ask.
-async fn probe(network: &Network, set: &SetRecord, member: &Member) -> Option<(String, u64)> {
-    let channel = network.channel(member.address.as_ref()?, Name::of_pod(&member.pod), PROBE).ok()?;
+async fn probe(
+    network: &Network,
+    set: &SetRecord,
+    member: &Member,
+    limit: Duration,
+) -> Option<(String, u64)> {
+    let channel = network.channel(member.address.as_ref()?, Name::of_pod(&member.pod), limit).ok()?;
     let answers = async {
         if set.index_of(&member.pod).is_some() {
             ReplicaClient::new(channel).status(ReplicaStatusRequest {}).await.is_ok()
@@ -97,52 +122,57 @@ async fn probe(network: &Network, set: &SetRecord, member: &Member) -> Option<(S
             HealthClient::new(channel).check(HealthCheckRequest::default()).await.is_ok()
         }
     };
-    tokio::time::timeout(PROBE, answers).await.ok()?.then(|| life_of(member))
+    tokio::time::timeout(limit, answers).await.ok()?.then(|| life_of(member))
 }
 
 impl Cluster {
-    /// Probes the set of a suspect, unless that is under way.
+    /// Probes the set of a suspect, unless that is under way for the same suspect.
     pub(super) fn inquire(&mut self, suspicion: Fault) {
-        let has_suspect = |set: &&SetRecord| set.members().any(|member| is_about(&suspicion, member));
-        let Some(set) = self.sets.values().find(has_suspect).cloned() else { return };
-        let suspicions = self.inquiries.suspicions.entry(set.name.clone()).or_default();
-        suspicions.push(suspicion);
-        if suspicions.len() == 1 {
-            let network = self.inquiries.network.clone();
-            self.inquiries.tasks.spawn(async move {
-                let heard = join_all(set.members().map(|member| probe(&network, &set, member))).await;
-                (set.name.clone(), heard.into_iter().flatten().collect())
-            });
+        let Some(set) = self.set_of(&suspicion.pod).cloned() else { return };
+        let Some(suspect) = set.members().find(|member| is_about(&suspicion, member)) else { return };
+        if !self.inquiries.suspects.insert(life_of(suspect)) {
+            return;
         }
+        let (network, its_limit) =
+            (self.inquiries.network.clone(), self.inquiries.limit(&suspect.pod, Instant::now()));
+        self.inquiries.tasks.spawn(async move {
+            let limit = |member| if is_about(&suspicion, member) { its_limit } else { PROBE };
+            let probes = set.members().map(|member| probe(&network, &set, member, limit(member)));
+            let heard = join_all(probes).await.into_iter().flatten().collect();
+            (suspicion, heard)
+        });
     }
 
-    /// Repairs the suspects that the rule allows, now that the probes of their set have ended.
-    pub(super) async fn on_inquired(&mut self, name: &str, heard: &Lives) -> Result<(), ClusterError> {
-        let suspicions = self.inquiries.suspicions.remove(name).unwrap_or_default();
-        let Some(set) = self.sets.get(name).cloned() else { return Ok(()) };
-        let finding = |member: &Member| self.inquiries.finding(member, heard, &suspicions);
+    /// Repairs a suspect if the rule allows that, now that the probes of its set have ended.
+    pub(super) async fn on_inquired(&mut self, suspicion: Fault, heard: &Lives) -> Result<(), ClusterError> {
+        let life = (suspicion.pod.clone(), suspicion.incarnation);
+        self.inquiries.suspects.remove(&life);
+        let Some(set) = self.set_of(&suspicion.pod).cloned() else { return Ok(()) };
+        let Some(suspect) = set.members().find(|member| is_about(&suspicion, member)) else { return Ok(()) };
+        let finding = |member: &Member| self.inquiries.finding(member, heard, &suspicion);
         let replicas = Vec::from_iter(set.replicas.iter().map(finding));
         let ended = verdict(finding(&set.worker), &replicas, set.replication.faulty() as usize);
-        let indices = std::iter::once(None).chain((0..).map(Some));
-        for (index, member) in indices.zip(set.members()) {
-            let Some(fault) = suspicions.iter().find(|fault| is_about(fault, member)) else { continue };
-            if ended.contains(&index) {
-                self.update(name, |set| mark_down(set, fault)).await?;
-                self.states.touch(set.function);
-                self.repair(fault.clone()).await?;
-            } else if member.state == MemberState::Ready && self.inquiries.spared.insert(life_of(member)) {
-                let why = if heard.contains(&life_of(member)) {
-                    "it answers the cluster service"
-                } else {
-                    "too few members of its set answer; the network may be at fault"
-                };
-                tracing::warn!(
-                    set = name,
-                    pod = member.pod,
-                    why,
-                    "a pod stays although it misses the admin's probes"
-                );
+        let index = set.replicas.iter().position(|replica| replica.pod == suspect.pod);
+        if ended.contains(&index) {
+            if index.is_some() {
+                self.inquiries.double_limit(&suspect.pod, Instant::now());
             }
+            self.update(&set.name, |set| mark_down(set, &suspicion)).await?;
+            self.states.touch(set.function);
+            return self.repair(suspicion).await;
+        }
+        let why = if heard.contains(&life) {
+            "it answers the cluster service"
+        } else {
+            "too few members of its set answer; the network may be at fault"
+        };
+        if suspect.state == MemberState::Ready && self.inquiries.spared.insert(life) {
+            tracing::warn!(
+                set = set.name,
+                pod = suspect.pod,
+                why,
+                "a pod stays although it misses the admin's probes"
+            );
         }
         Ok(())
     }
@@ -153,5 +183,21 @@ fn mark_down(set: &mut SetRecord, fault: &Fault) {
     member.state = MemberState::Down;
     if set.worker.pod == fault.pod && set.state == SetState::Ready {
         set.state = SetState::Paused;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_of_a_replica_doubles_up_to_a_bound_and_returns_after_a_while() {
+        let (mut inquiries, now) = (Inquiries::new(Network::plain()), Instant::now());
+        let limits = [(); 6].map(|()| {
+            inquiries.double_limit("slow", now);
+            inquiries.limit("slow", now).as_secs()
+        });
+        assert_eq!(limits, [2, 4, 8, 16, 16, 16]);
+        assert_eq!([inquiries.limit("other", now), inquiries.limit("slow", now + SLOW_FOR)], [PROBE; 2]);
     }
 }
