@@ -64,7 +64,9 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
     for path in ["", "/account", "/account/state", "/account/logs", "/account/usage"] {
         assert_eq!(waiting.get(&format!("/v1/functions{path}")).await.status, 503, "{path}");
     }
-    for command in ["states", "remove account", "remove account 1", "roll-back account 1"] {
+    for command in
+        ["states", "discard account copy", "remove account", "remove account 1", "roll-back account 1"]
+    {
         let refused = waiting.data.run(&Vec::from_iter(format!("functions {command}").split(' '))).await;
         assert!(refused.stderr.contains("not restored yet"), "{refused:?}");
     }

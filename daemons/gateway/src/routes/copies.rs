@@ -84,6 +84,8 @@ pub(super) fn of_copies(status: Status) -> Problem {
 
 impl Gateway {
     pub(super) async fn copies(&self) -> Result<CopiesClient<Channel>, Problem> {
+        // The cluster service does not answer before that.
+        self.restored_store().await?;
         Ok(CopiesClient::new(self.cluster_channel(CONNECT).await?))
     }
 
