@@ -177,8 +177,8 @@ async fn a_stopped_backup_delays_no_requests_and_is_replaced() {
 #[tokio::test]
 #[ignore = "slow: tests/all faults"]
 async fn a_slow_replica_is_not_restarted_for_ever_but_one_that_hangs_is() {
-    /// How late the replica answers, as on an overloaded machine.
-    const LATE: Duration = Duration::from_millis(2500);
+    /// How late the replica answers, as on an overloaded machine. A handshake gives up before that.
+    const LATE: Duration = Duration::from_millis(6500);
     let platform = Platform::up_logging(BYZANTINE, "warn").await;
     assert_eq!(platform.result("8/2").await, "4");
     let mut replica = platform.backup("div").await;
@@ -191,7 +191,7 @@ async fn a_slow_replica_is_not_restarted_for_ever_but_one_that_hangs_is() {
             .count()
     };
     for restarts in 0.. {
-        assert!(restarts < 5, "each life of the replica is ended");
+        assert!(restarts < 6, "each life of the replica is ended");
         let suspicions = logged("probes=");
         process::signal(replica.process(), Signal::STOP);
         eventually("a suspicion", async || (logged("probes=") > suspicions).then_some(())).await;

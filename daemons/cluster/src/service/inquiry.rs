@@ -33,6 +33,9 @@ const PROBE_MAX: Duration = Duration::from_secs(16);
 /// How long a doubled limit holds.
 const SLOW_FOR: Duration = Duration::from_mins(10);
 
+/// The pause after a probe that has failed before its time limit.
+const AGAIN: Duration = Duration::from_millis(250);
+
 /// Pods with their incarnations.
 pub(super) type Lives = BTreeSet<(String, u64)>;
 
@@ -115,14 +118,21 @@ async fn probe(
     limit: Duration,
 ) -> Option<(String, u64)> {
     let channel = network.channel(member.address.as_ref()?, Name::of_pod(&member.pod), limit).ok()?;
-    let answers = async {
+    let answers = async || {
+        let channel = channel.clone();
         if set.index_of(&member.pod).is_some() {
             ReplicaClient::new(channel).status(ReplicaStatusRequest {}).await.is_ok()
         } else {
             HealthClient::new(channel).check(HealthCheckRequest::default()).await.is_ok()
         }
     };
-    tokio::time::timeout(limit, answers).await.ok()?.then(|| life_of(member))
+    // A handshake has a time limit of its own, which may be the shorter one.
+    let insist = async {
+        while !answers().await {
+            tokio::time::sleep(AGAIN).await;
+        }
+    };
+    tokio::time::timeout(limit, insist).await.ok().map(|()| life_of(member))
 }
 
 impl Cluster {
