@@ -44,9 +44,7 @@ impl Gateway {
         if self.is_restored.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        // In this order, the first functions of a restore are not taken for deployed ones.
-        let is_empty = deployed::ever(store).await?.is_empty();
-        let is_pending = Restore::of(store).await?.map_or(is_empty, |restore| !restore.is_imported);
+        let is_pending = Restore::is_pending(store).await?;
         self.is_restored.store(!is_pending, Ordering::Relaxed);
         Ok(is_pending.then(|| {
             format!(

@@ -70,6 +70,7 @@ async fn a_backup_brings_functions_states_and_secrets_to_an_empty_platform_once(
         let refused = waiting.data.run(&Vec::from_iter(format!("functions {command}").split(' '))).await;
         assert!(refused.stderr.contains("not restored yet"), "{refused:?}");
     }
+    assert!(waiting.data.run(&["backups", "take"]).await.stderr.contains("not restored yet"));
     // A client would take `unknown-function` as final.
     let expression = r#"{"expression": "account.balance(\"ada\")"}"#;
     for (path, body) in

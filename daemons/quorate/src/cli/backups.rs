@@ -11,10 +11,12 @@ use super::{
 };
 use crate::data_lock::DataLock;
 use clap::Subcommand;
-use quorate_cluster::backup::{LATEST, Manifest, Repository, find, state_folder, take_next, upload};
+use quorate_cluster::backup::{
+    BackupError, LATEST, Manifest, Repository, find, state_folder, take_next, upload,
+};
 use quorate_config::{Config, PodBackend};
 use quorate_gateway::client::{ChangeEvent, quoted};
-use quorate_records::restore::Ancestor;
+use quorate_records::restore::{Ancestor, Restore};
 use quorate_transport::identity::Identities;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -179,6 +181,13 @@ async fn take(config: &Config) -> Result<(String, Manifest), Failure> {
     }
     let engine =
         config.engines.open(&state_folder(&config.data), config.durability).await.map_err(Failure::Daemon)?;
+    if config.backup.restore.is_some()
+        && Restore::is_pending(engine.store()).await.map_err(BackupError::from)?
+    {
+        return Err(Failure::Request(
+            "there is nothing to back up, because the backup in backup.restore is not restored yet".into(),
+        ));
+    }
     let key = match config.backend {
         #[cfg(feature = "kubernetes")]
         PodBackend::Kubernetes => {

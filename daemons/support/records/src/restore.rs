@@ -1,6 +1,6 @@
 //! What the store knows about backups: the one with which a cluster has begun, and how those of the schedule have fared.
 
-use crate::table::Table;
+use crate::{deployed, table::Table};
 use quorate_engines::store::{Store, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +39,16 @@ impl Restore {
     /// When the store can't be reached.
     pub async fn of(store: &dyn Store) -> Result<Option<Self>, StoreError> {
         Self::table(store).get("first").await
+    }
+
+    /// Whether the store of a platform with `backup.restore` still lacks the records of that backup.
+    ///
+    /// # Errors
+    /// When the store can't be reached.
+    pub async fn is_pending(store: &dyn Store) -> Result<bool, StoreError> {
+        // In this order, the first functions of a restore are not taken for deployed ones.
+        let is_empty = deployed::ever(store).await?.is_empty();
+        Ok(Self::of(store).await?.map_or(is_empty, |restore| !restore.is_imported))
     }
 
     /// Stores how far it has come.
