@@ -86,7 +86,7 @@ export interface Globals {
   /** Takes what `tools/places.js` has made of a source map. */
   setPlaces(files: string[], table: string): void;
   /** Makes a request of parts that the gateway has checked. Names of headers are in small letters. */
-  requestOf(method: string, url: string, headers: Pair[], body: Bytes | undefined): Request;
+  requestOf(method: string, url: string, headers: () => Pair[], body: Bytes | undefined): Request;
   partsOf(response: Response): { headers: Pair[]; body: Data | Promise<Data> };
   inspect(value: unknown): string;
 }

@@ -42,7 +42,6 @@ type SimpleHandler = (request: SimpleRequest) => SimpleResponse | Response | Pro
 export type AnyProgram = Program<never, never>;
 export type Handler = AnyProgram | SimpleHandler;
 
-const NOT_ASCII = /[^\0-\x7f]/;
 const hasNoPrefix = (variable: string) => variable === "CONTENT_TYPE" || variable === "CONTENT_LENGTH";
 
 /** The variable in which a CGI program finds a header. */
@@ -53,8 +52,9 @@ export function variableOf(header: string): string {
 
 // In the web APIs, each character of a header stands for one byte.
 export const toByteString = (bytes: Uint8Array) => Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
+// A regular expression that looks for ASCII would take a hundred times the fuel.
 export const fromByteString = (text: string): Data =>
-  NOT_ASCII.test(text) ? Uint8Array.from(text, (one) => one.charCodeAt(0)) : text;
+  engine.web.encode(text).length === text.length ? text : Uint8Array.from(text, (one) => one.charCodeAt(0));
 
 function headersOf(variables: Variables): Pair[] {
   const headers: Pair[] = [];
@@ -73,6 +73,8 @@ function headersOf(variables: Variables): Pair[] {
 
 /** Returns the path after the program's prefix as the client has written it, so that `%2F` is not a slash. */
 function pathOf({ PATH_INFO = "", REQUEST_URI = "", SCRIPT_NAME = "" }: Variables): string {
+  if (PATH_INFO && REQUEST_URI === SCRIPT_NAME + PATH_INFO && !PATH_INFO.includes("%") && !PATH_INFO.includes("?"))
+    return PATH_INFO;
   const [whole = ""] = REQUEST_URI.split("?", 1);
   const written = `/${whole.split("/").slice(SCRIPT_NAME.split("/").length).join("/")}`;
   if (written === PATH_INFO && !written.includes("%")) return written;
@@ -101,7 +103,7 @@ async function respond(response: Response): Promise<void> {
     head += `${name}: ${value}\n`;
   }
   engine.host.output(fromByteString(`${head}\n`));
-  engine.host.output(await body);
+  engine.host.output(body instanceof Promise ? await body : body);
 }
 
 function passThroughOnException(): never {
@@ -116,7 +118,7 @@ async function serveProgram(program: Program, variables: Variables): Promise<voi
     return run(program.message.bind(program));
   }
   const body = method === "GET" || method === "HEAD" ? undefined : engine.host.input();
-  const request = engine.requestOf(method, urlOf(variables), headersOf(variables), body);
+  const request = engine.requestOf(method, urlOf(variables), () => headersOf(variables), body);
   const awaited: Promise<unknown>[] = [];
   const context = { waitUntil: (promise: Promise<unknown>) => void awaited.push(promise), passThroughOnException };
   onRequest(request);

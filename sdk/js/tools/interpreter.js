@@ -31,7 +31,7 @@ export function compileInterpreter(cwd) {
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/CFLAGS|^CARGO_PROFILE_/.test(name))),
     CARGO_ENCODED_RUSTFLAGS: prefixes.map((prefix) => `--remap-path-prefix=${prefix}`).join("\x1f"),
     CARGO_INCREMENTAL: "0",
-    CC_wasm32_wasip1: `${ZIG} cc -target wasm32-wasi -Os -g0`,
+    CC_wasm32_wasip1: `${ZIG} cc -target wasm32-wasi -O2 -g0`,
     AR_wasm32_wasip1: `${ZIG} ar`,
     CRATE_CC_NO_DEFAULTS: "1",
     RQUICKJS_SYS_NO_WASI_SDK: "1",

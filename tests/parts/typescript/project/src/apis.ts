@@ -98,6 +98,49 @@ export const APIS: Record<string, () => unknown> = {
         return [response.bodyUsed, await response.text(), response.bodyUsed, await outcomes(() => response.text())];
       },
     ),
+  bodiesInAnyOrder() {
+    const sources = ["", '["ä\ud83d"]', "\ufeff\ufeff1", utf8("\ufeff{}"), Uint8Array.of(0x22, 0xff, 0x22)];
+    const uses: ((owner: Request) => unknown)[] = [
+      (owner) => owner.text(),
+      (owner) => owner.json(),
+      (owner) => owner.clone().text(),
+      (owner) => new Request(owner).text(),
+      async (owner) => [...(await owner.bytes())],
+      (owner) => [owner.bodyUsed, owner.body?.locked],
+      (owner) => void owner.body?.getReader(),
+    ];
+    const both = (body: BodyInit, ...pair: typeof uses) => {
+      const owner = new Request("http://a.example", { method: "POST", body });
+      return outcomes(...pair.map((use) => () => use(owner)));
+    };
+    return Promise.all(sources.flatMap((body) => uses.flatMap((first) => uses.map((next) => both(body, first, next)))));
+  },
+  unusualArguments() {
+    const inits: unknown[] = [
+      ...[null, 1, { status: "201" }, { status: 65_737 }, { status: 200.5 }, { status: null }, { statusText: "Fine" }],
+      ...[
+        null,
+        { a: 1 },
+        { a: "ü" },
+        { a: "€" },
+        { "a b": "c" },
+        { a: "b\nc" },
+        { [Symbol()]: "a" },
+        [["a", " b "]],
+      ].map((headers) => ({ headers })),
+    ];
+    const parts = (response: Response) => [response.status, response.statusText, [...response.headers]];
+    return outcomes(
+      ...inits.map((init) => () => parts(new Response("a", init as ResponseInit))),
+      () => Response.prototype.text.call({}),
+      () => {
+        const bytes = utf8("kept");
+        const response = new Response(bytes);
+        bytes.fill(0);
+        return response.text();
+      },
+    );
+  },
   async blobs() {
     const blob = new Blob(["ä", Uint16Array.of(0x4241), new Blob(["c"])], { type: "Text/Plain" });
     const form = new FormData();
