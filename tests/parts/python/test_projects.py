@@ -114,6 +114,32 @@ class Application(Project):
             self.assertFalse(text.encode() in module, text)
 
 
+OBSERVED = """
+import flask, weakref
+app, seen = flask.Flask(__name__), []
+class Thing:
+    def __del__(self): seen.append("freed")
+things = {"a": [Thing()]}
+def receiver(_sender): seen.append("began")
+flask.request_started.connect(receiver)
+gone = weakref.ref(receiver)
+@app.get("/")
+def index():
+    global things, receiver
+    del things, receiver
+    return [*seen, gone()]
+"""
+
+
+class Rehearsal(Project):
+    template = "http"
+
+    def test_an_application_sees_nothing_of_it(self) -> None:
+        self.write("src/main.py", OBSERVED)
+        self.build()
+        self.assertEqual(json.loads(self.call("--path", "/")[0].splitlines()[-1]), ["began", "freed", None])
+
+
 class Functions(Project):
     overlay = "functions"
 

@@ -4,6 +4,7 @@ import ast
 import gc
 import inspect
 import io
+import re
 import sys
 import traceback
 from contextlib import suppress
@@ -20,7 +21,7 @@ LAZY = {"datetime": ["_strptime"], "werkzeug": ["encodings.idna", "encodings.uni
 def prepare(sources: list[str], declared: list[str], undoes_errors: bool) -> None:
     try:
         sys.argv[:], sys.stdin = ["function"], io.StringIO()
-        import_module("quorate._runtime.call")
+        import_module("quorate._runtime.rehearsal")
         for part in imports, absent, clock, library, randomness:
             part.install()
         with toplevel.outside_calls(declared), toplevel.watching():
@@ -82,6 +83,10 @@ def warm_up() -> None:
         for app in [found for found in gc.get_objects() if issubclass(type(found), flask.Flask)]:
             app.url_map.update()
             _ = app.jinja_env
+            # Werkzeug compiles the pattern of a route when a request first reaches it, and `re` keeps the result.
+            with suppress(AttributeError):
+                for part in (part for rule in app.url_map.iter_rules() for part in rule._parts if not part.static):
+                    re.compile(part.content)
     if jinja := sys.modules.get("jinja2"):
         for environment in [found for found in gc.get_objects() if issubclass(type(found), jinja.Environment)]:
             # Not every loader can list, and not every file is a template. A call that needs one gets its error.

@@ -32,6 +32,11 @@ files.mount()
 from quorate._runtime import snapshot
 snapshot.prepare({!r}, {!r}, {!r})
 """
+STEP = "from quorate._runtime.rehearsal import {0}; {0}()"
+# In CPython 3.14 with 32 bits, an object with this number of references is immortal (PEP 683).
+IMMORTAL = 5 << 28
+# The first word of free memory is zero or an address, and all of those are above this number.
+REFERENCES_MAX = 1 << 16
 TEST = """
 from quorate._runtime import files
 files.mount()
@@ -78,6 +83,31 @@ class Snapshot(Files):
             except Failed as failure:
                 raise BuildError(f"can't import src/main.py: {failure}") from None
             self.image = instance.image()
+
+    def after(self, step: str) -> bytes | None:
+        """Returns the image after a step of `_runtime/rehearsal.py`, unless that fails or leaves a trace."""
+        call = Call(World(), log=(log := io.BytesIO()))
+        with Instance(self.engine.compiler, self.engine.module, self, call) as instance:
+            instance.load(self.image)
+            try:
+                instance.execute(STEP.format(step))
+            except Failed:
+                return None
+            return None if call.has_read_clock or call.has_drawn_random or log.getvalue() else instance.image()
+
+    def rehearse(self) -> None:
+        if self.after("try_flask"):
+            self.image = self.after("rehearse_flask") or self.image
+        self.after("find_lasting")
+
+    def immortalise(self, objects: list[tuple[int, int]]) -> None:
+        """Counting a reference would change a page, which has to be reset after each call."""
+        words = memoryview(bytearray(self.image)).cast("I")
+        for address, kind in objects:
+            # The search has run in a copy, and may have found objects that only the copy has.
+            if (at := address // 4) + 1 < len(words) and 0 < words[at] < REFERENCES_MAX and words[at + 1] == kind:
+                words[at] = IMMORTAL
+        self.image = words.tobytes()
 
     def warn(self, text: str) -> None:
         if (line := f"warning: {text}\n") not in self.warnings:
@@ -185,6 +215,7 @@ def read_sources(project: Project, library: Tree) -> dict[str, bytes]:
 
 def write_module(snapshot: Snapshot, folder: Path) -> None:
     snapshot.take()
+    snapshot.rehearse()
     module = glue.link(snapshot.engine.component, glue.text(snapshot.stateful, snapshot.exports), snapshot.image)
     if len(module) > MODULE_BYTES_MAX:
         sizes = Counter[str]()
