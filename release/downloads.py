@@ -107,7 +107,8 @@ def notices(crates: list[Path]) -> str:
         manifest = (crate / "Cargo.toml").read_text().splitlines()
         for text in texts or [line for line in manifest if line.startswith("license")]:
             users.setdefault(text.strip(), []).append(crate.name)
-    return "".join(f"==== {', '.join(names)}\n\n{text}\n\n" for text, names in users.items())
+    head = "The unchanged source code of each of these crates is at https://crates.io/.\n\n"
+    return head + "".join(f"==== {', '.join(names)}\n\n{text}\n\n" for text, names in users.items())
 
 
 def chart(sources: Sources, folder: Path) -> None:

@@ -114,6 +114,16 @@ impl Program {
         Ok(Self { function, rules: 0, code: Code::Deployed(Arc::new(deployed)) })
     }
 
+    /// Like [`of`](Self::of), but without the module of a state, which only its replicas execute.
+    pub(crate) fn of_worker(spec: &PodSpec) -> Result<Self, SpecError> {
+        match spec.function()? {
+            function if function.keeps_state() => {
+                Ok(Self::of_state(function, StateModule::unloaded(spec.set.clone()).into()))
+            }
+            _ => Self::of(spec),
+        }
+    }
+
     pub(crate) fn of_state(function: Function, module: Arc<StateModule>) -> Self {
         Self { function, rules: RULES, code: Code::State(module) }
     }
@@ -130,11 +140,6 @@ impl Program {
             Code::State(module) => Some(module.size()),
             _ => None,
         }
-    }
-
-    /// Whether the module that it was started with can send messages or emit events.
-    pub(crate) fn uses_outbox(&self) -> bool {
-        matches!(&self.code, Code::State(state) if state.loaded().is_some_and(|module| module.uses_outbox()))
     }
 
     /// Reports why its module stays in the interpreter, whenever that changes. Never returns.

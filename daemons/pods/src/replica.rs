@@ -20,7 +20,7 @@ use quorate_pbft::{
         SyncPolicy,
     },
 };
-use quorate_process::shutdown::Running;
+use quorate_process::{machine::Disk, shutdown::Running};
 use quorate_request::Durability;
 use quorate_transport::{
     build_info, calendar, identity,
@@ -47,6 +47,9 @@ use volume::{Copies, Shrinking};
 /// The replicas of a set share a machine or a region, so their CPUs and disks limit them before their distance does. Fewer
 /// unfinished batches than the library's default are larger, and need less of both.
 const BATCHES_IN_FLIGHT: u64 = 2;
+
+/// The folder in which a replica keeps the machine code of its module while it sleeps or restarts.
+const MACHINE_CODE: &str = "code";
 
 /// How long a replica waits for the end of a copy that gives room back. The copy goes on afterwards.
 const COPY_WAIT: Duration = Duration::from_millis(100);
@@ -83,6 +86,13 @@ async fn run_program(
     attachment: Attachment,
     wrap: fn(Program) -> io::Result<Arc<dyn Service + Send + Sync>>,
 ) -> Result<(), ReplicaError> {
+    // The journal needs the last room more.
+    if spec.module.is_some()
+        && !Disk::of(&spec.data).is_some_and(Disk::is_low)
+        && let Err(error) = quorate_wasm::keep_machine_code(&spec.data.join(MACHINE_CODE))
+    {
+        tracing::warn!(%error, "can't keep machine code on the disk");
+    }
     let program = Program::of(&spec)?;
     let ports = ports(&spec, &attachment).await?;
     serve_as(spec, ports, attachment.send, (wrap(program.clone())?, Some(program)), |_| ()).await

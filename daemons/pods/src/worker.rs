@@ -87,13 +87,13 @@ type Inputs = (
 );
 
 async fn serve_with(
-    spec: PodSpec,
+    mut spec: PodSpec,
     listener: TcpListener,
     (peers, orders, volumes, mut ended): Inputs,
     send: impl Fn(&FromPod),
     connect: Connect,
 ) -> Result<(), WorkerError> {
-    let program = Program::of(&spec)?;
+    let program = Program::of_worker(&spec)?;
     let (address, network) = (listener.local_addr()?, spec.network()?);
     let executor = match spec.replication {
         Replication::None => Executor::Plain(Semaphore::new(program.calls_at_once())),
@@ -101,12 +101,13 @@ async fn serve_with(
             let replicas = Replicas::connect(&spec, &network, peers, connect)?;
             if program.function().keeps_state() {
                 let disks = Disks::new(&spec, volumes);
-                Executor::State(Arc::new(Keepers::new(replicas, &spec, program.uses_outbox(), disks)?))
+                Executor::State(Arc::new(Keepers::new(replicas, &spec, disks)?))
             } else {
                 Executor::Replicated(replicas, Mutex::default())
             }
         }
     };
+    spec.module = None; // it may have the module's bytes
     let executor = Arc::new(executor);
     let (health, health_server) = tonic_health::server::health_reporter();
     let service = <FunctionServer<Invoke> as NamedService>::NAME;

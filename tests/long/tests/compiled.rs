@@ -39,7 +39,11 @@ fn stirred(number: i64) -> i64 {
 
 /// A platform on which the module has the fuel that a step takes in the interpreter, less `lacking`.
 async fn up(lacking: u64) -> Platform {
-    let platform = Platform::up_logging(BYZANTINE, "warn,quorate_wasm=info").await;
+    up_with(BYZANTINE, lacking).await
+}
+
+async fn up_with(config: &str, lacking: u64) -> Platform {
+    let platform = Platform::up_logging(config, "warn,quorate_wasm=info").await;
     let data = &platform.data;
     assert!(data.answer(&["--version"]).await.contains("features: compiler"));
     fs::write(data.place("stir.wasm"), module()).expect("the folder is ours");
@@ -86,6 +90,41 @@ async fn machine_code_agrees_with_a_restarted_replica_that_interprets_its_journa
     let faults = platform.get("/v1/faults").await.json();
     let faults = faults.as_array().expect("it is a list");
     assert!(faults.iter().all(|fault| fault["how"] != "lying"), "{faults:?}");
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all compiled"]
+async fn a_replica_wakes_with_its_own_machine_code_unless_that_is_damaged() {
+    let (platform, number) = (up_with("functions.default.keep_alive = \"10s\"\n", 0).await, Cell::new(0));
+    let check = |response: Response| {
+        number.update(stirred);
+        assert_eq!((response.status, response.text.trim_matches('"')), (200, &*number.get().to_string()));
+    };
+    until_compiled(&platform, &platform.replicas("stir-s1").await, check).await;
+    platform.find("the sleeper", |one| one.state == "asleep").await;
+    let mut code = vec![platform.data.path().join("platform/sets/stir-s1-0")];
+    while let Some(folder) = code.iter().position(|path| path.is_dir()).map(|at| code.swap_remove(at)) {
+        code.extend(
+            fs::read_dir(folder).expect("it is ours").map(|entry| entry.expect("it is there").path()),
+        );
+    }
+    code.retain(|file| file.iter().any(|part| part == "cache") && file.extension().is_none());
+    code.sort();
+    assert_eq!(code.len(), 4, "{code:?}");
+    let mut bytes = fs::read(&code[3]).expect("it is there");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(&code[3], bytes).expect("it is ours");
+
+    // One step is too little for the compiler.
+    check(call(&platform, "step").await);
+    let replicas = platform.replicas("stir-s1").await;
+    let compiled = || {
+        Vec::from_iter(replicas.iter().filter(|one| platform.has_compiled(one)).filter_map(|one| one.index))
+    };
+    eventually("the code of three replicas", async || (compiled() == [0, 1, 2]).then_some(())).await;
+    until_compiled(&platform, &replicas, check).await;
     platform.stop().await;
 }
 

@@ -132,12 +132,7 @@ type Failed = (Kind, String);
 type Replied = (Reply, Option<Proof>, Bytes);
 
 impl Keepers {
-    pub(super) fn new(
-        replicas: Replicas,
-        spec: &PodSpec,
-        uses_outbox: bool,
-        disks: Disks,
-    ) -> Result<Self, SpecError> {
+    pub(super) fn new(replicas: Replicas, spec: &PodSpec, disks: Disks) -> Result<Self, SpecError> {
         let file = spec.module.as_ref();
         let key = file.and_then(|file| Some(file.key.as_ref()?.cipher()));
         let variables = key.as_ref().zip(file.and_then(|file| file.variables.as_ref()));
@@ -147,12 +142,7 @@ impl Keepers {
         let started_ms = alarms::now_ms();
         Ok(Self {
             replicas,
-            wanted: watch::Sender::new(Arc::new(Wanted::of(
-                &spec.set,
-                module_of(spec)?,
-                variables,
-                uses_outbox,
-            ))),
+            wanted: watch::Sender::new(Arc::new(Wanted::of(&spec.set, module_of(spec)?, variables))),
             switched: watch::Sender::default(),
             key,
             number: uuid::Uuid::now_v7().as_u64_pair().1,

@@ -227,6 +227,7 @@ impl Module {
         let mut host = new_host(around);
         #[cfg(feature = "compiler")]
         if let Ok(compiler) = &self.compiler {
+            compiler.load();
             let renew = |used: &mut Host| *used = new_host(std::mem::take(&mut used.state.around));
             if let Some(patience) = compiler.patience().filter(|patience| *patience < host.limits.fuel) {
                 // A function can't see its fuel, so a call that ends with less of it ends as it would have with all.

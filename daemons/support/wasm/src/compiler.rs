@@ -4,9 +4,14 @@
 //! half as long on it as compiling will take. If a single call takes that long, it waits for the machine code and begins again.
 //! Nothing can interrupt the compiler, so it gets only modules whose size bounds its time and memory, and one at a time.
 //!
-//! Processes do not share machine code, because loading code that another process has written needs `unsafe`.
+//! A process may keep its machine code in a folder for its successor, whose first call loads it. Processes that run at the same
+//! time share none, because a faulty one could then supply the code of the others.
 
 mod code;
+mod pool;
+mod shelf;
+
+pub(crate) use code::keep_in;
 
 use crate::{
     entry::{Entry, Outcome},
@@ -17,7 +22,7 @@ use code::Code;
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, Mutex, Once, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     thread::{self, JoinHandle},
@@ -54,6 +59,8 @@ pub(crate) struct Compiler {
     interpreted: AtomicU64,
     pays_at: u64,
     code: OnceLock<Result<Code, &'static str>>,
+    /// The look at the disk.
+    lookup: Once,
     calls: AtomicU64,
 }
 
@@ -83,6 +90,7 @@ impl Compiler {
             interpreted: AtomicU64::new(0),
             pays_at: FUEL_OF_START + FUEL_OF_BYTE * code_bytes as u64,
             code: OnceLock::new(),
+            lookup: Once::new(),
             calls: AtomicU64::new(0),
         }))
     }
@@ -99,6 +107,16 @@ impl Compiler {
             Code::new(&std::mem::take(&mut *self.module.lock().unwrap_or_else(PoisonError::into_inner)))
         };
         self.code.get_or_init(compile).is_ok()
+    }
+
+    /// Loads the machine code if it is on the disk. Only the first call does anything.
+    pub(crate) fn load(self: &Arc<Self>) {
+        self.lookup.call_once(|| {
+            let is_kept = Code::is_kept(&self.module.lock().unwrap_or_else(PoisonError::into_inner));
+            if is_kept {
+                drop(self.start().map(JoinHandle::join));
+            }
+        });
     }
 
     /// The fuel after which an interpreted call is better off waiting for machine code; `None` if the compiler is done.

@@ -71,7 +71,8 @@
 //!
 //! An interpreter executes the first calls. With the feature `compiler`, the runtime compiles a heavily used module to
 //! machine code, which then takes over, and to which a long call switches. The module
-//! [counts its own fuel](Rule::Second), so both engines produce the same outcomes.
+//! [counts its own fuel](Rule::Second), so both engines produce the same outcomes. [`keep_machine_code`] saves the next process
+//! the compilation.
 //!
 //! # Building
 //!
@@ -114,7 +115,7 @@ pub use entries::{
 pub use entry::{ALARM, MIGRATE_STEP, REPLY};
 pub use error::{CallError, ModuleError, Trap};
 pub use limits::{CallLimits, MODULE_BYTES_MAX};
-pub use module::{Module, check_file};
+pub use module::{Module, check_file, keep_machine_code, uses_outbox};
 pub use outbox::{MESSAGE_BYTES_MAX, is_topic};
 pub use rule::Rule;
 pub use signature::{OPERANDS_MAX, Signature, Type};

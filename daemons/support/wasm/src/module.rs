@@ -19,9 +19,10 @@ use crate::{
 };
 use quorate_dag::normal_name;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, io, path::Path};
 use wasm_encoder::SectionId;
 use wasmi::ExternType;
+use wasmparser::{Parser, Payload};
 
 /// A module that has been checked and loaded. [`Module::call`] can run on several threads at once.
 #[derive(Debug)]
@@ -250,6 +251,32 @@ impl Module {
     pub fn compiled_calls(&self) -> u64 {
         self.compiler.as_ref().map_or(0, |compiler| compiler.calls())
     }
+}
+
+/// Lets this process keep the machine code of the last module that it compiles in a folder, up to 64 MiB. If a later process has
+/// the same folder and module, its first call loads that code. Damaged code is compiled again. Without the feature `compiler`, this
+/// does nothing.
+///
+/// Whoever can write to the folder can run any code in the process, and no two processes may use it at once.
+///
+/// # Errors
+/// When the folder can't be created, or the process already has one or has compiled a module.
+pub fn keep_machine_code(folder: &Path) -> io::Result<()> {
+    #[cfg(feature = "compiler")]
+    return crate::compiler::keep_in(folder);
+    #[cfg(not(feature = "compiler"))]
+    Ok(_ = folder)
+}
+
+/// Like [`Module::uses_outbox`], but it reads only the imports. So it is quick, and says nothing about whether the module is valid.
+#[must_use]
+pub fn uses_outbox(module: &[u8]) -> bool {
+    let imports = Parser::new(0).parse_all(module).map_while(Result::ok).find_map(|part| match part {
+        Payload::ImportSection(imports) => Some(imports),
+        _ => None,
+    });
+    let imports = imports.into_iter().flatten().map_while(Result::ok);
+    imports.filter_map(|import| Import::find(import.module, import.name)).any(Import::is_of_outbox)
 }
 
 /// Refuses a file by its first eight bytes and its size, so that the rest need not be read.

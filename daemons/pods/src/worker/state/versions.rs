@@ -169,12 +169,12 @@ impl Keepers {
     }
 
     /// Asks the replicas to switch to a version, and returns the reason of a refusal.
-    async fn install(&self, wanted: &Wanted, successor: &Successor) -> Option<String> {
+    async fn install(&self, wanted: &Wanted, install: Install, successor: &Successor) -> Option<String> {
         let order = match wanted.order(self.rules) {
             Ok(order) => order,
             Err(why) => return Some(why.into()),
         };
-        match self.with_module(wanted.install.clone(), order, successor).await {
+        match self.with_module(install, order, successor).await {
             Ok((Reply::Done(_), _)) => {
                 // The worker has learnt all this about the former version.
                 self.paths.lock().unwrap_or_else(PoisonError::into_inner).clear();
@@ -219,11 +219,13 @@ impl Keepers {
             // No call of a new state draws numbers without it.
             self.is_salted.store(self.insist(&new_salt()).await.is_ok(), Ordering::Relaxed);
         }
-        if status.release.is_none_or(|runs| wanted.is_due(runs)) {
+        // The module is dropped here if the replicas have it.
+        if let Some(install) = status.release.is_none_or(|runs| wanted.is_due(runs)).then_some(wanted.take())
+        {
             if status.release.is_some() && switches.is_some() {
                 report(&status, None, true);
             }
-            refused = self.install(&wanted, &Successor(latest.clone())).await;
+            refused = self.install(&wanted, install, &Successor(latest.clone())).await;
             status = self.status().await;
         }
         loop {

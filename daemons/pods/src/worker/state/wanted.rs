@@ -16,11 +16,17 @@ use quorate_transport::{
     pod::{ModuleFile, PodSpec, StateSettings},
     proto::DeployRequest,
 };
-use quorate_wasm::{Module, Rule};
-use std::sync::atomic::{AtomicBool, Ordering};
+use quorate_wasm::Rule;
+use std::sync::{
+    Mutex, PoisonError,
+    atomic::{AtomicBool, Ordering},
+};
 
 pub(super) struct Wanted {
+    /// It lacks the module.
     pub(super) install: Install,
+    /// The module, until the worker asks the replicas for this version.
+    module: Mutex<Bytes>,
     pub(super) settings: StateSettings,
     send_to: Vec<String>,
     /// Whether its module can send messages or emit events.
@@ -31,12 +37,7 @@ pub(super) struct Wanted {
 
 impl Wanted {
     /// Takes what [`module_of`] has returned. `variables` are encrypted with the key of the state.
-    pub(super) fn of(
-        set: &str,
-        (file, module, rule): (&ModuleFile, Bytes, Rule),
-        variables: Bytes,
-        uses_outbox: bool,
-    ) -> Self {
+    pub(super) fn of(set: &str, (file, module, rule): (&ModuleFile, Bytes, Rule), variables: Bytes) -> Self {
         let digest = |text: &String| hex::decode(text).and_then(|digest| digest.try_into().ok());
         let code = Code {
             module: digest(&file.sha256).expect("it is the module's"),
@@ -46,12 +47,19 @@ impl Wanted {
         let settings @ StateSettings { keep_s, answer_bytes_max, .. } = file.state.unwrap_or_default();
         let install = Install {
             release: Release { version: file.version, code, rule: rule.number(), keep_s, answer_bytes_max },
-            module,
+            module: Bytes::new(),
             variables,
             is_forced: settings.switch.is_some_and(|switch| switch.is_forced),
             is_successor: set_number(set) > 0,
         };
-        Self { install, settings, send_to: file.send_to.clone(), uses_outbox, runs: AtomicBool::new(false) }
+        let (send_to, uses_outbox) = (file.send_to.clone(), quorate_wasm::uses_outbox(&module));
+        Self { install, module: module.into(), settings, send_to, uses_outbox, runs: AtomicBool::new(false) }
+    }
+
+    /// The order with its module, which is forgotten here.
+    pub(super) fn take(&self) -> Install {
+        let module = std::mem::take(&mut *self.module.lock().unwrap_or_else(PoisonError::into_inner));
+        Install { module, ..self.install.clone() }
     }
 
     /// This reads the whole module, so it blocks.
@@ -60,9 +68,7 @@ impl Wanted {
     ) -> Result<Self, String> {
         let mut spec: PodSpec = serde_json::from_str(&spec).map_err(|error| error.to_string())?;
         spec.module.as_mut().ok_or("the specification has no module")?.received = Some(module);
-        let (file, bytes, rule) = module_of(&spec).map_err(|error| error.to_string())?;
-        let module = Module::with_rule(&bytes, rule).map_err(|error| error.to_string())?;
-        Ok(Self::of(&spec.set, (file, bytes, rule), variables, module.uses_outbox()))
+        Ok(Self::of(&spec.set, module_of(&spec).map_err(|error| error.to_string())?, variables))
     }
 
     pub(super) fn note_running(&self, release: Option<Release>) {

@@ -7,6 +7,10 @@
 //! Running a call again is safe, because it changes nothing before it ends. So no limit of this engine can change an
 //! outcome.
 
+use super::{
+    pool::Pool,
+    shelf::{Refusal, Shelf},
+};
 use crate::{
     entry::{Entry, INITIALIZE, Outcome},
     error::Trap,
@@ -14,45 +18,30 @@ use crate::{
     imports::Import,
     meter::{FUEL, STACK},
 };
-use std::sync::LazyLock;
+use std::{
+    io,
+    path::Path,
+    sync::{LazyLock, OnceLock},
+    time::Instant,
+};
 use wasmtime::{
-    Caller, Config, Enabled, Engine, Error, Global, Instance, InstancePre, Linker, Memory, Module,
-    PoolingAllocationConfig, ResourceLimiter, Store, Val,
+    Caller, Error, Global, Instance, InstancePre, Linker, Memory, Module, ResourceLimiter, Store, Val,
 };
 
-/// The stack that machine code may use. The calling thread has to have it free.
-const STACK_BYTES: usize = 512 << 10;
-/// The most calls at once in a process. Each reserves 4 GiB of addresses, so that no access needs a check.
-const INSTANCES: u32 = 32;
-/// The most elements of a table.
-const ELEMENTS: usize = 1 << 17;
-/// How much of an instance's memory is reset for the next call. Beyond that, the system takes it back, and has to provide
-/// it again. All of it is overwritten, unless Linux can tell which pages were changed.
-const RESIDENT_BYTES: (usize, usize) = (256 << 10, 8 << 20);
+/// Where this process keeps machine code. That is decided before the engine exists.
+static SHELF: OnceLock<Option<Shelf>> = OnceLock::new();
+static POOL: LazyLock<Option<Pool>> =
+    LazyLock::new(|| Pool::new(SHELF.get_or_init(|| None).as_ref().map(Shelf::cache)));
 
-/// The engine of all modules; `None` if the processor is unknown to it, or the addresses can't be reserved.
-static ENGINE: LazyLock<Option<Engine>> = LazyLock::new(|| {
-    let knows_changes = PoolingAllocationConfig::is_pagemap_scan_available();
-    let mut pool = PoolingAllocationConfig::new();
-    pool.total_core_instances(INSTANCES)
-        .total_memories(INSTANCES)
-        .total_tables(INSTANCES)
-        .table_elements(ELEMENTS)
-        .max_core_instance_size(4 << 20)
-        .pagemap_scan(Enabled::Auto)
-        .table_keep_resident(if knows_changes { ELEMENTS * size_of::<usize>() } else { 4096 })
-        .linear_memory_keep_resident(if knows_changes { RESIDENT_BYTES.1 } else { RESIDENT_BYTES.0 })
-        .max_unused_warm_slots(4);
-    let mut config = Config::new();
-    config
-        .cranelift_nan_canonicalization(true)
-        .max_wasm_stack(STACK_BYTES)
-        .wasm_backtrace_max_frames(None)
-        .generate_address_map(false)
-        .native_unwind_info(cfg!(windows))
-        .allocation_strategy(pool);
-    Engine::new(&config).ok()
-});
+fn shelf() -> Option<&'static Shelf> {
+    SHELF.get()?.as_ref()
+}
+
+pub(crate) fn keep_in(folder: &Path) -> io::Result<()> {
+    SHELF
+        .set(Some(Shelf::open(folder)?))
+        .map_err(|_| io::Error::other("this process has chosen a folder, or has compiled without one"))
+}
 
 /// A compiled module with its imports.
 pub(super) struct Code(InstancePre<Data>);
@@ -68,18 +57,34 @@ struct Data {
 }
 
 impl Code {
-    /// Compiles a metered module, or says why that is impossible.
-    pub(super) fn new(metered: &[u8]) -> Result<Self, &'static str> {
-        let engine = ENGINE.as_ref().ok_or(
-            "the compiler can't reserve its virtual memory (`ulimit -v`), or does not support this processor",
-        )?;
-        Self::compile(engine, metered)
-            .ok_or("it has several tables, a very large one, `externref`, or something else that the compiler refuses")
+    /// Whether the code of a metered module is on the disk.
+    pub(super) fn is_kept(metered: &[u8]) -> bool {
+        let shelf = shelf().filter(|shelf| shelf.is_sealed());
+        shelf.is_some_and(|shelf| POOL.as_ref().is_some_and(|pool| shelf.has(&pool.engine, metered)))
     }
 
-    fn compile(engine: &Engine, metered: &[u8]) -> Option<Self> {
-        let module = Module::from_binary(engine, metered).ok()?;
-        let mut linker = Linker::new(engine);
+    /// Loads or compiles a metered module, or says why that is impossible. Only one thread at a time may call this.
+    pub(super) fn new(metered: &[u8]) -> Result<Self, &'static str> {
+        const REFUSED: &str = "it has several tables, a very large one, `externref`, or something else that the compiler refuses";
+        let Pool { engine, .. } = POOL.as_ref().ok_or(
+            "the compiler can't reserve its virtual memory (`ulimit -v`), or does not support this processor",
+        )?;
+        let module = match shelf() {
+            Some(shelf) => shelf.compile(engine, metered),
+            None => Module::from_binary(engine, metered).map_err(|_| Refusal::Module),
+        };
+        match module {
+            Ok(module) => Self::link(&module).ok_or(REFUSED),
+            Err(Refusal::Module) => Err(REFUSED),
+            Err(Refusal::Folder(error)) => {
+                tracing::warn!(%error, "can't empty the folder for machine code");
+                Err("the folder `code` of its replica can't be emptied")
+            }
+        }
+    }
+
+    fn link(module: &Module) -> Option<Self> {
+        let mut linker = Linker::new(module.engine());
         linker.allow_shadowing(true);
         for wanted in module.imports() {
             let import = Import::find(wanted.module(), wanted.name())?;
@@ -88,7 +93,7 @@ impl Code {
             };
             linker.func_new(import.module, import.name(), wanted.ty().func()?.clone(), call).ok()?;
         }
-        linker.instantiate_pre(&module).ok().map(Self)
+        linker.instantiate_pre(module).ok().map(Self)
     }
 
     /// Runs a call in a new instance; `None` if the interpreter has to decide it.
@@ -96,9 +101,12 @@ impl Code {
         let mut store =
             Store::new(self.0.module().engine(), Data { host: std::mem::take(host), ..Data::default() });
         store.limiter(|data| data);
+        let began = Instant::now();
         let outcome =
             self.0.instantiate(&mut store).ok().and_then(|instance| run(&mut store, instance, entry));
+        let ended = Instant::now();
         *host = store.into_data().host;
+        POOL.as_ref().expect("the code is that of its engine").note(ended - began, ended.elapsed());
         outcome
     }
 }
