@@ -9,19 +9,21 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection
 from importlib.metadata import version
 from pathlib import Path
 from statistics import median
 
-QUORATE = os.environ["QUORATE"]
+QUORATE, FORMER = os.environ["QUORATE"], os.environ.get("FORMER")
 CLIENTS, REPLICAS = 8, 4
 PATIENCE_SECONDS = 900
 CONFIG = 'durability = "disk"\nfunctions.default.sets_max = 1\n'
+SOURCES = Path(__file__).absolute().with_name("src")
+REQUESTS_AFTER_WAKE = 100
 COMPILED = "machine code has taken over from the interpreter"
 HEADERS = {"Host": "shop.localhost", "Content-Type": "application/json"}
 
@@ -41,8 +43,8 @@ class Server:
     def connect(self) -> closing[HTTPConnection]:
         return closing(HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_SECONDS))
 
-    def cpu_seconds(self) -> float:
-        """The processor time of the server and of its descendants."""
+    def family(self) -> list[list[str]]:
+        """The figures that Linux has about the server and its descendants."""
         stats = {}
         for path in Path("/proc").glob("[0-9]*/stat"):
             with suppress(OSError):
@@ -50,7 +52,23 @@ class Server:
         family = [self.pid]
         for parent in family:
             family += [pid for pid, fields in stats.items() if int(fields[1]) == parent]
-        return sum(int(ticks) for pid in family for ticks in stats[pid][11:15]) / os.sysconf("SC_CLK_TCK")
+        return [stats[pid] for pid in family]
+
+    def cpu_seconds(self) -> float:
+        return sum(int(ticks) for fields in self.family() for ticks in fields[11:15]) / os.sysconf("SC_CLK_TCK")
+
+    def compile(self, request: Request) -> None:
+        end = time.monotonic() + PATIENCE_SECONDS
+        while self.log.read_text().count(COMPILED) < REPLICAS:
+            assert time.monotonic() < end, "the replicas have not compiled the module"
+            self.latencies(request, 1)
+
+    def seconds_of(self, request: Request, count: int) -> float:
+        start = time.perf_counter()
+        with self.connect() as connection:
+            for _ in range(count):
+                send(connection, request)
+        return time.perf_counter() - start
 
     def latencies(self, request: Request, seconds: float) -> list[float]:
         found, end = [], time.perf_counter() + seconds
@@ -89,23 +107,75 @@ def serving(log: Path, *command: str) -> Iterator[Server]:
             process.terminate()
 
 
-def compare(ours: Server, theirs: Server, options: argparse.Namespace) -> None:
-    print(f"Flask {version('flask')}; gunicorn {version('gunicorn')} on CPython {platform.python_version()}\n")
-    print("| request | CPU ms, four replicas | CPU ms, gunicorn | ratio | latency ms, four replicas | gunicorn |")
-    print("| --- | ---: | ---: | ---: | ---: | ---: |")
-    for name, request in REQUESTS.items():
-        with ours.connect() as first, theirs.connect() as second:
-            assert send(first, request) == send(second, request)
-        end = time.monotonic() + PATIENCE_SECONDS
-        while not options.interpreted and ours.log.read_text().count(COMPILED) < REPLICAS:
-            assert time.monotonic() < end, "the replicas have not compiled the module"
-            ours.latencies(request, 1)
-        theirs.turn(request, options.seconds)
-        rows = []
+@contextmanager
+def deployed(program: str, name: str, *, sleeps: bool = False) -> Iterator[Server]:
+    """A platform with the application, which is built with the SDK of that program."""
+    project, config = Path(name, "shop"), Path(f"{name}.toml")
+    project.parent.mkdir()
+    subprocess.run([program, "new", project, "-l", "python", "-t", "http"], check=True, stdout=sys.stderr)
+    shutil.copytree(SOURCES, project / "src", dirs_exist_ok=True)
+    # Only a function with state sleeps.
+    if sleeps:
+        (project / "src/stateful.py").write_text("import quorate.state\n")
+    config.write_text(CONFIG + ('functions.default.keep_alive = "5s"\n' if sleeps else ""))
+    up = "up", "--listen=127.0.0.1:0", f"--data={name}/data", f"--config={config}", "--log=warn,quorate_wasm=info"
+    with serving(Path(f"{name}.log"), program, *up) as server:
+        url = f"--url=http://127.0.0.1:{server.port}"
+        subprocess.run(
+            [program, "deploy", project, url], check=True, stdout=sys.stderr, env=os.environ | {"QUORATE": program}
+        )
+        yield server
+
+
+def compare(options: argparse.Namespace) -> None:
+    with ExitStack() as running:
+        ours = running.enter_context(deployed(QUORATE, "ours"))
+        former = {"former release": running.enter_context(deployed(FORMER, "former"))} if FORMER else {}
+        for server in () if options.interpreted else (ours, *former.values()):
+            server.compile(next(iter(REQUESTS.values())))
+        gunicorn = "-m", "gunicorn", "--bind=127.0.0.1:0", "--workers=2", "--chdir=ours/shop/src", "main:app"
+        others = {"gunicorn": running.enter_context(serving(Path("gunicorn.log"), sys.executable, *gunicorn))} | former
+        print(f"Flask {version('flask')}; gunicorn {version('gunicorn')} on CPython {platform.python_version()}\n")
+        print(
+            "| request | beside | CPU ms, four replicas | the other | ratio | latency ms, four replicas | the other |"
+        )
+        print("| --- | --- | ---: | ---: | ---: | ---: | ---: |")
+        for name, request in REQUESTS.items():
+            for other in others.values():
+                with ours.connect() as first, other.connect() as second:
+                    assert send(first, request) == send(second, request)
+                other.turn(request, options.seconds)
+            rounds = [
+                [it.turn(request, options.seconds) for it in (ours, *others.values())] for _ in range(options.turns)
+            ]
+            for at, beside in enumerate(others, 1):
+                pairs = [(*turns[0], *turns[at]) for turns in rounds]
+                rows = [(cpu, their_cpu, cpu / their_cpu, latency, theirs) for cpu, latency, their_cpu, theirs in pairs]
+                print(f"| {name} | {beside} |", *medians(rows), flush=True)
+
+
+def wake(options: argparse.Namespace) -> None:
+    request, rows = next(iter(REQUESTS.values())), []
+    with deployed(QUORATE, "sleeper", sleeps=True) as server:
+        server.compile(request)
         for _ in range(options.turns):
-            (cpu, latency), (their_cpu, their_latency) = (it.turn(request, options.seconds) for it in (ours, theirs))
-            rows.append((cpu, their_cpu, cpu / their_cpu, latency, their_latency))
-        print(f"| {name} |", *(f"{median(column):.2f} |" for column in zip(*rows, strict=True)), flush=True)
+            before, awake = server.seconds_of(request, REQUESTS_AFTER_WAKE), len(server.family())
+            end = time.monotonic() + PATIENCE_SECONDS
+            # Its replicas and its worker end.
+            while len(server.family()) >= awake - REPLICAS:
+                assert time.monotonic() < end, "the function does not sleep"
+                time.sleep(0.1)
+            first, after = server.seconds_of(request, 1), server.seconds_of(request, REQUESTS_AFTER_WAKE)
+            rows.append((before, first, after, after / before))
+    print(
+        f"| s | {REQUESTS_AFTER_WAKE} requests before | the one that wakes | as many after it | after ÷ before |"
+    )
+    print("| --- | ---: | ---: | ---: | ---: |")
+    print("| Flask with state |", *medians(rows))
+
+
+def medians(rows: Sequence[tuple[float, ...]]) -> list[str]:
+    return [f"{median(column):.2f} |" for column in zip(*rows, strict=True)]
 
 
 def main() -> None:
@@ -113,22 +183,11 @@ def main() -> None:
     parser.add_argument("--turns", type=int, default=3, help="the rounds whose medians are printed")
     parser.add_argument("--seconds", type=float, default=3, help="the length of each measurement")
     parser.add_argument("--interpreted", action="store_true", help="for a program without the feature `compiler`")
+    parser.add_argument("--wake", action="store_true", help="compare the requests before and after a sleep instead")
     options = parser.parse_args()
-    sources = Path(__file__).absolute().with_name("src")
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
-        subprocess.run([QUORATE, "new", "shop", "-l", "python", "-t", "http"], check=True, stdout=sys.stderr)
-        shutil.copytree(sources, "shop/src", dirs_exist_ok=True)
-        Path("quorate.toml").write_text(CONFIG)
-        up = "up", "--listen=127.0.0.1:0", "--data=data", "--config=quorate.toml", "--log=warn,quorate_wasm=info"
-        gunicorn = "-m", "gunicorn", "--bind=127.0.0.1:0", "--workers=2", "--chdir=shop/src", "main:app"
-        with (
-            serving(Path("quorate.log"), QUORATE, *up) as ours,
-            serving(Path("gunicorn.log"), sys.executable, *gunicorn) as theirs,
-        ):
-            url = f"--url=http://127.0.0.1:{ours.port}"
-            subprocess.run([QUORATE, "deploy", "shop", url], check=True, stdout=sys.stderr)
-            compare(ours, theirs, options)
+        (wake if options.wake else compare)(options)
 
 
 if __name__ == "__main__":

@@ -12,9 +12,9 @@ import readline from "node:readline";
 import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
 
-/** @typedef {{ url: string, pid: number }} Server */
+/** @typedef {{ url: string, pid: number, compiled?: () => number }} Server */
 
-const QUORATE = String(process.env.QUORATE);
+const { QUORATE = "", FORMER } = process.env;
 const [CLIENTS, REPLICAS] = [8, 4];
 const WARM_UP_MS = 1_200_000;
 const TICK_MICROS = 1e6 / Number(execFileSync("getconf", ["CLK_TCK"]));
@@ -34,10 +34,9 @@ assert.ok(turns >= 1 && seconds > 0, "--turns and --seconds are positive numbers
 
 /** @type {(() => Promise<unknown>)[]} */
 const stops = [];
-let compiled = 0;
 
 /**
- * Starts a server, and returns its process id and its first line.
+ * Starts a server, and returns its process id, its first line, and how many of its replicas run machine code.
  * @param {string} program
  * @param {string} words
  */
@@ -45,23 +44,28 @@ async function start(program, words) {
   const child = spawn(program, words.split(" "), { stdio: ["ignore", "pipe", "pipe"] });
   const ended = once(child, "close");
   stops.push(async () => child.kill() && ended);
+  let compiled = 0;
   readline.createInterface(child.stderr).on("line", (line) => {
     if (line.includes("machine code has taken over")) compiled++;
     else console.error(line);
   });
   const [line] = await Promise.race([once(readline.createInterface(child.stdout), "line"), ended]);
   assert.equal(typeof line, "string", `${program} has ended`);
-  return { pid: Number(child.pid), line };
+  return { pid: Number(child.pid), line, compiled: () => compiled };
 }
 
-async function startQuorate() {
+/**
+ * @param {string} program
+ * @param {string} name that of its module
+ */
+async function startQuorate(program, name) {
   fs.writeFileSync("quorate.toml", 'durability = "disk"\nfunctions.default.sets_max = 1\ntimeouts.wait = "5m"\n');
-  const { pid, line } = await start(
-    QUORATE,
-    "up --listen 127.0.0.1:0 --data data --config quorate.toml --log warn,quorate_wasm=info",
+  const { pid, line, compiled } = await start(
+    program,
+    `up --listen 127.0.0.1:0 --data ${name}-data --config quorate.toml --log warn,quorate_wasm=info`,
   );
-  execFileSync(QUORATE, ["deploy", "hono.wasm", "--url", line]);
-  return { pid, url: `${line}/f/hono` };
+  execFileSync(program, ["deploy", `${name}.wasm`, "--url", line]);
+  return { pid, url: `${line}/f/${name}`, compiled };
 }
 
 async function startWorkerd() {
@@ -123,32 +127,44 @@ async function turn({ url, pid }, { route, body, expected }, clients) {
 }
 
 try {
-  const [ours, workerd] = [await startQuorate(), await startWorkerd()];
+  const ours = await startQuorate(QUORATE, "hono");
+  /** @type {Record<string, Server>} */
+  const others = { workerd: await startWorkerd() };
+  if (FORMER) others["former release"] = await startQuorate(FORMER, "former");
+  const servers = [ours, ...Object.values(others)];
   // Only turns in machine code count.
-  while (compiled < REPLICAS) {
-    assert.ok(performance.now() < WARM_UP_MS, "the replicas have not compiled the module");
-    await turn(ours, REQUESTS[1], 1);
+  for (const server of servers) {
+    while (server.compiled && server.compiled() < REPLICAS) {
+      assert.ok(performance.now() < WARM_UP_MS, "the replicas have not compiled the module");
+      await turn(server, REQUESTS[1], 1);
+    }
   }
   console.log(
-    "| request to Hono | CPU µs, four replicas | workerd | ratio | latency µs of one client, four replicas | workerd |",
+    "| request to Hono | beside | CPU µs, four replicas | the other | ratio | latency µs of one client | the other |",
   );
-  console.log("| --- | ---: | ---: | ---: | ---: | ---: |");
+  console.log("| --- | --- | ---: | ---: | ---: | ---: | ---: |");
   for (const request of REQUESTS) {
-    for (const server of [ours, workerd]) await turn(server, request, CLIENTS);
-    /** @type {number[][]} */
-    const rows = [];
-    while (rows.length < turns) {
-      const [four, one] = [(await turn(ours, request, CLIENTS)).cpu, (await turn(workerd, request, CLIENTS)).cpu];
-      rows.push([
-        four,
-        one,
-        four / one,
-        (await turn(ours, request, 1)).latency,
-        (await turn(workerd, request, 1)).latency,
-      ]);
+    for (const server of servers) await turn(server, request, CLIENTS);
+    /** @type {{ cpu: number[], latency: number[] }[]} */
+    const rounds = [];
+    while (rounds.length < turns) {
+      const [cpu, latency] = /** @type {number[][]} */ ([[], []]);
+      for (const server of servers) cpu.push((await turn(server, request, CLIENTS)).cpu);
+      for (const server of servers) latency.push((await turn(server, request, 1)).latency);
+      rounds.push({ cpu, latency });
     }
-    const cells = rows[0].map((_, at) => median(rows.map((row) => row[at])).toFixed(at === 2 ? 1 : 0));
-    console.log(`| ${[request.name, ...cells].join(" | ")} |`);
+    for (const [before, name] of Object.keys(others).entries()) {
+      const other = before + 1;
+      const rows = rounds.map(({ cpu, latency }) => [
+        cpu[0],
+        cpu[other],
+        cpu[0] / cpu[other],
+        latency[0],
+        latency[other],
+      ]);
+      const cells = rows[0].map((_, at) => median(rows.map((row) => row[at])).toFixed(at === 2 ? 2 : 0));
+      console.log(`| ${[request.name, name, ...cells].join(" | ")} |`);
+    }
   }
 } finally {
   await Promise.all(stops.map((stop) => stop()));

@@ -139,6 +139,11 @@ impl Platform {
         Self::start(Data::new(), config, Some(binary), lying).await
     }
 
+    /// Starts a platform with another program, such as that of a release.
+    pub async fn up_of(binary: &Path, config: &str) -> Self {
+        Self::start(Data::new(), config, Some(binary), |_| ()).await
+    }
+
     /// Starts a platform with this log filter.
     pub async fn up_logging(config: &str, filter: &str) -> Self {
         let logging = |command: &mut Command| {

@@ -11,7 +11,7 @@ use quorate_group::{Client, Key};
 use quorate_tests::{Parties, Platform, ledger::MODULE};
 use std::{
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 use tokio::process::Command;
@@ -27,6 +27,7 @@ const EXPRESSIONS: &str = "/v1/expressions?wait=45";
 const SUM: &str = r#"{"expression": "3+5"}"#;
 const THREE: &str = r#"{"expression": "((3+5)*(4/2))"}"#;
 
+const DEPOSIT: &str = "/v1/functions/account.deposit?wait=45";
 /// The input of a transfer from one of the accounts.
 const TRANSFER: &str = "# shop 1";
 
@@ -40,6 +41,9 @@ struct Arguments {
     /// The address at which Restate takes requests.
     #[arg(long)]
     restate: Option<String>,
+    /// The program `quorate` of a release, whose deposits take turns with ours. `benches/former` builds it.
+    #[arg(long)]
+    former: Option<PathBuf>,
     /// Measures only the rows whose name contains this; can be repeated.
     #[arg(long)]
     only: Vec<String>,
@@ -57,19 +61,22 @@ enum Server {
     /// Four members with different keys. The path is the name of the function.
     Group,
     Restate,
+    /// The program of `--former`. Its row follows ours with the same request.
+    Former,
 }
 
 /// A row of the table: a name, a server, and the path and body of its requests. `#` stands for an account.
 type Case = (&'static str, Server, &'static str, &'static str);
 
-const CASES: [Case; 10] = [
+const CASES: [Case; 11] = [
     ("3+5, four replicas", Server::Quorate(REPLICATED), EXPRESSIONS, SUM),
     ("3+5, without replicas", Server::Quorate(PLAIN), EXPRESSIONS, SUM),
     ("3+5, Restate", Server::Restate, "/Calculator/add", "[3, 5]"),
     ("((3+5)*(4/2)), four replicas", Server::Quorate(REPLICATED), EXPRESSIONS, THREE),
     ("((3+5)*(4/2)), without replicas", Server::Quorate(PLAIN), EXPRESSIONS, THREE),
     ("((3+5)*(4/2)), Restate", Server::Restate, "/Calculator/example", "null"),
-    ("deposit, four replicas", Server::Quorate(REPLICATED), "/v1/functions/account.deposit?wait=45", "# 1"),
+    ("deposit, four replicas", Server::Quorate(REPLICATED), DEPOSIT, "# 1"),
+    ("deposit, former release", Server::Former, DEPOSIT, "# 1"),
     (
         "transfer, four replicas",
         Server::Quorate(REPLICATED),
@@ -90,8 +97,10 @@ struct Measured {
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
     let arguments = Arguments::parse();
-    println!("| request | in flight | per second | p50 ms | p99 ms | rate ÷ Restate's | p50 ÷ Restate's |");
-    println!("| --- | ---: | ---: | ---: | ---: | ---: | ---: |");
+    println!(
+        "| request | in flight | per second | p50 ms | p99 ms | rate ÷ Restate's | p50 ÷ Restate's | rate ÷ the former |"
+    );
+    println!("| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |");
     let mut measured: Vec<Vec<[Measured; 2]>> = CASES.iter().map(|_| Vec::new()).collect();
     for _ in 0..arguments.turns {
         for ((name, server, path, body), turns) in CASES.iter().zip(&mut measured) {
@@ -107,19 +116,20 @@ async fn main() {
                     wrk(url, &script, IN_FLIGHT[1], arguments.seconds).await,
                 ]
             };
-            turns.extend(match (server, &arguments.restate) {
-                (Server::Restate, Some(url)) => Some(measure(url).await),
-                (Server::Restate, None) => None,
-                (Server::Group, _) => Some(group(path, body, arguments.seconds).await),
-                (Server::Quorate(config), _) => {
-                    let platform = Platform::up(config).await;
-                    if body.contains('#') {
-                        open_accounts(&platform).await;
-                    }
-                    let measured = measure(&platform.url).await;
-                    platform.stop().await;
-                    Some(measured)
+            let on = async |platform: Platform| {
+                if body.contains('#') {
+                    open_accounts(&platform).await;
                 }
+                let measured = measure(&platform.url).await;
+                platform.stop().await;
+                measured
+            };
+            turns.push(match (server, &arguments.restate, &arguments.former) {
+                (Server::Restate, Some(url), _) => measure(url).await,
+                (Server::Former, _, Some(program)) => on(Platform::up_of(program, REPLICATED).await).await,
+                (Server::Restate | Server::Former, ..) => continue,
+                (Server::Group, ..) => group(path, body, arguments.seconds).await,
+                (Server::Quorate(config), ..) => on(Platform::up(config).await).await,
             });
         }
     }
@@ -133,12 +143,16 @@ async fn main() {
             };
             let (rate, p50, p99) = (of(|m| m.rate, 0), of(|m| m.p50_ms, 2), of(|m| m.p99_ms, 1));
             // The machine's speed changes over minutes, so only figures of the same turn are compared.
-            let ratio = |figure: fn(&Measured) -> f64, places| {
-                let pairs = turns.iter().zip(restate);
+            let ratio = |other: &[[Measured; 2]], figure: fn(&Measured) -> f64, places| {
+                let pairs = turns.iter().zip(other);
                 median(pairs.map(|(ours, theirs)| figure(&ours[at]) / figure(&theirs[at])), places)
             };
-            let (of_rate, of_p50) = (ratio(|m| m.rate, 1), ratio(|m| m.p50_ms, 2));
-            println!("| {name} | {in_flight} | {rate} | {p50} | {p99} | {of_rate} | {of_p50} |");
+            let (of_rate, of_p50) = (ratio(restate, |m| m.rate, 1), ratio(restate, |m| m.p50_ms, 2));
+            let has_former = matches!(CASES.get(row + 1), Some((_, Server::Former, ..)));
+            let of_former = ratio(if has_former { &measured[row + 1] } else { &[] }, |m| m.rate, 2);
+            println!(
+                "| {name} | {in_flight} | {rate} | {p50} | {p99} | {of_rate} | {of_p50} | {of_former} |"
+            );
         }
     }
 }

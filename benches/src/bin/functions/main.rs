@@ -1,4 +1,4 @@
-//! The processor time of functions: in the engines, for a unit of fuel, over HTTP, and in their first call.
+//! The processor time of functions: in the engines, for a unit of fuel, over HTTP, in their first call, and after a heavy one.
 //!
 //!     benches/functions/run [--only PART] [--turns N]
 
@@ -6,6 +6,7 @@ mod cases;
 mod engines;
 mod first_call;
 mod fuel;
+mod heavy;
 mod http;
 
 use clap::{Parser, ValueEnum};
@@ -31,6 +32,8 @@ enum Part {
     Http,
     /// A long first call of a function, beside the same call later on.
     FirstCall,
+    /// Light calls after one that writes much memory, beside those before it.
+    Heavy,
 }
 
 #[tokio::main]
@@ -48,5 +51,8 @@ async fn main() {
     }
     if is_wanted(Part::FirstCall) {
         first_call::measure(turns).await;
+    }
+    if is_wanted(Part::Heavy) {
+        heavy::measure(turns).await;
     }
 }

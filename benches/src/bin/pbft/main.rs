@@ -38,7 +38,7 @@ const CLIENT_KEYS: usize = 4;
 const HELP: &str = "\
 Measures the cost of ordering operations by PBFT on this machine, and etcd for comparison.
 
-    pbft [--quick] [--json] [--only NAME]… [--turns N] [--seconds N] [--operations N] [--list]
+    pbft [--quick] [--json] [--only NAME]… [--turns N] [--seconds N] [--operations N] [--former PROGRAM] [--list]
 
   --quick      only the main rows with 1.5 s each; finishes within 45 s
   --json       one object per line instead of a table: name, clients, outstanding,
@@ -48,11 +48,15 @@ Measures the cost of ordering operations by PBFT on this machine, and etcd for c
                \"=NAME\" selects the row with exactly this name; can be repeated, and measures
                the rows in this order
   --turns N    measures all rows N times, one after the other, and prints the measurement
-               of each row with the median throughput
+               of each row with the median throughput; then, for rows that do the same
+               work, the median and the range of their ratios within each turn
   --seconds N  measures each row for N seconds instead of 8, except for \"under\" rows
   --operations N
                stops \"core\" rows after N operations, so that a profiler can count their
                instructions
+  --former PROGRAM
+               measures each \"put\" row also with this program of a release, if it has that
+               row; benches/former builds one
   --list       prints only the names of the rows
 
 Each row starts a group of four replica processes (f = 1) and a client process. In a closed
@@ -105,6 +109,7 @@ fn main() -> Outcome<()> {
                     "--seconds" => {
                         asked.seconds = Some(rest.next().ok_or("--seconds needs a number")?.parse()?);
                     }
+                    "--former" => asked.former = Some(rest.next().ok_or("--former needs a program")?),
                     "--only" => names.push(*rest.next().ok_or("--only needs a part of a name")?),
                     "--turns" => turns = rest.next().ok_or("--turns needs a number")?.parse()?,
                     "--help" | "-h" => {
@@ -129,6 +134,7 @@ struct Asked<'a> {
     json: bool,
     list: bool,
     only: &'a str,
+    former: Option<&'a str>,
     seconds: Option<NonZeroU32>,
     /// The number of operations after which a row without processes ends.
     operations: Option<usize>,

@@ -28,13 +28,39 @@ use crate::{
 const REPLICAS: [&str; 4] = ["a", "b", "c", "d"];
 const OUTSTANDING: usize = 256;
 
-/// The name of each row, its number of accounts (none for puts), and whether a command panics and is retried ten times a second.
-const ROWS: [(&str, u64, bool); 4] = [
-    ("node, put with a retained log", 0, false),
-    ("node, typed, 1,000 accounts", 1000, false),
-    ("node, typed, 1,000,000 accounts", 1_000_000, false),
-    ("node, typed, 1,000,000 accounts, a panic", 1_000_000, true),
+/// What the callers of a row do.
+#[derive(Clone, Copy)]
+enum Work {
+    /// Puts into the sorted map.
+    Puts,
+    /// The same puts into a [`Table`].
+    TypedPuts,
+    /// With `panics`, a further command panics and is retried ten times a second.
+    Deposits { accounts: u64, panics: bool },
+}
+
+const ROWS: [(&str, Work); 5] = [
+    ("node, put with a retained log", Work::Puts),
+    ("node, put into a typed machine", Work::TypedPuts),
+    ("node, typed, 1,000 accounts", Work::Deposits { accounts: 1000, panics: false }),
+    ("node, typed, 1,000,000 accounts", Work::Deposits { accounts: 1_000_000, panics: false }),
+    ("node, typed, 1,000,000 accounts, a panic", Work::Deposits { accounts: 1_000_000, panics: true }),
 ];
+
+#[derive(Default, Serialize, Deserialize)]
+struct Table(BTreeMap<u64, String>);
+
+impl Machine for Table {
+    type Command = (u64, String);
+    type Query = ();
+    type Reply = ();
+
+    fn apply(&mut self, _: &Context, (key, value): (u64, String)) {
+        self.0.insert(key, value);
+    }
+
+    fn query(&self, (): ()) {}
+}
 
 #[derive(Default, Serialize, Deserialize)]
 struct Bank(BTreeMap<String, u64>);
@@ -74,8 +100,7 @@ pub(crate) fn names() -> impl Iterator<Item = String> {
 }
 
 pub(crate) fn measure(asked: &Asked, report: &mut Report) -> Outcome<()> {
-    for (row, (name, accounts, _)) in
-        ROWS.into_iter().enumerate().filter(|(_, (name, ..))| asked.wants(name, false))
+    for (row, (name, work)) in ROWS.into_iter().enumerate().filter(|(_, (name, ..))| asked.wants(name, false))
     {
         let home = tempfile::tempdir()?;
         let ports = REPLICAS.map(|_| TcpListener::bind("127.0.0.1:0"));
@@ -101,12 +126,11 @@ pub(crate) fn measure(asked: &Asked, report: &mut Report) -> Outcome<()> {
         let load = Load {
             clients: 1,
             outstanding: OUTSTANDING,
-            request_bytes: if accounts == 0 {
-                KEY_BYTES + VALUE_BYTES
-            } else {
-                11 + account(accounts - 1).len()
+            request_bytes: match work {
+                Work::Deposits { accounts, .. } => 11 + account(accounts - 1).len(),
+                Work::Puts | Work::TypedPuts => KEY_BYTES + VALUE_BYTES,
             },
-            puts: accounts == 0,
+            puts: !matches!(work, Work::Deposits { .. }),
             seconds: asked.seconds(),
             rate: None,
             connections: false,
@@ -121,13 +145,38 @@ pub(crate) fn measure(asked: &Asked, report: &mut Report) -> Outcome<()> {
 /// The process of a replica or of the client.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn play(home: &Path, role: &str, row: usize, seconds: f64) -> Outcome<()> {
-    let (_, accounts, panics) = ROWS[row];
-    let file = home.join("group.toml");
+    let (file, own) = (home.join("group.toml"), home.join(role));
     let adjust = |setup: &mut ReplicaSetup| setup.settings.batches_in_flight = 2; // as in the other rows with puts
-    match (role, accounts) {
-        ("app", _) => load(&Client::connect(file, home.join(role)).await?, accounts, panics, seconds).await?,
-        (_, 0) => serve(Replica::start_service(file, home.join(role), Store, adjust).await?).await?,
-        _ => serve(Replica::<Bank>::start_with(file, home.join(role), adjust).await?).await?,
+    let begin = || Instant::now() + Duration::from_secs(2);
+    match (role, ROWS[row].1) {
+        ("app", Work::Puts) => {
+            let client = Client::<Table>::connect(file, own).await?;
+            load(begin(), seconds, async |nth| client.submit(puts::entry(nth)).await.map(drop)).await?;
+        }
+        ("app", Work::TypedPuts) => {
+            let (client, rest) = (Client::<Table>::connect(file, own).await?, "7".repeat(VALUE_BYTES - 20));
+            let put = async |nth| client.call((puts::key(nth), format!("{nth:020}") + &rest)).await.map(drop);
+            load(begin(), seconds, put).await?;
+        }
+        ("app", Work::Deposits { accounts, panics }) => {
+            let client = Client::<Bank>::connect(file, own).await?;
+            client.call(Command::Open(accounts)).await?;
+            let deposit =
+                async |nth| client.call(Command::Deposit(account(nth * 61_803 % accounts))).await.map(drop);
+            let (begin, length) = (begin(), Duration::from_secs_f64(seconds));
+            let retrying = async {
+                tokio::time::sleep_until((begin + length / 2).into()).await;
+                while panics && Instant::now() < begin + length {
+                    let refused = client.call(Command::Deposit("nobody".into())).await;
+                    assert!(matches!(refused, Err(Error::Refused(Refused::Panicked(_)))), "{refused:?}");
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            };
+            tokio::join!(load(begin, seconds, deposit), retrying).0?;
+        }
+        (_, Work::Puts) => serve(Replica::start_service(file, own, Store, adjust).await?).await?,
+        (_, Work::TypedPuts) => serve(Replica::<Table>::start_with(file, own, adjust).await?).await?,
+        (_, Work::Deposits { .. }) => serve(Replica::<Bank>::start_with(file, own, adjust).await?).await?,
     }
     wait_for_parent()
 }
@@ -142,35 +191,21 @@ async fn serve<M>(replica: Replica<M>) -> Outcome<()> {
     Ok(())
 }
 
-async fn load(client: &Client<Bank>, accounts: u64, panics: bool, seconds: f64) -> Outcome<()> {
-    if accounts > 0 {
-        client.call(Command::Open(accounts)).await?;
-    }
-    let begin = Instant::now() + Duration::from_secs(2);
+/// `call` makes the call with a number.
+async fn load(begin: Instant, seconds: f64, call: impl AsyncFn(u64) -> Result<(), Error>) -> Outcome<()> {
     let end = begin + Duration::from_secs_f64(seconds);
     let meter = RefCell::new(Meter::new(begin, end)?);
     let sent = Cell::new(0);
     let caller = async |_| {
         let mut due = Instant::now();
         while due < end {
-            match sent.replace(sent.get() + 1) {
-                nth if accounts == 0 => drop(client.submit(puts::entry(nth)).await?),
-                nth => drop(client.call(Command::Deposit(account(nth * 61_803 % accounts))).await?),
-            }
+            call(sent.replace(sent.get() + 1)).await?;
             due = meter.borrow_mut().record(due);
         }
         Ok::<_, Error>(())
     };
-    let retrying = async {
-        tokio::time::sleep_until((begin + (end - begin) / 2).into()).await;
-        while panics && Instant::now() < end {
-            let refused = client.call(Command::Deposit("nobody".into())).await;
-            assert!(matches!(refused, Err(Error::Refused(Refused::Panicked(_)))), "{refused:?}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
     let callers: FuturesUnordered<_> = (0..OUTSTANDING).map(caller).collect();
-    tokio::join!(callers.try_collect::<()>(), signal(begin, end), retrying).0?;
+    tokio::join!(callers.try_collect::<()>(), signal(begin, end)).0?;
     println!("{}", serde_json::to_string(&meter.borrow().measured())?);
     Ok(())
 }

@@ -10,13 +10,16 @@ pub(crate) const VALUE_BYTES: usize = 256;
 
 const MAP: SortedMap = SortedMap::new(0..1 << 20);
 
-/// The key of the nth put, followed by its value. Successive keys are far apart, and no value is repeated, so
-/// that each put changes another part of the state.
-pub(crate) fn entry(nth: u64) -> Bytes {
+/// The key of the nth put. Successive keys are far apart, so that each put changes another part of the state.
+pub(crate) fn key(nth: u64) -> u64 {
     // The factor has no divisor in common with the number of keys, so each key takes its turn.
-    let key = nth * 61_803 % KEYS;
+    nth * 61_803 % KEYS
+}
+
+/// The key of the nth put, followed by its value. No value is repeated.
+pub(crate) fn entry(nth: u64) -> Bytes {
     let mut entry = Vec::with_capacity(KEY_BYTES + VALUE_BYTES);
-    entry.extend(key.to_be_bytes());
+    entry.extend(key(nth).to_be_bytes());
     entry.extend(nth.to_be_bytes());
     entry.resize(KEY_BYTES + VALUE_BYTES, 7);
     entry.into()

@@ -1,11 +1,24 @@
 //! Prints rows as a table or as JSON.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Outcome;
 
+/// Ends the name of a row that the program of a release has measured.
+pub(crate) const FORMER: &str = ", former release";
+
+/// Rows that do the same work, besides those of a release.
+const ALIKE: [(&str, &str); 6] = [
+    ("put, a client with 256 in flight", "put, 256 clients"),
+    ("node, put into a typed machine", "node, put with a retained log"),
+    ("put, a client with 256 in flight", "put, 256 clients, etcd"),
+    ("put, 256 clients", "put, 256 clients, etcd"),
+    ("put, own connections", "put, own connections, etcd"),
+    ("put, one client", "put, one client, etcd"),
+];
+
 /// One row of the table or one line of `--json`.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Row {
     pub(crate) name: String,
     pub(crate) clients: usize,
@@ -61,11 +74,23 @@ impl Report {
     /// Prints the middle measurement of each row, if there were several turns.
     pub(crate) fn print_medians(&mut self) -> Outcome<()> {
         let mut rows = self.turns.take().unwrap_or_default();
+        let (all, mut names) =
+            (Vec::from_iter(rows.iter().map(|row| (row.name.clone(), row.ops_per_s))), Vec::new());
         while let Some(first) = rows.first() {
             let name = first.name.clone();
             let mut same: Vec<_> = rows.extract_if(.., |row| row.name == name).collect();
             same.sort_by(|a, b| a.ops_per_s.total_cmp(&b.ops_per_s));
             self.print_now(&same[same.len() / 2])?;
+            names.push(name);
+        }
+        let releases = names.iter().filter_map(|name| Some((name.strip_suffix(FORMER)?, &**name)));
+        for (one, other) in ALIKE.into_iter().chain(releases).filter(|_| !self.json) {
+            let rates = |wanted| all.iter().filter(move |(name, _)| name == wanted).map(|(_, rate)| rate);
+            let mut ratios = Vec::from_iter(rates(one).zip(rates(other)).map(|(one, other)| one / other));
+            ratios.sort_by(f64::total_cmp);
+            if let [least, .., most] = ratios[..] {
+                println!("{one} ÷ {other}: {:.2} ({least:.2} to {most:.2})", ratios[ratios.len() / 2]);
+            }
         }
         Ok(())
     }

@@ -1,6 +1,9 @@
 //! Groups of processes without faults, except for a killed primary.
 
-use std::time::{Duration, Instant};
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use quorate_pbft::{
     Configuration, Group, View,
@@ -13,7 +16,7 @@ use crate::{
     load::{Load, Measured},
     process::{Process, cpu},
     puts::{KEY_BYTES, VALUE_BYTES},
-    report::{Report, Row},
+    report::{FORMER, Report, Row},
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -106,6 +109,22 @@ pub(crate) fn measure(
             closed = Some(row.ops_per_s);
         }
         report.print(row)?;
+        if let Some(program) = asked.former.filter(|_| scenario.puts) {
+            former(program, scenario.name, asked.seconds(), report)?;
+        }
+    }
+    Ok(())
+}
+
+/// Lets the program of a release measure a row. It prints nothing if it lacks that.
+fn former(program: &str, name: &str, seconds: f64, report: &mut Report) -> Outcome<()> {
+    let (only, seconds) = (format!("={name}"), seconds.ceil().to_string());
+    let output = Command::new(program).args(["--json", "--only", &only, "--seconds", &seconds]).output()?;
+    if !output.status.success() {
+        return Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr)).into());
+    }
+    for row in serde_json::Deserializer::from_slice(&output.stdout).into_iter() {
+        report.print(Row { name: format!("{name}{FORMER}"), ..row? })?;
     }
     Ok(())
 }
