@@ -14,7 +14,7 @@ from . import call, errors, exports, files, wsgi
 
 # CPython specialises an instruction within this many runs.
 ROUNDS = 80
-COMMON = "SERVER_PROTOCOL=HTTP/1.1 SERVER_NAME=localhost SERVER_PORT=80 HTTP_HOST=localhost:80 SCRIPT_NAME=/f/x"
+COMMON = "SERVER_PROTOCOL=HTTP/1.1 SERVER_NAME=a.example SERVER_PORT=80 HTTP_HOST=a.example:80 SCRIPT_NAME=/f/x"
 REQUESTS = [
     ("REQUEST_METHOD=GET PATH_INFO=/page/x", b""),
     ("REQUEST_METHOD=POST PATH_INFO=/data CONTENT_TYPE=application/json CONTENT_LENGTH=7", b'{"a":1}'),
