@@ -167,9 +167,7 @@ def wake(options: argparse.Namespace) -> None:
                 time.sleep(0.1)
             first, after = server.seconds_of(request, 1), server.seconds_of(request, REQUESTS_AFTER_WAKE)
             rows.append((before, first, after, after / before))
-    print(
-        f"| s | {REQUESTS_AFTER_WAKE} requests before | the one that wakes | as many after it | after ÷ before |"
-    )
+    print(f"| s | {REQUESTS_AFTER_WAKE} requests before | the one that wakes | as many after it | after ÷ before |")
     print("| --- | ---: | ---: | ---: | ---: |")
     print("| Flask with state |", *medians(rows))
 
