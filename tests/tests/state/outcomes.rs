@@ -1,7 +1,7 @@
 //! What a client is told about its calls is what has happened.
 
 use super::counter;
-use quorate_tests::{BYZANTINE, Platform, eventually, process};
+use quorate_tests::{BYZANTINE, NONE, Platform, eventually, process};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -53,6 +53,25 @@ async fn the_outcome_is_unknown_until_the_replicas_can_be_asked() {
     let has_happened = answer["status"] == "done";
     assert!(has_happened || answer["error"]["effects"] == json!([]), "{answer}");
     assert_eq!(platform.result("counter.add(0)").await, if has_happened { "3" } else { "2" });
+    platform.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: tests/all slow"]
+async fn the_first_call_of_a_new_worker_is_known_to_be_undone() {
+    let platform = counter::up(NONE, &["bank"]).await;
+    let file = platform.data.place("bank.state");
+    platform.data.answer(&["functions", "save", "bank", &file]).await;
+    // The cluster service asks for the epoch now and then, which also tells the worker.
+    for value in ["2", "3", "4"] {
+        let worker = platform.worker("bank-s1").await;
+        process::kill(worker.process());
+        platform.replaced(&worker).await;
+        assert_eq!(platform.result("bank.add(0)").await, value);
+    }
+    platform.data.answer(&["functions", "restore", "bank", &file]).await;
+    let undone = platform.get("/v1/functions/bank/undone").await.json();
+    assert_eq!(undone["calls"].as_array().map(Vec::len), Some(3), "{undone}");
     platform.stop().await;
 }
 

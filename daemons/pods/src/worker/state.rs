@@ -95,7 +95,8 @@ pub(super) struct Keepers {
     /// Shared by the ordered calls in flight, and taken by a backup.
     calls: Arc<RwLock<()>>,
     /// Shared like `calls`, and taken by a restore from the copy of the former state until the switch. A backup can pass it.
-    fence: RwLock<()>,
+    /// The cell is full once a call has asked for the epoch, and a restore empties it.
+    fence: RwLock<OnceCell<()>>,
     disks: Disks,
     /// Taken by a restore, a migration or the upload of a module, and by what would remove their parts.
     spare_side: tokio::sync::Mutex<()>,
@@ -286,6 +287,17 @@ impl Keepers {
         }
     }
 
+    /// The epoch of the state, for which the replicas are asked once for each cell. A call that is stored with another epoch is
+    /// misjudged after a restore.
+    async fn epoch(&self, has_asked: &OnceCell<()>, end: Instant) -> Result<u64, Failed> {
+        if self.rules >= RULES_OF_LINEAGE {
+            let ask = || async { self.order(&Order::Lineage, false).await.map(drop) };
+            let late = |_| (Kind::Busy, "the replicas do not answer".to_owned());
+            timeout_at(end, has_asked.get_or_try_init(ask)).await.map_err(late)??;
+        }
+        Ok(self.epoch.load(Ordering::Relaxed))
+    }
+
     /// `None` if the call has to wait for a migration.
     async fn try_call(
         &self,
@@ -307,13 +319,11 @@ impl Keepers {
             return outcome(asked.tag, call.attempt, replied).map(Some);
         }
         let late = |_| (Kind::Busy, "writes wait for a restore".to_owned());
-        let _fence = timeout_at(end, self.fence.read()).await.map_err(late)?;
+        let fence = timeout_at(end, self.fence.read()).await.map_err(late)?;
         let _in_flight = self.calls.read().await;
-        if asked.epoch_max > 0 {
-            // A restore whose command was interrupted may have switched the state without telling this worker.
-            self.order(&Order::Lineage, false).await?;
-        }
-        let epoch = self.epoch.load(Ordering::Relaxed);
+        // A restore of a former worker may have ended since this one has asked.
+        let afresh = OnceCell::new();
+        let epoch = self.epoch(if asked.epoch_max > 0 { &afresh } else { &fence }, end).await?;
         let is_stale = (1..epoch).contains(&asked.epoch_max);
         let (attempt, order) = if is_stale {
             let last = Call { attempt: Attempt::Last, content: None, ..call };

@@ -119,7 +119,8 @@ impl Keepers {
             unmoved: if is_own { MessageCounts::default() } else { saved_messages },
         };
         // Whatever changed the former state from here on would be in no copy.
-        let _fence = self.fence.write().await;
+        let mut fence = self.fence.write().await;
+        fence.take();
         if let Some(fenced) = fenced {
             let _ = fenced.send(());
             await_switch(file).await?;
@@ -134,10 +135,7 @@ impl Keepers {
         let reply = loop {
             let _in_flight = self.calls.read().await;
             let reply = order(adopt.clone()).await;
-            let Ok((Reply::Migrating(migrating), _)) = reply else {
-                let _ = order(Order::Lineage).await;
-                break reply;
-            };
+            let Ok((Reply::Migrating(migrating), _)) = reply else { break reply };
             progress.note(migrating.steps);
         };
         if let Ok((_, refusal)) = &reply {
