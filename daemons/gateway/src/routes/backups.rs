@@ -37,7 +37,7 @@ use quorate_records::{
 use quorate_request::ProblemKind;
 use quorate_transport::proto::RestorePart;
 use serde::Deserialize;
-use std::{sync::Arc, time::Duration};
+use std::{mem::DropGuard, sync::Arc, time::Duration};
 use tokio::time::timeout;
 use tonic::Code;
 use upload::{Sent, send};
@@ -259,6 +259,13 @@ pub(super) async fn restore(
     let is_same = |now: &SetRecord, _: &Status| now.name == set.name;
     let set = gateway.once_started(function, is_same, gateway.patience(), async |set| Ok(set)).await?;
     let copying = async { if is_first { Ok(inherited) } else { set_aside(&gateway, &name, function).await } };
+    // The replicas may switch although the client leaves. The record must then not go on confirming the undone calls.
+    let _at_the_end = DropGuard::new((Arc::clone(&gateway), name.clone()), |(gateway, name)| {
+        tokio::spawn(async move {
+            let _ = gateway.inspected(&name).await;
+            gateway.callees.forget();
+        });
+    });
     let Sent { end, set_aside } = send(&gateway, &set, first, body, copying).await?;
     let (status, report) = match end {
         Ok(restored) => restored,

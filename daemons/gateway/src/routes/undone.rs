@@ -11,7 +11,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use quorate_engines::records::Changes;
-use quorate_formats::state::Point;
+use quorate_formats::state::{Order, Point, Reply};
 use quorate_records::{deployed::module_of, states::StateRecord};
 use quorate_request::{CHANGES_MAX, Change, Failure, ProblemKind, Record};
 use serde::Deserialize;
@@ -61,8 +61,14 @@ pub(super) async fn undone(
     Path(name): Path<String>,
     Query(Listing { from }): Query<Listing>,
 ) -> Result<Json<UndonePart>, Problem> {
-    let name = gateway.state_of(&name).await?.0.name;
-    let state = StateRecord::of(gateway.engine.store(), &name).await?;
+    let (deployed, function) = gateway.state_of(&name).await?;
+    let mut state = StateRecord::of(gateway.engine.store(), &deployed.name).await?;
+    if state.is_lineage_stale
+        && let (Reply::Lineage(lineage), _) = gateway.ask(&deployed, function, &Order::Lineage).await?
+    {
+        state.lineage = lineage;
+    }
+    let name = deployed.name;
     let (requests, next) = gateway.engine.records().changes(from.unwrap_or_default(), PART_RECORDS).await?;
     let mut listed = Vec::new();
     for Changes { id, accepted_ms, calls } in requests {
