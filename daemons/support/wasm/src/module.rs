@@ -257,7 +257,7 @@ impl Module {
 /// the same folder and module, its first call loads that code. Damaged code is compiled again. Without the feature `compiler`, this
 /// does nothing.
 ///
-/// Whoever can write to the folder can run any code in the process, and no two processes may use it at once.
+/// Whoever can write to the folder can run any code in the process. No two processes may use the folder at once.
 ///
 /// # Errors
 /// When the folder can't be created, or the process already has one or has compiled a module.
