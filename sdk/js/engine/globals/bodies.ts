@@ -1,4 +1,4 @@
-// Gives a body of text or bytes its stream only when somebody asks for it, because that takes half of a small request's fuel.
+// Gives a body of text or bytes its stream only when somebody asks for it, because a stream takes much of a small request's fuel.
 //
 // Request and Response take these functions from undici when they are loaded, so this file has to come before them.
 
@@ -48,6 +48,13 @@ class LazyBody implements Body {
     this.isRead = true;
     return typeof source === "string" ? source : engine.web.decodeLossy(source);
   }
+
+  /** Returns a copy, or nothing if undici has to refuse a second reading. */
+  readBytes(): Uint8Array | undefined {
+    if (this.isRead) return undefined;
+    this.isRead = true;
+    return new Uint8Array(typeof this.source === "string" ? engine.web.encode(this.source) : this.source);
+  }
 }
 
 bodies.extractBody = (source, keepalive) => {
@@ -60,9 +67,14 @@ bodies.bodyUnusable = (state) => LazyBody.without(state)?.isRead ?? original.bod
 
 bodies.mixinBody = (type, stateOf, isOfType) => {
   original.mixinBody(type, stateOf, isOfType);
-  const { text, json } = type.prototype;
-  const read = (owner: unknown) => (isOfType(owner) ? LazyBody.without(stateOf(owner))?.read() : undefined);
+  const { arrayBuffer, text, json } = type.prototype;
+  const lazy = (owner: unknown) => (isOfType(owner) ? LazyBody.without(stateOf(owner)) : undefined);
+  const read = (owner: unknown) => lazy(owner)?.read();
   Object.assign(type.prototype, {
+    arrayBuffer() {
+      const content = lazy(this)?.readBytes();
+      return content === undefined ? arrayBuffer.call(this) : Promise.resolve(content.buffer);
+    },
     text() {
       const content = read(this);
       return content === undefined ? text.call(this) : Promise.resolve(content);
