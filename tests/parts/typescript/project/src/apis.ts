@@ -106,7 +106,6 @@ export const APIS: Record<string, () => unknown> = {
       (owner) => owner.clone().text(),
       (owner) => new Request(owner).text(),
       async (owner) => [...(await owner.bytes())],
-      async (owner) => [...new Uint8Array(await owner.arrayBuffer())],
       (owner) => [owner.bodyUsed, owner.body?.locked],
       (owner) => void owner.body?.getReader(),
     ];
