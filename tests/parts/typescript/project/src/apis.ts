@@ -11,6 +11,25 @@ const streamOf = <T>(...chunks: T[]) =>
 
 const HMAC = { name: "HMAC", hash: "SHA-384" };
 
+/** Uses each body in all pairs of ways. One call has the fuel for only a few bodies. */
+function inAnyOrder(...sources: BodyInit[]) {
+  const uses: ((owner: Request) => unknown)[] = [
+    (owner) => owner.text(),
+    (owner) => owner.json(),
+    (owner) => owner.clone().text(),
+    (owner) => new Request(owner).text(),
+    async (owner) => [...(await owner.bytes())],
+    async (owner) => [...new Uint8Array(await owner.arrayBuffer())],
+    (owner) => [owner.bodyUsed, owner.body?.locked],
+    (owner) => void owner.body?.getReader(),
+  ];
+  const both = (body: BodyInit, ...pair: typeof uses) => {
+    const owner = new Request("http://a.example", { method: "POST", body });
+    return outcomes(...pair.map((use) => () => use(owner)));
+  };
+  return Promise.all(sources.flatMap((body) => uses.flatMap((first) => uses.map((next) => both(body, first, next)))));
+}
+
 export const APIS: Record<string, () => unknown> = {
   urls() {
     const parts = (url: URL) => [
@@ -98,23 +117,8 @@ export const APIS: Record<string, () => unknown> = {
         return [response.bodyUsed, await response.text(), response.bodyUsed, await outcomes(() => response.text())];
       },
     ),
-  bodiesInAnyOrder() {
-    const sources = ["", '["ä\ud83d"]', "\ufeff\ufeff1", utf8("\ufeff{}"), Uint8Array.of(0x22, 0xff, 0x22)];
-    const uses: ((owner: Request) => unknown)[] = [
-      (owner) => owner.text(),
-      (owner) => owner.json(),
-      (owner) => owner.clone().text(),
-      (owner) => new Request(owner).text(),
-      async (owner) => [...(await owner.bytes())],
-      (owner) => [owner.bodyUsed, owner.body?.locked],
-      (owner) => void owner.body?.getReader(),
-    ];
-    const both = (body: BodyInit, ...pair: typeof uses) => {
-      const owner = new Request("http://a.example", { method: "POST", body });
-      return outcomes(...pair.map((use) => () => use(owner)));
-    };
-    return Promise.all(sources.flatMap((body) => uses.flatMap((first) => uses.map((next) => both(body, first, next)))));
-  },
+  textsInAnyOrder: () => inAnyOrder("", '["ä\ud83d"]', "\ufeff\ufeff1"),
+  bytesInAnyOrder: () => inAnyOrder(utf8("\ufeff{}"), Uint8Array.of(0x22, 0xff, 0x22)),
   unusualArguments() {
     const inits: unknown[] = [
       ...[null, 1, { status: "201" }, { status: 65_737 }, { status: 200.5 }, { status: null }, { statusText: "Fine" }],
