@@ -49,7 +49,8 @@ export async function check(input: string) {
   return outcomes(
     () => subtle.verify(algorithm, open, bytes, MESSAGE),
     () => subtle.verify(algorithm, open, bytes, MESSAGE.subarray(1)),
-    ...[bytes.with(9, bytes[9] ^ 1), bytes.subarray(1), bytes.map(() => 0), bytes.map(() => 255), counted(0)].map(
+    // The last byte is cut off, because Node.js accepts a signature of RSA-PSS without a leading zero. RFC 8017 (8.1.2) does not.
+    ...[bytes.with(9, bytes[9] ^ 1), bytes.slice(0, -1), bytes.map(() => 0), bytes.map(() => 255), counted(0)].map(
       (wrong) => () => subtle.verify(algorithm, open, wrong, MESSAGE),
     ),
     () => exported(open),
