@@ -84,7 +84,7 @@ pub(super) fn of(
         set("CONTENT_LENGTH", &length.to_string());
     }
     for name in head.headers.keys() {
-        let values = head.headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let values = head.headers.get_all(name).iter().map(text_of);
         let value = values.collect::<Vec<_>>().join(if name == header::COOKIE { "; " } else { ", " });
         let is_hidden = match *name {
             // Only a public program has a login of its own, and no program gets one of the platform's tokens.
@@ -108,4 +108,29 @@ fn is_for_programs(head: &Parts, name: &HeaderName) -> bool {
         name != "proxy" && name.as_str().bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     let mut options = forwarded::listed(&head.headers, "connection");
     is_plain && !OF_THE_CONNECTION.contains(name) && !options.any(|option| name == option)
+}
+
+/// Variables are text. A byte that is not UTF-8 is read as Latin-1, in which clients such as Python's and browsers write headers.
+fn text_of(value: &HeaderValue) -> String {
+    let mut text = String::with_capacity(value.len());
+    for chunk in value.as_bytes().utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().copied().map(char::from));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::http::Request;
+
+    #[test]
+    fn a_header_in_latin_1_gives_the_same_text_as_in_utf_8() {
+        for written in ["Zoë Müller".as_bytes(), b"Zo\xeb M\xfcller", b"Zo\xeb M\xc3\xbcller"] {
+            let request = Request::get("/").header("x-name", written).body(()).expect("it is a request");
+            let lines = program_variables("shop", request.into_parts().0, &[], "", 0).expect("it has a path");
+            assert!(lines.contains("\nHTTP_X_NAME=Zoë Müller\n"), "{lines}");
+        }
+    }
 }
