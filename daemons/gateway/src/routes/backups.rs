@@ -260,7 +260,7 @@ pub(super) async fn restore(
     let set = gateway.once_started(function, is_same, gateway.patience(), async |set| Ok(set)).await?;
     let copying = async { if is_first { Ok(inherited) } else { set_aside(&gateway, &name, function).await } };
     // The replicas may switch although the client leaves. The record must then not go on confirming the undone calls.
-    let _at_the_end = DropGuard::new((Arc::clone(&gateway), name.clone()), |(gateway, name)| {
+    let if_cut_off = DropGuard::new((Arc::clone(&gateway), name.clone()), |(gateway, name)| {
         tokio::spawn(async move {
             let _ = gateway.inspected(&name).await;
             gateway.callees.forget();
@@ -302,6 +302,7 @@ pub(super) async fn restore(
     };
     let _ = until(|| gateway.inspected(&name), is_noted).await;
     gateway.callees.forget();
+    DropGuard::dismiss(if_cut_off);
     let size = StateSize { count: status.entries, bytes: status.bytes };
     Ok(Json(Restored {
         size,
