@@ -67,7 +67,11 @@ async fn a_pause_that_a_server_has_asked_for_outlasts_a_crash() {
     // The worker lists this message only after it has told the replicas about the pause.
     shows(&platform, "outbox shop list", "has asked for a pause").await;
 
+    // A worker that outlived its supervisor could still tell the replicas that it has not sent the message.
+    let worker = platform.worker("shop-s1").await.process();
+    process::signal(worker, Signal::STOP);
     process::signal(platform.supervisor(), Signal::KILL);
+    process::kill(worker);
     let platform = Platform::up_on(platform.gone().await.0, &allowing(&[&partner], LOOPBACK)).await;
     shows(&platform, "outbox shop", "has asked for a pause").await;
     assert_eq!(partner.requests().len(), 1);
