@@ -62,13 +62,13 @@ async fn a_pause_that_a_server_has_asked_for_outlasts_a_crash() {
     let shop = deploy(&platform, "shop", &["--send-to", &partner.origin, "--requests-at-once", "1"]).await;
     let request = |path| letter(&format!("{}/{path}", partner.origin), "", &[]);
     let first = shop.call("send", request("429")).await;
+    let worker = platform.worker("shop-s1").await.process();
     shows(&platform, "outbox shop", "status 429 (next attempt in 29").await;
     shop.call("send", request("404")).await;
     // The worker lists this message only after it has told the replicas about the pause.
     shows(&platform, "outbox shop list", "has asked for a pause").await;
 
     // A worker that outlived its supervisor could still tell the replicas that it has not sent the message.
-    let worker = platform.worker("shop-s1").await.process();
     process::signal(worker, Signal::STOP);
     process::signal(platform.supervisor(), Signal::KILL);
     process::kill(worker);
