@@ -11,7 +11,7 @@ use super::{
     },
 };
 use clap::{Args, ValueEnum};
-use include_dir::{Dir, include_dir};
+use include_dir::{Dir, File, include_dir};
 use quorate_formats::function::is_free_name;
 use std::{
     collections::BTreeMap,
@@ -136,19 +136,30 @@ fn languages_of(template: Template) -> Vec<String> {
 
 /// The texts of a new project, by their paths in it; `None` if the language lacks the template.
 fn files(language: Language, template: Template, name: &str) -> Option<BTreeMap<PathBuf, String>> {
+    let (language, template) = (name_of(&language), name_of(&template));
+    let text_of = |file: &File<'_>| {
+        let text = file.contents_utf8().expect("templates are texts");
+        text.replace("{{name}}", name).replace("{{version}}", VERSION)
+    };
     let mut files = BTreeMap::new();
-    for layer in ["common".to_owned(), name_of(&template)] {
-        let root = Path::new(&name_of(&language)).join(layer);
+    for layer in ["common", &template] {
+        let root = Path::new(&language).join(layer);
         let mut folders = vec![TEMPLATES.get_dir(&root)?];
         while let Some(folder) = folders.pop() {
             folders.extend(folder.dirs());
             for file in folder.files() {
-                let text = file.contents_utf8().expect("templates are texts").replace("{{name}}", name);
-                let text = text.replace("{{version}}", VERSION);
-                files.insert(real_path(file.path().strip_prefix(&root).expect("it is inside")), text);
+                files
+                    .insert(real_path(file.path().strip_prefix(&root).expect("it is inside")), text_of(file));
             }
         }
     }
+    let readme = [
+        format!("shared/{template}.md"),
+        format!("{language}/{template}/README.md"),
+        format!("{language}/common/README.md"),
+    ];
+    let readme = readme.map(|part| text_of(TEMPLATES.get_file(part).expect("each template has these parts")));
+    files.insert("README.md".into(), readme.join("\n"));
     Some(files)
 }
 
@@ -176,10 +187,10 @@ mod tests {
                     names.as_ref().is_ok_and(|names| names.contains(&"shop".into())),
                     "{template:?}: {names:?}"
                 );
-                assert!(
-                    files[Path::new(".gitignore")].contains(".quorate")
-                        && files.contains_key(Path::new("README.md"))
-                );
+                assert!(files[Path::new(".gitignore")].contains(".quorate"));
+                let readme = &files[Path::new("README.md")];
+                let headings = Vec::from_iter(readme.lines().filter(|line| line.starts_with('#')));
+                assert_eq!(headings, ["# shop", "## The code", "## Tools"], "{language:?} {template:?}");
             }
         }
     }
