@@ -25,7 +25,7 @@ func init() {
 	generatorV2 = rand.New(source)
 	// Another release of Go may rename these variables, which must not pass in silence.
 	if randv1.Uint64() != source.last || rand.Uint64() != source.last {
-		panic("quorate/random.go does not fit this release of Go; take the file from a new project")
+		panic("quorate/random.go does not fit this release of Go; upgrade Quorate, and run `quorate update`")
 	}
 }
 

@@ -28,10 +28,10 @@ Examples:
   quorate outbox shop drop --id 0b6c…          the function's `_reply` hears `unknown`
   quorate outbox shop discard --all
 
-A message becomes a dead letter if `_reply` fails; a retry calls `_reply` again. It also becomes one if
-its receiver traps, or if it does not succeed and the module has no `_reply`; a retry sends it again.
-With the outcome `unknown`, it may then take effect twice. A failed alarm is a dead letter for
-`:alarms`, and a retry rings it again.";
+A message becomes a dead letter if `_reply` fails; a retry calls `_reply` again. It also becomes one
+if its receiver traps, or if it does not succeed and the module has no `_reply`; a retry sends it
+again. With the outcome `unknown`, it may then take effect twice. A failed alarm is a dead letter
+for `:alarms`, and a retry rings it again.";
 
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP, group = ArgGroup::new("which").multiple(true))]
