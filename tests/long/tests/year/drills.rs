@@ -60,8 +60,9 @@ impl<S: Site> Operator<'_, S> {
         take(&machine.data()).await;
         let drill = machine.start_beside(&old).await;
         for name in BANKS {
-            let once =
-                async || (old.run(&["call", &format!("{name}.edition")]).await.code == Some(0)).then_some(());
+            // The call waits until eight replicas have read their states, beside the original and its clients.
+            let call = ["call", &format!("{name}.edition")];
+            let once = async || (old.run_within(S::PATIENCE, &call).await.code == Some(0)).then_some(());
             eventually_within(S::PATIENCE, "an answer in the drill", once).await;
         }
         take(&old).await;
