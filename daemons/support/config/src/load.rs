@@ -89,10 +89,13 @@ impl EffectiveSetting {
     /// The meaning of the key as plain text.
     #[must_use]
     pub fn about(&self) -> String {
-        let mut parts = self.markdown.split("](");
-        let first = parts.next().into_iter();
-        let text: String = first.chain(parts.filter_map(|link| Some(link.split_once(')')?.1))).collect();
-        text.replace(['[', '`'], "")
+        let mut text = self.markdown.replace('`', "");
+        while let Some((front, back)) = text.split_once("](")
+            && let Some(((before, label), (_, after))) = front.rsplit_once('[').zip(back.split_once(')'))
+        {
+            text = [before, label, after].concat();
+        }
+        text
     }
 }
 

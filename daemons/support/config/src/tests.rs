@@ -27,6 +27,17 @@ fn with(environment: &[(&str, &str)], flags: &[(&str, &str, &str)]) -> Result<Lo
 }
 
 #[test]
+fn the_plain_meaning_of_a_key_loses_its_links_but_keeps_other_brackets() {
+    let setting = EffectiveSetting {
+        key: String::new(),
+        value: String::new(),
+        place: ValueSource::Default,
+        markdown: "`[a]` names [proxies](http.md#b) and [`c`](d.md) (or none: `[]`)".into(),
+    };
+    assert_eq!(setting.about(), "[a] names proxies and c (or none: [])");
+}
+
+#[test]
 fn an_empty_file_leaves_the_defaults() {
     assert_eq!(load("").expect("loads").config, Config::default());
 }
