@@ -34,12 +34,21 @@ impl Postman {
         answer.text()
     }
 
-    /// Waits until the export `got` or `heard` returns at least this many lines, and returns them.
+    /// Waits until the export `got` or `heard` returns at least this many lines, and returns them. The time
+    /// limit is for each further line, so that it asserts no speed.
     pub async fn lines(&self, export: &str, count: usize) -> Vec<String> {
-        eventually(&format!("{count} lines from {}.{export}", self.url), async || {
-            let lines = Vec::from_iter(self.call(export, "").await.lines().map(str::to_owned));
-            (lines.len() >= count).then_some(lines)
-        })
-        .await
+        let mut wanted = count.min(1);
+        loop {
+            let what = format!("line {wanted} of {count} from {}.{export}", self.url);
+            let lines = eventually(&what, async || {
+                let lines = Vec::from_iter(self.call(export, "").await.lines().map(str::to_owned));
+                (lines.len() >= wanted).then_some(lines)
+            })
+            .await;
+            if lines.len() >= count {
+                return lines;
+            }
+            wanted = lines.len() + 1;
+        }
     }
 }
